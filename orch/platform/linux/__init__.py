@@ -1,0 +1,1 @@
+"""The Linux backend. It has the functions of `posix/`, where they are documented, and uses /proc and O_PATH."""

@@ -1,0 +1,1 @@
+"""The portable POSIX backend, which macOS runs: no /proc, pidfd, cgroups or prctl."""

@@ -1,0 +1,83 @@
+"""File locks, durable sync, preallocation, and positional reads and writes. Every function may raise OSError."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import sys
+from typing import Final
+
+from orch.platform import LINUX
+from orch.platform.types import StrPath
+
+assert sys.platform != "win32"
+
+ZEROS: Final = 1 << 20
+"""Bytes that `preallocate` writes at once."""
+
+
+def open_file(path: StrPath, flags: int, mode: int = 0o600) -> int:
+    """`os.open` for binary data. The file can be renamed and deleted while it is open."""
+    return os.open(path, flags, mode)
+
+
+def lock(descriptor: int, *, wait: bool) -> None:
+    """Lock a file until the descriptor is closed; others can still read it. Raises: BlockingIOError without `wait`."""
+    fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+
+
+def sync(descriptor: int) -> None:
+    """Make a file's data and metadata durable. On macOS `fsync` alone leaves them in the drive's cache."""
+    if sys.platform == "darwin":
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):  # some network file systems lack it
+                raise
+        else:
+            return
+    os.fsync(descriptor)
+
+
+def sync_data(descriptor: int) -> None:
+    """As `sync`, but timestamps need not be written."""
+    if sys.platform == "linux" and LINUX:
+        os.fdatasync(descriptor)
+    else:
+        sync(descriptor)
+
+
+def sync_directory(path: StrPath) -> None:
+    """Make the created, renamed and deleted entries of a directory durable."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def preallocate(descriptor: int, size: int) -> None:
+    """Extend a file with zeros to `size` bytes that have disk space. The file position stays."""
+    if sys.platform == "linux" and LINUX:
+        os.posix_fallocate(descriptor, 0, size)
+        return
+    end = os.fstat(descriptor).st_size
+    while end < size:
+        end += os.pwrite(descriptor, bytes(min(size - end, ZEROS)), end)
+
+
+def read_at(descriptor: int, size: int, offset: int) -> bytes:
+    """Read up to `size` bytes at an offset."""
+    return os.pread(descriptor, size, offset)
+
+
+def write_at(descriptor: int, data: bytes | memoryview, offset: int) -> int:
+    """Write at an offset; returns how many bytes were written."""
+    return os.pwrite(descriptor, data, offset)
+
+
+def inodes(path: StrPath) -> tuple[int, int]:
+    """The total and the available inodes of a file system; (0, 0) if it has no such limit."""
+    found = os.statvfs(path)
+    return found.f_files, found.f_favail

@@ -1,0 +1,29 @@
+"""Raw mode and size of the user's terminal."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import termios
+import tty
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+assert sys.platform != "win32"
+
+
+@contextmanager
+def raw_mode() -> Iterator[None]:
+    """Make the terminal on standard input deliver every key, including Ctrl-C."""
+    descriptor = sys.stdin.fileno()
+    before = termios.tcgetattr(descriptor)
+    tty.setraw(descriptor, termios.TCSADRAIN)  # keeps type-ahead
+    try:
+        yield
+    finally:
+        termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
+
+
+def on_resize(callback: Callable[[], None]) -> None:
+    """Call `callback` whenever the terminal's size changes. For the main thread."""
+    signal.signal(signal.SIGWINCH, lambda *_: callback())
