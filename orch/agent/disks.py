@@ -16,6 +16,7 @@ import msgspec
 
 from orch.model.errors import StorageError
 from orch.model.record import Record
+from orch.platform import disk
 from orch.raft.config import first_state
 from orch.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from orch.storage.data_dir import (
@@ -25,7 +26,6 @@ from orch.storage.data_dir import (
     lock_folder,
     own_folder,
     read_identity,
-    sync_folder,
     write_file,
 )
 from orch.storage.snapshots import SnapshotStore
@@ -85,7 +85,7 @@ def finish_founding(server_dir: str) -> None:
     """Record that all servers of the new cluster are prepared."""
     directory = Path(server_dir)
     (directory / FOUNDING_FILE).unlink(missing_ok=True)
-    sync_folder(directory)
+    disk.sync_directory(directory)
 
 
 def put_aside(server_dir: str, patience: float = END_SECONDS) -> str:
@@ -105,7 +105,7 @@ def put_aside(server_dir: str, patience: float = END_SECONDS) -> str:
         number += 1
         aside = directory.with_name(f"{name}-{number}")
     directory.rename(aside)
-    sync_folder(directory.parent)
+    disk.sync_directory(directory.parent)
     return str(aside)
 
 
@@ -147,7 +147,7 @@ def recover(server_dir: str, server_id: int, conf: ConfState) -> tuple[int, int]
         number += 1
     (directory / "log").rename(kept)
     beside.rename(directory / "log")
-    sync_folder(directory)
+    disk.sync_directory(directory)
     last = entries[-1] if entries else Entry(meta.term, meta.index)
     return last.term, last.index
 

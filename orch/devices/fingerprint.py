@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
-import signal
 import socket
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
@@ -20,6 +19,7 @@ from orch.interfaces import Host
 from orch.model.cpuset import parse_cores
 from orch.model.node import Core, CPUTopology, NodeCPU, NodeNetwork, NodeNetworkAddress, Processors
 from orch.model.resources import AllocatedNetwork
+from orch.platform import LINUX, host, processes
 
 DEFAULT_SPEED_MBITS: Final = 1000
 """Assumed for interfaces that do not report their speed."""
@@ -51,20 +51,22 @@ def measure(
 
 
 def _system(root: Path) -> dict[str, str]:
-    release = platform.freedesktop_os_release() if hasattr(platform, "freedesktop_os_release") else {}
+    name, version = host.os_release()
     machine = platform.machine()
-    machine_id = _read(root / "etc/machine-id") or socket.gethostname()
-    cgroups = "2" if (root / "sys/fs/cgroup/cgroup.controllers").exists() else "1"
-    names = sorted(known.name for known in signal.Signals if not known.name.startswith("SIGRT"))
+    machine_id = host.machine_id(root) or socket.gethostname()
+    cgroups = (
+        {"os.cgroups.version": "2" if (root / "sys/fs/cgroup/cgroup.controllers").exists() else "1"} if LINUX else {}
+    )
+    names = sorted(known for known in processes.SIGNALS if not known.startswith("SIGRT"))
     return {
-        "cpu.arch": ARCHITECTURES.get(machine, machine),
+        "cpu.arch": ARCHITECTURES.get(machine.lower(), machine.lower()),
         "kernel.name": platform.system().lower(),
         "kernel.version": platform.release(),
         "kernel.arch": machine,
-        "os.name": release.get("ID", "linux"),
-        "os.version": release.get("VERSION_ID", ""),
+        "os.name": name,
+        "os.version": version,
         "os.signals": ",".join(names),
-        "os.cgroups.version": cgroups,
+        **cgroups,
         "unique.hostname": socket.gethostname(),
         "unique.host_id": hashlib.sha256(machine_id.encode()).hexdigest()[:32],
         "nomad.version": "2.0.6",
@@ -74,13 +76,14 @@ def _system(root: Path) -> dict[str, str]:
 
 def _processors(root: Path, total_mhz: int) -> tuple[NodeCPU, Processors, dict[str, str]]:
     cores = _allowed_cores(root)
-    speed = _speed(root)
+    reservable = cores if LINUX else ()  # reserving a core needs a cpuset
+    speed = host.cpu_mhz(root) or DEFAULT_MHZ
     allowed = int(min([len(cores), *_cpu_quotas(root)]) * speed)
     total = total_mhz or allowed
-    numa = _numa_nodes(root)
+    numa = _numa_nodes(root) if LINUX else {}
     topology = CPUTopology(
         node_ids=tuple(sorted(set(numa.values()))) or (0,),
-        cores=tuple(Core(id=core, numa_node=numa.get(core, 0), base_speed=speed) for core in cores),
+        cores=tuple(Core(id=core, numa_node=numa.get(core, 0), base_speed=speed, disable=not LINUX) for core in cores),
         bus_associativity=_numa_nodes_of_devices(root) if len(set(numa.values())) > 1 else {},
         override_total_compute=total_mhz or (allowed if allowed < len(cores) * speed else 0),
     )
@@ -89,13 +92,12 @@ def _processors(root: Path, total_mhz: int) -> tuple[NodeCPU, Processors, dict[s
         "cpu.frequency": str(speed),
         "cpu.totalcompute": str(total),
         "cpu.usablecompute": str(total),
-        "cpu.reservablecores": str(len(cores)),
+        "cpu.reservablecores": str(len(reservable)),
         "numa.node.count": str(len(topology.node_ids)),
     }
-    model = next((line for line in _read(root / "proc/cpuinfo").splitlines() if line.startswith("model name")), "")
-    if model:
-        attributes["cpu.modelname"] = model.partition(":")[2].strip()
-    cpu = NodeCPU(cpu_shares=total, total_cpu_cores=len(cores), reservable_cpu_cores=cores)
+    if model := host.cpu_model(root):
+        attributes["cpu.modelname"] = model
+    cpu = NodeCPU(cpu_shares=total, total_cpu_cores=len(cores), reservable_cpu_cores=reservable)
     return cpu, Processors(topology=topology), attributes
 
 
@@ -127,6 +129,8 @@ def _cgroups(root: Path, controller: str) -> Iterator[Path]:
 
     A container without a cgroup namespace sees its own cgroup as the mount point, so inner directories may be missing.
     """
+    if not LINUX:
+        return
     mount = root / "sys/fs/cgroup"
     is_v2 = (mount / "cgroup.controllers").exists()
     for line in _read(root / "proc/self/cgroup").splitlines():
@@ -134,19 +138,6 @@ def _cgroups(root: Path, controller: str) -> Iterator[Path]:
         if ("" if is_v2 else controller) in controllers.split(","):
             own = PurePosixPath(path.lstrip("/"))
             yield from ((mount if is_v2 else mount / controller) / part for part in (own, *own.parents))
-
-
-def _speed(root: Path) -> int:
-    """MHz per core: the base frequency if the kernel reports it, otherwise the current frequency."""
-    directory = root / "sys/devices/system/cpu/cpu0/cpufreq"
-    for name in ("base_frequency", "cpuinfo_max_freq"):
-        text = _read(directory / name)
-        if text.isdecimal():
-            return int(text) // 1000
-    for line in _read(root / "proc/cpuinfo").splitlines():
-        if line.startswith("cpu MHz"):
-            return int(float(line.partition(":")[2])) or DEFAULT_MHZ
-    return DEFAULT_MHZ
 
 
 def _numa_nodes(root: Path) -> dict[int, int]:
@@ -171,7 +162,7 @@ def _numa_nodes_of_devices(root: Path) -> dict[str, int]:
 def _networks(
     interface: str, address: str
 ) -> tuple[tuple[AllocatedNetwork, ...], tuple[NodeNetwork, ...], dict[str, str]]:
-    name = interface or _default_interface()
+    name = interface or host.default_interface()
     found = []
     for entry in psutil.net_if_addrs().get(name, ()):
         if entry.family in (socket.AF_INET, socket.AF_INET6) and not entry.address.startswith("fe80:"):
@@ -190,19 +181,10 @@ def _networks(
     return (network,), (node_network,), {"unique.network.ip-address": first}
 
 
-def _default_interface() -> str:
-    """The interface of the default route; the loopback where there is none."""
-    for line in _read(Path("/proc/net/route")).splitlines()[1:]:
-        fields = line.split()
-        if fields[1] == "00000000":
-            return fields[0]
-    return "lo"
-
-
 def _mount_of(path: Path) -> str:
     """The device that holds a directory."""
     place = path.resolve()
-    while not place.is_mount():
+    while not os.path.ismount(place):
         place = place.parent
     return next((part.device for part in psutil.disk_partitions(all=True) if part.mountpoint == str(place)), str(place))
 

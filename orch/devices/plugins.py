@@ -7,9 +7,10 @@ from collections.abc import Mapping, Sequence
 from orch.devices.nvidia import NvidiaDevice
 from orch.devices.sysfs import PciDevices, UsbDevices
 from orch.interfaces import Device
+from orch.platform import LINUX
 
 
 def device_plugins(options: Mapping[str, str], external: Sequence[Device] = ()) -> tuple[Device, ...]:
     """All plugins in order of precedence: an external plugin replaces the built-in plugin for its device types."""
     ignored = [name.strip() for name in options.get("nvidia.ignored_gpu_ids", "").split(",")]
-    return (*external, NvidiaDevice(ignored=ignored), PciDevices(), UsbDevices())
+    return (*external, NvidiaDevice(ignored=ignored), *((PciDevices(), UsbDevices()) if LINUX else ()))

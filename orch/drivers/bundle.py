@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import resource
 import stat
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +18,8 @@ from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH
 from orch.runtime.supervisor.launch import OPEN_FILES
+
+assert sys.platform == "linux"
 
 SHOWN: Final = (
     "/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr", "/run/resolvconf", "/run/systemd/resolve",

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 import os
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,26 +15,22 @@ from typing import Final, cast
 from orch.devices.cloud import Cloud, metadata_urls
 from orch.devices.fingerprint import measure
 from orch.devices.plugins import device_plugins
-from orch.drivers.bundle import SHOWN
 from orch.drivers.container import ContainerDriver
 from orch.drivers.container_policy import ContainerPolicy
 from orch.drivers.cores import Cores
 from orch.drivers.images import REMOVE_DELAY
-from orch.drivers.isolated import IsolatedDriver, IsolationPolicy, JavaDriver
+from orch.drivers.java import HostJavaDriver
 from orch.drivers.mock import MockDriver
 from orch.drivers.options import is_on, listed
-from orch.drivers.plugin.load import load_plugins
 from orch.drivers.plugin.process import PLUGIN_PREFIX
-from orch.drivers.podman import SOCKET as PODMAN_SOCKET
-from orch.drivers.podman import PodmanDriver
 from orch.drivers.policy import denied_users
 from orch.drivers.process import RawExecDriver
 from orch.drivers.python import PythonDriver
-from orch.drivers.qemu import EMULATORS, QemuDriver
 from orch.integrations.consul import open_agents
 from orch.integrations.csi import CsiPlugin
-from orch.interfaces import Driver, Host, Servers, Vault
+from orch.interfaces import Device, Driver, Host, Servers, Vault
 from orch.model.alloc import Allocation
+from orch.platform import LINUX, WINDOWS
 from orch.runtime.client import Client, node_identity
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
@@ -42,6 +40,9 @@ from orch.storage.node_db import NodeDatabase
 
 DOCKER_SOCKET: Final = "unix:///var/run/docker.sock"
 OFF_BY_DEFAULT: Final = ("raw_exec", "mock_driver")
+UNISOLATED: Final = () if LINUX else ("java", "python")
+"""The drivers whose tasks can do here what those of raw_exec can, and which are therefore enabled only with it."""
+log: Final = logging.getLogger("orch.drivers")
 
 
 def make_drivers(config: ClientConfig, supervisors: Supervisors, *, with_disabled: bool = False) -> dict[str, Driver]:
@@ -51,6 +52,8 @@ def make_drivers(config: ClientConfig, supervisors: Supervisors, *, with_disable
 
 
 def _is_enabled(name: str, options: Mapping[str, str]) -> bool:
+    if name in UNISOLATED and not _is_enabled("raw_exec", options):
+        return False
     is_off = name in OFF_BY_DEFAULT and not is_on(options.get(f"driver.{name}.enable", ""))
     return not is_off and name not in listed(options.get("driver.denylist", ""))
 
@@ -65,9 +68,17 @@ def _built_in(config: ClientConfig, supervisors: Supervisors) -> dict[str, Drive
         cores=cores,
         denied_users=denied_users(options, "raw_exec"),
     )
-    docker = options.get("docker.endpoint") or os.environ.get("DOCKER_HOST") or DOCKER_SOCKET
-    podman = options.get("podman.socket") or PODMAN_SOCKET
-    for name, engine, address in (("docker", ContainerDriver, docker), ("podman", PodmanDriver, podman)):
+    plain = drivers["raw_exec"] if _is_enabled("raw_exec", options) else None
+    engines: dict[str, tuple[type[ContainerDriver], str]] = {"docker": (ContainerDriver, _docker_address(options))}
+    if sys.platform == "linux" and LINUX:
+        from orch.drivers import podman
+        from orch.drivers.linux_drivers import linux_drivers
+
+        engines["podman"] = podman.PodmanDriver, options.get("podman.socket") or podman.SOCKET
+        drivers |= linux_drivers(config, supervisors, cores)
+    else:
+        drivers["java"] = HostJavaDriver(supervisors, denied_users=denied_users(options, "java"))
+    for name, (engine, address) in engines.items():
         drivers[name] = engine(
             supervisors,
             address,
@@ -76,22 +87,30 @@ def _built_in(config: ClientConfig, supervisors: Supervisors) -> dict[str, Drive
             images_file=config.data_dir / f"{name}-images.json",
             cores=cores,
         )
-    shown = listed(options.get("chroot_env", "")) or SHOWN
-    for kind in (IsolatedDriver, JavaDriver):
-        policy = IsolationPolicy.of(options, kind.name)
-        drivers[kind.name] = kind(supervisors, config.data_dir / "bundles", shown, policy=policy, cores=cores)
-    flags = listed(options.get("qemu.args_allowlist", ""))
-    drivers["qemu"] = QemuDriver(
-        supervisors,
-        image_paths=listed(options.get("qemu.image_paths", "")),
-        allowed_args=None if "*" in flags else flags,
-        emulators=listed(options.get("qemu.emulators_allowlist", "")) or EMULATORS,
-        cores=cores,
-        denied_users=denied_users(options, "qemu"),
-    )
-    plain = drivers["raw_exec"] if _is_enabled("raw_exec", options) else None
-    drivers["python"] = cast(Driver, PythonDriver(drivers["exec"], plain, config.data_dir / "python"))
+    if not WINDOWS:
+        runner = drivers.get("exec", drivers["raw_exec"])
+        drivers["python"] = cast(Driver, PythonDriver(runner, plain, config.data_dir / "python"))
     return drivers
+
+
+def _docker_address(options: Mapping[str, str]) -> str:
+    """Docker Desktop on macOS may have its socket only in the user's home directory."""
+    if given := options.get("docker.endpoint") or os.environ.get("DOCKER_HOST"):
+        return given
+    if sys.platform == "darwin" and (desktop := Path.home() / ".docker/run/docker.sock").exists():
+        return f"unix://{desktop}"
+    return DOCKER_SOCKET
+
+
+def _plugins(config: ClientConfig, supervisors: Supervisors) -> tuple[Sequence[Driver], Sequence[Device]]:
+    """The drivers and devices of `plugin_dir`."""
+    if directory := config.options.get("plugin_dir"):
+        if sys.platform == "linux" and LINUX:
+            from orch.drivers.plugin.load import load_plugins
+
+            return load_plugins(Path(directory), supervisors, config.data_dir / "plugins", config.options)
+        log.error("the plugins in %s are not loaded: driver and device plugins need Linux", directory)
+    return (), ()
 
 
 def open_client(
@@ -106,12 +125,7 @@ def open_client(
     config.data_dir.mkdir(parents=True, exist_ok=True)
     config.data_dir.chmod(0o711)  # tasks of other users must reach their directories, but list nothing
     supervisors = Supervisors(config.data_dir / "run")
-    plugin_dir = config.options.get("plugin_dir")
-    more_drivers, more_devices = (
-        load_plugins(Path(plugin_dir), supervisors, config.data_dir / "plugins", config.options)
-        if plugin_dir
-        else ((), ())
-    )
+    more_drivers, more_devices = _plugins(config, supervisors)
     known = drivers if drivers is not None else make_drivers(config, supervisors, with_disabled=True)
     enabled = {name: one for name, one in known.items() if drivers is not None or _is_enabled(name, config.options)}
     config = replace(config, metadata_urls=metadata_urls(config.options))
@@ -158,5 +172,8 @@ def remove_orphans(
     for driver in drivers.values():
         if isinstance(driver, ContainerDriver) and driver.fingerprint().healthy:
             driver.reap(node_id)
-        elif isinstance(driver, IsolatedDriver):
-            driver.reap(is_known)
+        elif sys.platform == "linux" and LINUX:
+            from orch.drivers.isolated import IsolatedDriver
+
+            if isinstance(driver, IsolatedDriver):
+                driver.reap(is_known)

@@ -35,8 +35,9 @@ from orch.interfaces import ExecResult, ExecSession, Sandbox, TaskConfig, TaskHa
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.runtime import cgroups
-from orch.runtime.executor import Supervisors, read_exit
+from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
+from orch.runtime.run_directory import read_exit
 from orch.runtime.supervisor.follow import nanoseconds
 from orch.runtime.usage import CpuTime
 

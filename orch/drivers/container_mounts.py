@@ -10,6 +10,7 @@ from typing import Any, Final
 from orch.drivers.container_policy import ContainerPolicy
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
+from orch.platform import LINUX, users
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined, EscapesFolder
 
@@ -122,14 +123,14 @@ def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, folder: Path) 
     targets: Iterator[Path] = (folder / str(number) for number in range(1 << 30))
 
     def pinned(source: str, target: str, *, create: bool) -> str:
-        if not source.startswith(f"{shared.root}/") or target == LOGS or os.getuid() != 0:
+        if not source.startswith(f"{shared.root}/") or target == LOGS or not (LINUX and users.is_root()):
             return source
         try:
             if create and not os.path.lexists(source):
                 with shared.directory(source, create=True):
                     pass
             with shared.open(source) as opened:
-                mounts.pin(opened.path, pin := next(targets))
+                mounts.pin(opened.handle, pin := next(targets))
         except (OSError, EscapesFolder) as error:
             raise DriverError(f'cannot mount "{source}" at "{target}": {error}') from None
         return str(pin)

@@ -14,7 +14,7 @@ from docker import APIClient
 from docker.errors import APIError
 
 from orch.model.errors import DriverError
-from orch.runtime.supervisor.kill import kill_tree
+from orch.platform import LINUX, processes
 
 HEAD: Final = 8
 READ_SIZE: Final = 64 * 1024
@@ -90,7 +90,7 @@ class ContainerSession:
         self._socket.close()
         with contextlib.suppress(OSError):
             self._answer.close()
-        if not self._has_ended:
+        if LINUX and not self._has_ended:  # elsewhere the command runs in the daemon's virtual machine
             self._end_command()
 
     def _end_command(self) -> None:
@@ -102,8 +102,6 @@ class ContainerSession:
                 is_beginning = not found["Pid"] and (found["Running"] or found["ExitCode"] is None)
                 if not is_beginning or time.monotonic() > deadline:
                     break
-                time.sleep(
-                    LOOK_AGAIN
-                )  # the daemon responds before it starts the command, and does not report the start
+                time.sleep(LOOK_AGAIN)  # the daemon responds before it starts the command
             if found["Running"] and found["ContainerID"] in Path(f"/proc/{found['Pid']}/cgroup").read_text():
-                kill_tree(found["Pid"])
+                processes.kill_tree(found["Pid"])

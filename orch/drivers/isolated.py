@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,10 +21,13 @@ from typing import Any, Final, final
 
 from orch.drivers.bundle import SHOWN, bundle_config
 from orch.drivers.cores import Cores
+from orch.drivers.java import java_arguments, java_info, java_problems
 from orch.drivers.options import listed
 from orch.drivers.policy import (
     DEFAULT_CAPS,
+    DEFAULT_USER,
     DENIED_USERS,
+    RUNTIMES,
     allowed_capabilities,
     capability_problems,
     denied_users,
@@ -32,7 +36,7 @@ from orch.drivers.policy import (
 from orch.drivers.process_schema import EXEC, JAVA
 from orch.drivers.schema import Field, convert
 from orch.drivers.session import SupervisedSession
-from orch.drivers.supervised import SupervisedDriver, make_executable, program_version, search_path, user_identity
+from orch.drivers.supervised import SupervisedDriver, make_executable, search_path, user_identity
 from orch.interfaces import ExecSession, LogFiles, TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
@@ -42,9 +46,9 @@ from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
 
-RUNTIMES: Final = ("runc", "crun")
+assert sys.platform == "linux"
+
 PROBE_TIMEOUT: Final = 10
-DEFAULT_USER: Final = "nobody"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -285,42 +289,16 @@ class JavaDriver(IsolatedDriver):
         if found is None:
             return _absent("java is not installed")
         base = super().fingerprint()
-        if not base.detected:
-            return base
-        text = program_version(found, "-version", Path(found).stat().st_mtime_ns)
-        lines = [line for line in text.splitlines() if not line.startswith("Picked up")]
-        version = re.search(r'version "([^"]+)"', text)
-        attributes = {
-            "driver.java": "1",
-            "driver.java.version": version[1] if version else "",
-            "driver.java.runtime": lines[1].strip() if len(lines) > 1 else "",
-            "driver.java.vm": lines[2].strip() if len(lines) > 2 else "",
-        }
-        return DriverInfo(attributes=attributes, detected=True, healthy=True, health_description="Healthy")
+        return java_info(found) if base.detected else base
 
     def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
-        problems = super().validate(config)
-        if not config.get("jar_path") and not config.get("class"):
-            return (*problems, "jar_path or class must be specified")
-        return problems
+        return (*super().validate(config), *java_problems(config))
 
     def command(self, task: TaskConfig) -> list[str]:
-        config = task.config
-        options = list(config.get("jvm_options") or ())
-        memory = task.resources.memory.memory_max_mb or task.resources.memory.memory_mb
-        if memory > 0 and not any(option.startswith(("-Xmx", "-XX:MaxRAM")) for option in options):
-            options.append(f"-XX:MaxRAM={memory}m")  # the JVM would take the host's memory for its own
-        argv = [self.find_inside("java", task), *options]
-        if config.get("class_path"):
-            argv += ["-cp", config["class_path"]]
-        if config.get("jar_path"):
-            jar = Path(task.task_dir, config["jar_path"].lstrip("/"))
-            if not jar.is_file() and _mounted(config["jar_path"], task) is None:
-                raise DriverError(f"jar_path {config['jar_path']} is not in the task directory")
-            argv += ["-jar", config["jar_path"]]
-        if config.get("class"):
-            argv.append(config["class"])
-        return [*argv, *(config.get("args") or ())]
+        java, jar = self.find_inside("java", task), task.config.get("jar_path", "")
+        if jar and not Path(task.task_dir, jar.lstrip("/")).is_file() and _mounted(jar, task) is None:
+            raise DriverError(f"jar_path {jar} is not in the task directory")
+        return [java, *java_arguments(task, jar)]
 
 
 def _mounted(path: str, task: TaskConfig) -> Path | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import resource
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, final
@@ -17,6 +18,8 @@ from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.supervisor.kill import write_control
+
+assert sys.platform == "linux"
 
 SOCKET: Final = "unix:///run/podman/podman.sock"
 API_VERSION: Final = "1.41"

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import pwd
+import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from orch.drivers.options import listed
 from orch.model.errors import DriverError
+from orch.platform import users
 
 ALL: Final = "ALL"
 DEFAULT_CAPS: Final = (
@@ -16,6 +17,10 @@ DEFAULT_CAPS: Final = (
 )  # fmt: skip
 """Docker's default capabilities without NET_RAW, which allows spoofing on a shared network."""
 DENIED_USERS: Final = ("root",)
+DEFAULT_USER: Final = "nobody"
+"""The user of an isolated task that names none."""
+RUNTIMES: Final = ("runc", "crun")
+"""The container runtimes that can isolate a task."""
 
 
 def capability_names(names: Iterable[str]) -> set[str]:
@@ -59,7 +64,8 @@ def check_user(user: str, denied: Sequence[str]) -> None:
 
 
 def _uid(user: str) -> int | str:
-    try:
-        return int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
-    except (KeyError, ValueError):
-        return user
+    with contextlib.suppress(ValueError):
+        if user.isdecimal():
+            return int(user)
+    found = users.find(user)
+    return found.uid if found else user

@@ -1,4 +1,4 @@
-"""raw_exec: a process on the host, limited by a cgroup but not isolated."""
+"""raw_exec: a process on the host, not isolated. On Linux a cgroup limits it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, final
+from typing import Any, Final
 
 from orch.drivers.cores import Cores
 from orch.drivers.process_schema import RAW_EXEC
@@ -15,11 +15,13 @@ from orch.drivers.supervised import SupervisedDriver, find_program, host_process
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.platform import LINUX, processes
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 
+LINUX_KEYS: Final = ("cgroup_v1_override", "cgroup_v2_override", "oom_score_adj")
 
-@final
+
 class RawExecDriver(SupervisedDriver):
     """Runs a command as the agent's user. Off by default, because such a task can do whatever the agent can."""
 
@@ -42,12 +44,16 @@ class RawExecDriver(SupervisedDriver):
         attributes = {"driver.raw_exec": "1", "driver.raw_exec.limits": ",".join(enforced) or "none"}
         return DriverInfo(attributes=attributes, detected=True, healthy=True, health_description="Healthy")
 
+    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+        unsupported = (f"{key} needs a Linux node" for key in LINUX_KEYS if config.get(key) and not LINUX)
+        return (*super().validate(config), *unsupported)
+
     def has_cpuset(self, task: TaskConfig) -> bool:
-        return self._has_limits and not _chosen_groups(task.config)
+        return LINUX and self._has_limits and not _chosen_groups(task.config)
 
     def plan(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
         config, chosen = task.config, _chosen_groups(task.config)
-        env = {"PATH": search_path(), **task.env}
+        env = {**processes.TASK_ENVIRONMENT, "PATH": search_path(), **task.env}
         denied = config.get("denied_envvars", ())
         spec = {
             "argv": [config["command"], *config.get("args", ())],

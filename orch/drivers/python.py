@@ -17,13 +17,14 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from orch.drivers.isolated import DEFAULT_USER, RUNTIMES
+from orch.drivers.policy import DEFAULT_USER, RUNTIMES
 from orch.drivers.process_schema import PYTHON
 from orch.drivers.schema import check_config
 from orch.drivers.supervised import user_identity
 from orch.interfaces import Driver, Mount, TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.platform import users
 from orch.runtime.executor import SYSTEM_PATH
 
 CACHE_INSIDE: Final = "/python-cache"
@@ -64,7 +65,7 @@ class PythonDriver:
     name = "python"
 
     def __init__(self, isolated: Driver, plain: Driver | None, cache: Path) -> None:
-        can_isolate = os.getuid() == 0 and any(shutil.which(name, path=SYSTEM_PATH) for name in RUNTIMES)
+        can_isolate = users.is_root() and any(shutil.which(name, path=SYSTEM_PATH) for name in RUNTIMES)
         self._runner = isolated if can_isolate or plain is None else plain
         self._cache = cache
 
@@ -105,7 +106,7 @@ class PythonDriver:
             self._cache.mkdir(mode=0o700 if self._runner.has_own_root else 0o711, exist_ok=True)
             cache.mkdir(mode=0o700, exist_ok=True)
             if owner := user_identity(user):
-                os.chown(cache, owner["uid"], owner["gid"])
+                users.give(cache, (owner["uid"], owner["gid"]))
         except OSError as error:
             raise DriverError(f"cannot create the package cache {cache}: {error}", recoverable=True) from error
         return cache

@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import socket
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, final
@@ -24,6 +25,8 @@ from orch.interfaces import TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.runtime.executor import Supervisors
+
+assert sys.platform == "linux"
 
 SOCKETS: Final = Path("/run/orch-qemu")
 """Paths of sockets must be short."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
-import resource
+import sys
 from functools import cache
 from pathlib import Path
 from typing import Final
 
 from orch.interfaces import TaskConfig
+from orch.platform import LINUX
 from orch.runtime.cgroups import MAX_SHARES, MIN_SHARES, Limits
 
 MIB: Final = 1024 * 1024
@@ -50,8 +51,11 @@ def nvidia_gpus(task: TaskConfig) -> tuple[str, ...]:
 @cache
 def locked_memory() -> int:
     """RLIMIT_MEMLOCK for tasks with devices, which pin memory for DMA: unlimited (-1) if root may raise limits."""
-    status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines() if ":" in line)
-    is_initial_namespace = Path("/proc/self/uid_map").read_text().split()[-1:] == [str(2**32 - 1)]
-    if int(status["CapEff"], 16) >> CAP_SYS_RESOURCE & 1 and is_initial_namespace:
-        return resource.RLIM_INFINITY
-    return resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]
+    if sys.platform == "linux" and LINUX:
+        import resource
+
+        status = dict(line.partition(":")[::2] for line in Path("/proc/self/status").read_text().splitlines())
+        is_initial_namespace = Path("/proc/self/uid_map").read_text().split()[-1:] == [str(2**32 - 1)]
+        if not (int(status["CapEff"], 16) >> CAP_SYS_RESOURCE & 1 and is_initial_namespace):
+            return resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]
+    return -1

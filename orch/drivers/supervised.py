@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-import pwd
 import shutil
-import signal as signals
 import stat
 import subprocess
 import time
@@ -24,9 +22,11 @@ from orch.drivers.session import SupervisedSession, run_to_end
 from orch.interfaces import ExecResult, ExecSession, ExitResult, TaskConfig, TaskHandle, TaskStatus, TaskUsage
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.platform import LINUX, processes, users
 from orch.runtime import cgroups, usage
-from orch.runtime.executor import SYSTEM_PATH, Supervisors, is_alive, read_exit, read_state
+from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.run_directory import is_alive, read_exit, read_state
 
 VERSION_TIMEOUT: Final = 10
 """Seconds that a program may take to print its version."""
@@ -160,11 +160,10 @@ class SupervisedDriver(WatchedDriver, ABC):
 def signal_number(name: str) -> int:
     """Number of a signal by its name: SIGHUP, hup."""
     full = name.upper() if name.upper().startswith("SIG") else f"SIG{name.upper()}"
-    try:
-        return signals.Signals[full].value
-    except KeyError:
-        known = ", ".join(sorted(known.name for known in signals.Signals if not known.name.startswith("SIGRT")))
-        raise DriverError(f'invalid signal "{name}": there is no signal of that name; use {known}') from None
+    if full not in processes.SIGNALS:
+        known = ", ".join(sorted(one for one in processes.SIGNALS if not one.startswith("SIGRT")))
+        raise DriverError(f'invalid signal "{name}": there is no signal of that name; use {known}')
+    return processes.SIGNALS[full]
 
 
 def log_spec(task: TaskConfig) -> dict[str, Any] | None:
@@ -191,7 +190,7 @@ def check_log_directory(task: TaskConfig) -> None:
 def host_process(task: TaskConfig, limits: cgroups.Limits | None) -> dict[str, Any]:
     """The user, network and limits of a process that sees the host's files. None: the process gets no cgroup."""
     spec = {"netns": task.network.namespace, **user_identity(task.user)}
-    if task.resources.devices:
+    if task.resources.devices and LINUX:
         spec["memlock"] = locked_memory()
     if limits is not None:
         spec["cgroups"] = groups = cgroups.create(task.id, task.max_processes, limits=limits)
@@ -201,16 +200,16 @@ def host_process(task: TaskConfig, limits: cgroups.Limits | None) -> dict[str, A
 
 def search_path(*first: str) -> str:
     """The absolute directories of the given PATH values, of the agent's PATH and of the system's, in this order."""
-    folders = ":".join((*first, os.environ.get("PATH", ""), SYSTEM_PATH)).split(":")
-    return ":".join(dict.fromkeys(folder for folder in folders if folder.startswith("/")))
+    folders = os.pathsep.join((*first, os.environ.get("PATH", ""), SYSTEM_PATH)).split(os.pathsep)
+    return os.pathsep.join(dict.fromkeys(filter(os.path.isabs, folders)))
 
 
 def make_executable(file: Path, task_dir: str) -> None:
     """Add the execute bits that a downloaded program lacks, but never to a file outside the task directory."""
     with contextlib.suppress(EscapesFolder), Confined(task_dir).open(file) as opened:
-        mode = os.fstat(opened.fd).st_mode
+        mode = opened.handle.stat().st_mode
         if mode & 0o111 != 0o111:
-            Path(opened.path).chmod(stat.S_IMODE(mode) | 0o111)
+            opened.handle.chmod(stat.S_IMODE(mode) | 0o111)
 
 
 def find_program(command: str, task_dir: str, path: str = "") -> str:
@@ -244,11 +243,9 @@ def user_identity(user: str) -> dict[str, Any]:
     """The uid, gid and groups of a user name or number; empty for the agent's own user."""
     if not user:
         return {}
-    try:
-        found = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
-    except (KeyError, ValueError, OverflowError):
+    found = users.find(user)
+    if found is None:
         raise DriverError(
             f'failed driver config validation: failed to identify user "{user}": user: unknown user {user}'
-        ) from None
-    groups = os.getgrouplist(found.pw_name, found.pw_gid)
-    return {"uid": found.pw_uid, "gid": found.pw_gid, "groups": groups}
+        )
+    return {"uid": found.uid, "gid": found.gid, "groups": users.groups(found)}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Mapping
 from typing import Any, Final, final
 
@@ -52,7 +53,7 @@ class CsiPlugin:
         """`name` is the plugin's id. The plugin need not be listening yet."""
         self._name = name
         self._directory = -1
-        if len(os.fsencode(socket)) > LONGEST_PATH:
+        if sys.platform == "linux" and len(os.fsencode(socket)) > LONGEST_PATH:
             directory, _, file = socket.rpartition("/")
             self._directory = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
             socket = f"/proc/self/fd/{self._directory}/{file}"

@@ -16,15 +16,10 @@ Modules load on first use, and the Linux backend needs only the standard library
 """
 
 import importlib
-import os
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-BACKEND_VARIABLE: Final = "ORCH_PLATFORM"
-"""With the value `posix`, Linux runs the backend of macOS, which is how that backend is tested."""
-WINDOWS: Final[bool] = sys.platform == "win32"
-LINUX: Final[bool] = sys.platform == "linux" and os.environ.get(BACKEND_VARIABLE) != "posix"
-"""Whether /proc, cgroups, namespaces, mounts and netlink may be used."""
+from orch.platform.system import BACKEND_VARIABLE, LINUX, WINDOWS
 
 if TYPE_CHECKING:
     if sys.platform == "win32":

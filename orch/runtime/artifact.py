@@ -19,6 +19,7 @@ from urllib.parse import quote, quote_plus
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.job import Artifact
+from orch.platform import users
 from orch.runtime.config import ClientConfig
 from orch.runtime.fetch.child import run_child
 from orch.runtime.fetch.source import FetchFailed, Limits
@@ -178,8 +179,7 @@ def _check_files(made: Path, root: Path, owner: tuple[int, int]) -> None:
                 raise FetchFailed(f"artifact includes symlink that resolves outside of sandbox: {link}")
         elif mode & (stat.S_ISUID | stat.S_ISGID):
             path.chmod(mode & 0o777)
-        if os.getuid() == 0:
-            os.chown(path, *owner, follow_symlinks=False)
+        users.give(path, owner)
 
 
 def _move_into_place(made: Path, target: Path, files: TaskFiles) -> None:

@@ -1,20 +1,22 @@
 """One cgroup for each task, so that all of its processes can be counted, limited and killed.
 
 Task cgroups are `orch/<task id>`, outside the agent's own cgroup: stopping the agent's service must not kill tasks.
-With cgroup v1 a task has one such directory in the hierarchy of each controller.
+With cgroup v1 a task has one such directory in the hierarchy of each controller. On other systems than Linux
+there are no controllers, and these functions do nothing.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import signal
+import sys
 import threading
 import time
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from orch.platform import LINUX, processes
 from orch.runtime.supervisor.kill import read_control, write_control
 
 ROOT: Final = Path("/sys/fs/cgroup")
@@ -50,13 +52,17 @@ NO_LIMITS: Final = Limits()
 
 @cache
 def version(root: Path = ROOT) -> str:
-    """`v2` for the unified hierarchy; `v1` for one hierarchy per controller, also in hybrid mode."""
+    """`v2` for the unified hierarchy; `v1` for one hierarchy per controller, also in hybrid mode; else ""."""
+    if not LINUX:
+        return ""
     return "v2" if (root / "cgroup.controllers").exists() else "v1"
 
 
 @cache
 def default_limit() -> int:
     """The default limit on a task's processes and threads, which leaves enough for other tasks and the agent."""
+    if not LINUX:
+        return 0
     highest = (Path("/proc/sys/kernel", name).read_text() for name in ("pid_max", "threads-max"))
     return min(map(int, highest)) // TASK_SHARE
 
@@ -64,6 +70,8 @@ def default_limit() -> int:
 @cache
 def controllers(root: Path = ROOT) -> frozenset[str]:
     """Set up the parent of the task cgroups, once. Returns the controllers that can limit tasks on this host."""
+    if not LINUX:
+        return frozenset()
     with _preparing:
         if version(root) == "v1":
             return frozenset(name for name in CONTROLLERS if _prepare_v1(root / name))
@@ -156,7 +164,7 @@ def _settings(root: Path, max_processes: int, limits: Limits) -> dict[str, dict[
 def set_cpuset(name: str, cpuset: str, root: Path = ROOT) -> None:
     """Change the cores of a running task. With cgroup v1 most tasks start without a cpuset, and get theirs here."""
     group = cpuset_group(name, root)
-    if write_control(f"{group}/cpuset.cpus", cpuset) or version(root) == "v2":
+    if not LINUX or write_control(f"{group}/cpuset.cpus", cpuset) or version(root) == "v2":
         return
     source = f"{root}/pids/{PARENT}/{name}"
     if "cpuset" not in controllers(root) or not _read(f"{source}/cgroup.procs"):
@@ -178,7 +186,8 @@ def usable_cores(root: Path = ROOT) -> set[int]:
     """The cores that task cgroups can use."""
     text = _read(f"{root}/cpuset.cpus.effective") or _read(f"{root}/cpuset/cpuset.cpus")
     ranges = [[int(end) for end in part.split("-")] for part in text.split(",") if part]
-    return {core for ends in ranges for core in range(ends[0], ends[-1] + 1)} or os.sched_getaffinity(0)
+    cores = {core for ends in ranges for core in range(ends[0], ends[-1] + 1)}
+    return cores or (os.sched_getaffinity(0) if sys.platform == "linux" else set(range(os.cpu_count() or 1)))
 
 
 def group_of(pid: int | str, controller: str, root: Path = ROOT) -> str:
@@ -212,7 +221,7 @@ def _home_in(tree: str, root: Path) -> str:
 def leave_service(pid: int, root: Path = ROOT) -> None:
     """Move a process out of the service that started it: systemd kills a stopped service's whole cgroup."""
     trees = (root,) if version(root) == "v2" else (root / "systemd", root / "unified")
-    for tree in trees:
+    for tree in trees if LINUX else ():
         group = tree / PARENT / SUPERVISORS
         if (tree / "cgroup.procs").exists():
             with contextlib.suppress(OSError):  # needs root and a writable hierarchy
@@ -229,22 +238,22 @@ def counts_swap(root: Path = ROOT) -> bool:
 
 def find(name: str, root: Path = ROOT) -> tuple[str, ...]:
     """The directories of an existing task cgroup."""
-    places = (root / PARENT / name, *root.glob(f"*/{PARENT}/{name}"))
+    places = (root / PARENT / name, *root.glob(f"*/{PARENT}/{name}")) if LINUX else ()
     return tuple(str(place) for place in places if place.exists())
 
 
 def kill_members(name: str) -> None:
     """Kill every process whose cgroup path contains `name`, a container id."""
-    for file in Path("/proc").glob("[0-9]*/cgroup"):
+    for file in Path("/proc").glob("[0-9]*/cgroup") if LINUX else ():
         with contextlib.suppress(OSError):
             if name in file.read_text():
-                os.kill(int(file.parent.name), signal.SIGKILL)
+                processes.kill([int(file.parent.name)])
 
 
 def remove(folders: tuple[str, ...]) -> None:
     """Remove a cgroup whose processes have exited; retries briefly while the kernel releases them."""
     deadline = time.monotonic() + REMOVE_PATIENCE
-    for folder in folders:
+    for folder in folders if LINUX else ():
         while True:
             try:
                 os.rmdir(folder)  # noqa: PTH106
@@ -259,6 +268,6 @@ def remove(folders: tuple[str, ...]) -> None:
 
 def _read(path: str) -> str:
     try:
-        return read_control(path).decode().strip()
+        return read_control(path).decode().strip() if LINUX else ""
     except OSError:
         return ""

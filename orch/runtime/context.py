@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pwd
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from orch.lifecycle.redact import Redactor
 from orch.model.alloc import Allocation, NetworkStatus, TaskEvent
 from orch.model.job import Job, Task, TaskGroup
 from orch.model.resources import TaskResources
+from orch.platform import users
 from orch.runtime.config import Shared
 from orch.runtime.consul.tokens import TaskTokens
 from orch.runtime.csi.volumes import MountedVolume
@@ -195,10 +195,5 @@ class TaskContext:
 
 def owner_of(user: str) -> tuple[int, int]:
     """The uid and gid of a user; the agent's own for "" or an unknown user, which the driver then rejects."""
-    if not user:
-        return os.getuid(), os.getgid()
-    try:
-        found = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
-    except KeyError:
-        return os.getuid(), os.getgid()
-    return found.pw_uid, found.pw_gid
+    found = users.find(user) if user else None
+    return (found.uid, found.gid) if found else users.current()

@@ -26,6 +26,7 @@ from orch.model.node import (
     NodeResources,
     ReservedNetworks,
 )
+from orch.platform import LINUX
 from orch.runtime.config import Shared
 from orch.runtime.consul.mesh import mesh_attributes
 from orch.runtime.health.services import CONSUL_ATTRIBUTES, stands_in
@@ -70,7 +71,7 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
         http_addr=config.http_addr,
         tls_enabled=config.has_tls,
         links=_links(attributes),
-        cgroup_parent="orch",
+        cgroup_parent="orch" if LINUX else "",
         attributes=attributes,
         meta={key: value for key, value in {**DEFAULT_META, **meta}.items() if value is not None},
         drivers=drivers,

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import fcntl
-import json
 import os
 import queue
 import selectors
 import shutil
-import signal
 import socket
 import subprocess
 import sys
@@ -20,12 +17,15 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
+import psutil
+
 from orch.lifecycle.restart import ExitResult
 from orch.model.errors import DriverError, SystemFailure
+from orch.platform import LINUX, WINDOWS, disk, processes, sockets, users
 from orch.runtime import cgroups
 from orch.runtime.prepare_lock import give_way
+from orch.runtime.run_directory import exit_result, has_supervisor, is_alive, kill_orphan, read_exit, read_state
 from orch.runtime.supervisor import wire
-from orch.runtime.supervisor.kill import descendants, kill_cgroup, start_time
 from orch.runtime.supervisor.wire import PROTOCOL
 from orch.runtime.workers import guarded
 
@@ -40,7 +40,7 @@ ASK_AGAIN: Final = 0.1
 LAST_WORDS: Final = 5.0
 """Seconds that a supervisor has to record the exit of a killed task."""
 ZYGOTE_PATIENCE: Final = 15.0
-SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SYSTEM_PATH: Final = processes.SYSTEM_PATH
 
 RUN_FILES: Final = ("ctl.sock", "state.json", "exit.json")
 """The usual contents of an exited task's run directory."""
@@ -56,7 +56,7 @@ class Supervisors:
         self._folder = folder
         self._tasks = folder / "tasks"
         self._tasks.mkdir(parents=True, exist_ok=True, mode=0o700)
-        folder.chmod(0o700)
+        users.make_private(folder)
         self._spares = _Spares()
         self._watcher = _Watcher(self._spares)
         self._has_checked_zygote = False
@@ -68,15 +68,17 @@ class Supervisors:
         The zygote starts outside the caller's process tree and session, with a clean environment.
         """
         with open(self._folder / "zygote.lock", "w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            disk.lock(lock.fileno(), wait=True)
             pid = self._ping()
             if pid is not None:
                 return pid
             program = Path(wire.__file__).parent
             command = [sys.executable, "-I", "-S", str(program), str(self._folder)]
+            if not LINUX:
+                command.append(str(Path(psutil.__file__).parents[1]))
             subprocess.run(
                 command,
-                env={"PATH": SYSTEM_PATH, "LC_CTYPE": "C.UTF-8"},
+                env=processes.clean_environment(),
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 check=True,
@@ -94,7 +96,7 @@ class Supervisors:
 
     def _ping(self) -> int | None:
         try:
-            with wire.connect(str(self._zygote_socket), ANSWER_TIMEOUT) as connection:
+            with sockets.connect(str(self._zygote_socket), ANSWER_TIMEOUT) as connection:
                 wire.send(connection, {"op": "ping"})
                 received = wire.receive(connection)
         except OSError:
@@ -108,7 +110,7 @@ class Supervisors:
 
     def _retire_zygote(self) -> None:
         """Stop the zygote; its supervisors keep running."""
-        with contextlib.suppress(OSError), wire.connect(str(self._zygote_socket), ANSWER_TIMEOUT) as connection:
+        with contextlib.suppress(OSError), sockets.connect(str(self._zygote_socket), ANSWER_TIMEOUT) as connection:
             wire.send(connection, {"op": "quit"})
             wire.receive(connection)
 
@@ -129,7 +131,7 @@ class Supervisors:
         return self._folder / "pipes" / task_id
 
     def _run_folder(self, task_id: str) -> str:
-        return f"{self._tasks}/{task_id}"
+        return f"{self._tasks}{os.sep}{task_id}"
 
     def follow(self, task_id: str, spec: Mapping[str, Any]) -> None:
         """Start a supervisor for a running container (see `supervisor.follow.Follower`). Raises: DriverError."""
@@ -171,7 +173,7 @@ class Supervisors:
         for last in (False, True):
             connection = None
             try:
-                connection = wire.connect(str(self._zygote_socket), START_TIMEOUT)
+                connection = sockets.connect(str(self._zygote_socket), START_TIMEOUT)
                 wire.send(connection, message)
                 give_way()
                 return connection, _answer(connection)
@@ -210,7 +212,7 @@ class Supervisors:
     def ask(self, task_id: str, message: dict[str, Any], files: Sequence[int] = ()) -> socket.socket:
         """Send a request to the supervisor, and return the connection for its response."""
         try:
-            connection = wire.connect(str(self.run_folder(task_id) / "ctl.sock"), ANSWER_TIMEOUT)
+            connection = sockets.connect(str(self.run_folder(task_id) / "ctl.sock"), ANSWER_TIMEOUT)
             wire.send(connection, message, files)
         except OSError as error:
             raise DriverError("the task is not running") from error
@@ -240,7 +242,7 @@ class Supervisors:
         if not os.path.exists(folder):  # noqa: PTH110
             return
         if not os.path.exists(f"{folder}/exit.json"):  # noqa: PTH110
-            self.stop(task_id, signal.SIGKILL, 0)
+            self.stop(task_id, processes.KILL, 0)
             kill_orphan(Path(folder), cgroups)
             self.wait(task_id, LAST_WORDS)  # the supervisor still writes to the directory
         self._watcher.forget(folder)
@@ -279,15 +281,6 @@ def _remove_run_folder(folder: str) -> None:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def read_state(folder: Path) -> dict[str, Any]:
-    """What the supervisor recorded at the start; empty if it is unreadable."""
-    try:
-        state = json.loads((folder / "state.json").read_text())
-    except (OSError, ValueError):
-        return {}
-    return state if isinstance(state, dict) else {}
-
-
 def listen_to(folder: Path) -> socket.socket | None:
     """A connection on which a supervisor will report its task's exit; None if it is gone or has recorded the exit.
 
@@ -295,7 +288,7 @@ def listen_to(folder: Path) -> socket.socket | None:
     """
     while not (folder / "exit.json").exists():
         try:
-            connection = wire.connect(str(folder / "ctl.sock"), ANSWER_TIMEOUT)
+            connection = sockets.connect(str(folder / "ctl.sock"), ANSWER_TIMEOUT)
             wire.send(connection, {"op": "watch"})
         except OSError:
             if not has_supervisor(read_state(folder)):
@@ -305,54 +298,6 @@ def listen_to(folder: Path) -> socket.socket | None:
             connection.settimeout(START_TIMEOUT)  # the connection may be reused for the next task
             return connection
     return None
-
-
-def has_supervisor(state: Mapping[str, Any]) -> bool:
-    """Whether the process that holds the task still lives."""
-    return is_alive({**state, "pid": state.get("supervisor", 0), "start": state.get("supervisor_start", 0)})
-
-
-def is_alive(state: Mapping[str, Any]) -> bool:
-    """Whether the recorded main process still runs: same pid, same start time, same boot of the host.
-
-    What a daemon holds has no such process.
-    """
-    boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    return (
-        bool(state)
-        and state.get("boot_id") == boot
-        and start_time(int(state.get("pid", 0))) == state.get("start", 0) != 0
-    )
-
-
-def kill_orphan(folder: Path, cgroups: Sequence[str] = ()) -> None:
-    """Kill a task that lost its supervisor. An unrelated process that has reused the pid is not killed."""
-    kill_cgroup(cgroups)
-    state = read_state(folder)
-    if is_alive(state):
-        for pid in (*descendants(state["pid"]), state["pid"]):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-
-
-def read_exit(folder: Path) -> ExitResult:
-    """The exit that this run directory records, once its supervisor is gone."""
-    try:
-        return exit_result(json.loads((folder / "exit.json").read_text()))
-    except (OSError, ValueError):
-        kill_orphan(folder)
-        return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
-
-
-def exit_result(recorded: Mapping[str, Any]) -> ExitResult:
-    """Decode a supervisor's exit record."""
-    return ExitResult(
-        exit_code=recorded["exit_code"],
-        signal=recorded["signal"],
-        oom_killed=recorded.get("oom_killed", False),
-        lost_output=recorded.get("lost_output", 0),
-        error=recorded.get("error", ""),
-    )
 
 
 @final
@@ -409,7 +354,8 @@ class _Watcher:
         self._results: dict[str, ExitResult] = {}
         self._callbacks: dict[str, list[OnExit]] = {}
         self._watched: set[str] = set()
-        self._wake_read, self._wake_write = os.pipe()
+        self._is_closed = False
+        self._wake_read, self._wake_write = socket.socketpair()
         self._selector.register(self._wake_read, selectors.EVENT_READ, None)
         self._thread = threading.Thread(target=self._run, name="supervisors", daemon=True)
         self._thread.start()
@@ -418,7 +364,12 @@ class _Watcher:
         with self._lock:
             self._watched.add(folder)
             self._results.pop(folder, None)
+        self._register(connection, folder)
+
+    def _register(self, connection: socket.socket, folder: str) -> None:
         self._selector.register(connection, selectors.EVENT_READ, folder)
+        if WINDOWS:  # unlike epoll and kqueue, a running `select` does not see a new socket
+            self._wake_write.send(b"x")
 
     def on_exit(self, folder: str, callback: OnExit) -> None:
         with self._lock:
@@ -433,20 +384,21 @@ class _Watcher:
             self._results.pop(folder, None)
 
     def close(self) -> None:
-        os.write(self._wake_write, b"x")
+        self._is_closed = True
+        self._wake_write.send(b"x")
         self._thread.join()
         for key in list(self._selector.get_map().values()):
             if isinstance(key.fileobj, socket.socket):
                 key.fileobj.close()
         self._selector.close()
-        os.close(self._wake_read)
-        os.close(self._wake_write)
+        self._wake_write.close()
 
     def _run(self) -> None:
-        while True:
+        while not self._is_closed:
             for key, _ in self._selector.select():
                 if key.data is None:
-                    return
+                    self._wake_read.recv(4096)
+                    continue
                 assert isinstance(key.fileobj, socket.socket)
                 self._selector.unregister(key.fileobj)
                 if (result := self._take_result(key.fileobj)) is not None:
@@ -461,8 +413,8 @@ class _Watcher:
             self._ended(folder, read_exit(Path(folder)))
             return
         try:
-            self._selector.register(connection, selectors.EVENT_READ, folder)
-        except ValueError:  # the watcher was closed meanwhile
+            self._register(connection, folder)
+        except (OSError, ValueError):  # the watcher was closed meanwhile
             connection.close()
 
     def _take_result(self, connection: socket.socket) -> ExitResult | None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
@@ -15,6 +14,7 @@ from msgspec.structs import replace
 from orch.interfaces import ExecSession, TaskUsage
 from orch.model.codec import to_json
 from orch.model.errors import DriverError, NotFound, OrchError, SystemFailure, UserError
+from orch.platform import disk
 from orch.runtime.client import Client
 from orch.runtime.describe import DEFAULT_META
 from orch.runtime.gpu.stats import DeviceStats, device_ids
@@ -220,8 +220,8 @@ def _core(number: int, times: CoreUsage) -> dict[str, Any]:
 
 
 def _disk(device: str, directory: str) -> dict[str, Any]:
-    found, inodes = psutil.disk_usage(directory), os.statvfs(directory)
-    inodes_percent = (1 - inodes.f_ffree / inodes.f_files) * 100 if inodes.f_files else 0.0  # btrfs has no limit
+    found, (inodes, free) = psutil.disk_usage(directory), disk.inodes(directory)
+    inodes_percent = (1 - free / inodes) * 100 if inodes else 0.0
     return {
         "Device": device, "Mountpoint": directory, "Size": found.total, "Used": found.used, "Available": found.free,
         "UsedPercent": found.percent, "InodesUsedPercent": inodes_percent,

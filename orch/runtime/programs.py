@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import subprocess
 from collections.abc import Mapping, Sequence
+
+from orch.platform import processes
 
 
 def run_program(
@@ -22,11 +22,11 @@ def run_program(
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        process_group=0,
+        start_new_session=True,
     ) as process:
         try:
             output, complaint = process.communicate(given, timeout=timeout)
         except subprocess.TimeoutExpired:
-            os.killpg(process.pid, signal.SIGKILL)
+            processes.kill_group(process.pid)
             raise
     return subprocess.CompletedProcess(command, process.returncode, output, complaint)

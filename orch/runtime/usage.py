@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import os
 import threading
 import time
+from collections import defaultdict
 from typing import Final, NamedTuple, final
 
 import psutil
 
 from orch.interfaces import TaskUsage
-from orch.runtime.supervisor.kill import descendants
+from orch.platform import processes
 
-TICK_NS: Final = 1_000_000_000 // os.sysconf("SC_CLK_TCK")
 MIN_WINDOW_NS: Final = 500_000_000
 """Percentages cover at least this long. The kernel counts CPU time in ticks, so a shorter window gives noise."""
 FIRST_WINDOW_SECONDS: Final = 0.1
@@ -26,15 +25,6 @@ class CpuTime(NamedTuple):
     system: float = 0
 
 
-class _Process(NamedTuple):
-    user_ns: int
-    system_ns: int
-    rss: int
-    file_rss: int
-    peak_rss: int
-    swap: int
-
-
 @final
 class Meter:
     """Measures process trees, and keeps the last sample of each task to compute CPU percentages."""
@@ -46,7 +36,7 @@ class Meter:
 
     def measure(self, task_id: str, pid: int, now: int) -> TaskUsage:
         """The usage of a process and its descendants."""
-        found = [one for one in map(_read, (pid, *descendants(pid))) if one is not None]
+        found = [one for one in map(processes.usage, (pid, *processes.descendants(pid))) if one is not None]
         user, system = sum(one.user_ns for one in found), sum(one.system_ns for one in found)
         rss = sum(one.rss for one in found)
         percent = self.percent(task_id, CpuTime(user + system, user, system), now)
@@ -82,23 +72,6 @@ class Meter:
         with self._lock:
             self._last.pop(task_id, None)
             self._peaks.pop(task_id, None)
-
-
-def _read(pid: int) -> _Process | None:
-    """One process. Its CPU time includes the children that it has reaped, so a child's exit loses nothing."""
-    try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            fields = file.read().rpartition(b")")[2].split()
-        with open(f"/proc/{pid}/status", "rb") as file:
-            sizes = {line.split(b":")[0]: line for line in file if line.startswith((b"Vm", b"Rss"))}
-    except OSError:
-        return None
-    user, system, children_user, children_system = (int(field) * TICK_NS for field in fields[11:15])
-    memory = (int(sizes[key].split()[1]) << 10 if key in sizes else 0 for key in _MEMORY_KEYS)
-    return _Process(user + children_user, system + children_system, *memory)
-
-
-_MEMORY_KEYS: Final = (b"VmRSS", b"RssFile", b"VmHWM", b"VmSwap")
 
 
 @final
@@ -162,11 +135,13 @@ class HostCpu:
 
 
 def _core_times() -> list[tuple[float, ...]]:
-    """For each core: all time, then the fields of `CoreUsage`. The kernel counts guest time as user time too."""
-    return [
-        (sum(one) - one.guest - one.guest_nice, one.user + one.nice, one.system, one.idle + one.iowait)
-        for one in psutil.cpu_times(percpu=True)
-    ]
+    """For each core: all time, then the fields of `CoreUsage`. Guest and interrupt times are also in other fields."""
+    found: list[tuple[float, ...]] = []
+    for core in psutil.cpu_times(percpu=True):
+        times: dict[str, float] = defaultdict(float, core._asdict())  # the fields differ between systems
+        whole = sum(core) - times["guest"] - times["guest_nice"] - times["interrupt"] - times["dpc"]
+        found.append((whole, times["user"] + times["nice"], times["system"], times["idle"] + times["iowait"]))
+    return found
 
 
 def _shares(new: tuple[float, ...], old: tuple[float, ...]) -> CoreUsage:

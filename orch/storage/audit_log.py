@@ -14,6 +14,7 @@ from typing import Any, Final, final
 
 from orch.model.errors import StorageError
 from orch.model.values import SECOND
+from orch.platform import disk
 
 log: Final = logging.getLogger("orch.audit")
 
@@ -75,7 +76,7 @@ class AuditLog:
         if line and size and size + len(line) > self._rotate_bytes:
             self._rotate()
             size = 0
-        descriptor = os.open(self.path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        descriptor = disk.open_file(self.path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
         try:
             if line and os.write(descriptor, line) < len(line):
                 os.ftruncate(descriptor, size)  # a partial line would corrupt the next line

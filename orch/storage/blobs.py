@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Final, final
 
 from orch.model.errors import BadRequest, DiskFull
-from orch.storage.data_dir import disk_error, sync_folder, write_file
+from orch.platform import disk
+from orch.storage.data_dir import disk_error, write_file
 
 JobKey = tuple[str, str]
 
@@ -57,8 +58,8 @@ class BlobStore:
                 if not (directory / OWNER_FILE).exists():
                     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
                     write_file(directory / OWNER_FILE, json.dumps(job).encode())
-                    sync_folder(self._root)
-                    sync_folder(self._root.parent)
+                    disk.sync_directory(self._root)
+                    disk.sync_directory(self._root.parent)
                 usage = self._check_room(job, len(data))
                 write_file(directory / name, data)
                 self._usage[job] = usage

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import os
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import msgspec
 
 from orch.model.errors import DiskFull, StorageError
 from orch.model.record import Record
+from orch.platform import disk
 
 IDENTITY_FILE = "identity.json"
 LOCK_FILE = "lock"
@@ -52,19 +52,19 @@ def lock_folder(folder: Path) -> int:
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
-        lock = os.open(folder / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        lock = disk.open_file(folder / LOCK_FILE, os.O_RDWR | os.O_CREAT)
     except OSError as error:
         raise StorageError(f"cannot use the directory {folder}: {error.strerror}") from error
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        disk.lock(lock, wait=False)
     except OSError as error:
-        owner = os.pread(lock, 32, 0).decode(errors="replace").strip() or "unknown"
+        owner = disk.read_at(lock, 32, 0).decode(errors="replace").strip() or "unknown"
         os.close(lock)
         raise StorageError(
             f"the directory {folder} is in use by process {owner}: stop that process, or use another directory"
         ) from error
     os.ftruncate(lock, 0)
-    os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+    disk.write_at(lock, f"{os.getpid()}\n".encode(), 0)
     return lock
 
 
@@ -107,18 +107,9 @@ def write_file(path: Path, data: bytes) -> None:
     with beside.open("wb") as file:
         file.write(data)
         file.flush()
-        os.fsync(file.fileno())
-    beside.rename(path)
-    sync_folder(path.parent)
-
-
-def sync_folder(folder: Path) -> None:
-    """Make created, renamed and deleted entries of the directory durable."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        disk.sync(file.fileno())
+    beside.replace(path)
+    disk.sync_directory(path.parent)
 
 
 def disk_error(what: str, error: OSError) -> StorageError:

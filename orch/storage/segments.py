@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from orch.model.errors import DiskFull, StorageError
-from orch.storage.data_dir import disk_error, sync_folder
+from orch.platform import disk
+from orch.storage.data_dir import disk_error
 from orch.storage.frames import Damage, Frames, read_frames
 
 MAGIC: Final = b"orch log 1\n\x00\x00\x00\x00\x00"
@@ -78,12 +79,12 @@ def allocate(path: Path, size: int) -> None:
     beside = path.with_name(path.name + ".tmp")
     try:
         with beside.open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, size)
+            disk.preallocate(file.fileno(), size)
             file.write(MAGIC)
             file.flush()
-            os.fsync(file.fileno())
-        beside.rename(path)
-        sync_folder(path.parent)
+            disk.sync(file.fileno())
+        beside.replace(path)
+        disk.sync_directory(path.parent)
     except OSError as error:
         beside.unlink(missing_ok=True)
         raise disk_error(f"cannot allocate another {size >> 20} MiB of log in {path.parent}", error) from error
@@ -102,12 +103,12 @@ def allocate_some(path: Path, size: int, *, least: int) -> None:
 
 def clear_after(path: Path, end: int) -> None:
     """Durably zero everything after `end`."""
-    descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+    descriptor = disk.open_file(path, os.O_RDWR)
     try:
         size = os.fstat(descriptor).st_size
         os.ftruncate(descriptor, end)
-        os.posix_fallocate(descriptor, 0, size)
-        os.fsync(descriptor)
+        disk.preallocate(descriptor, size)
+        disk.sync(descriptor)
     finally:
         os.close(descriptor)
 
@@ -135,8 +136,8 @@ class SegmentWriter:
         view = memoryview(data)
         written = 0
         while written < len(view):
-            written += os.pwrite(self._file, view[written:], self._offset + written)
-        os.fdatasync(self._file)
+            written += disk.write_at(self._file, view[written:], self._offset + written)
+        disk.sync_data(self._file)
         self._offset += len(data)
         self._current = self._current._replace(last_index=max(self._current.last_index, last_index))
 
@@ -150,16 +151,16 @@ class SegmentWriter:
         if not spare.exists() or spare.stat().st_size < needed:
             allocate_some(spare, max(self._segment_bytes, needed), least=max(self._least_bytes, needed))
         os.ftruncate(self._file, self._offset)
-        os.fsync(self._file)
-        spare.rename(segment_path(self._folder, number))
-        sync_folder(self._folder)
+        disk.sync(self._file)
+        spare.replace(segment_path(self._folder, number))
+        disk.sync_directory(self._folder)
         os.close(self._file)
         self._closed.append(self._current)
         self._open(Segment(segment_path(self._folder, number), number), len(MAGIC))
 
     def _open(self, segment: Segment, offset: int) -> None:
         self._current = segment
-        self._file = os.open(segment.path, os.O_RDWR | os.O_CLOEXEC)
+        self._file = disk.open_file(segment.path, os.O_RDWR)
         self._offset = offset
         self._size = os.fstat(self._file).st_size
         self.has_spare()
@@ -183,7 +184,7 @@ class SegmentWriter:
             self._closed.pop(0).path.unlink(missing_ok=True)
             gone += 1
         if gone:
-            sync_folder(self._folder)
+            disk.sync_directory(self._folder)
         return gone
 
     def close(self) -> None:

@@ -14,8 +14,9 @@ import msgspec
 import zstandard
 
 from orch.model.errors import StorageError
+from orch.platform import disk
 from orch.raft.messages import SnapshotMeta
-from orch.storage.data_dir import disk_error, sync_folder
+from orch.storage.data_dir import disk_error
 
 MAGIC: Final = b"orch snapshot 1\n"
 CHUNK: Final = 1 << 20
@@ -66,8 +67,8 @@ class SnapshotStore:
         except StorageError:
             beside.unlink()
             raise
-        beside.rename(self._path(meta.index))
-        sync_folder(self._folder)
+        beside.replace(self._path(meta.index))
+        disk.sync_directory(self._folder)
         return meta
 
     def indexes(self) -> tuple[int, ...]:
@@ -112,10 +113,10 @@ class SnapshotStore:
                 for chunk in chunks:
                     file.write(chunk)
                 file.flush()
-                os.fsync(file.fileno())
+                disk.sync(file.fileno())
                 size = file.tell()
-            beside.rename(path)
-            sync_folder(self._folder)
+            beside.replace(path)
+            disk.sync_directory(self._folder)
         except OSError as error:
             beside.unlink(missing_ok=True)
             raise disk_error(f"cannot save a snapshot in {self._folder}", error) from error

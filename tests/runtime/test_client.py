@@ -19,8 +19,8 @@ from orch.model.bundle import NodeAllocs
 from orch.model.errors import OrchError
 from orch.model.job import Job
 from orch.model.snappy import wrap
-from orch.runtime.executor import is_alive, read_state
 from orch.runtime.operations import Operations
+from orch.runtime.run_directory import is_alive, read_state
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 

@@ -15,7 +15,8 @@ import pytest
 
 from orch.lifecycle.restart import ExitResult
 from orch.model.errors import DriverError
-from orch.runtime.executor import Supervisors, is_alive, read_state
+from orch.runtime.executor import Supervisors
+from orch.runtime.run_directory import is_alive, read_state
 from orch.runtime.supervisor import wire
 from orch.runtime.supervisor.kill import start_time
 from tests.support.wait import wait_until
@@ -197,7 +198,7 @@ def test_a_connection_that_a_busy_host_gave_up_is_not_the_end_of_a_task(
         exits: queue.SimpleQueue[ExitResult] = queue.SimpleQueue()
         later.watch("t1", exits.put)
         for connection in list(later._watcher._selector.get_map().values()):  # now one that breaks without a word
-            if isinstance(connection.fileobj, socket.socket):
+            if connection.data is not None and isinstance(connection.fileobj, socket.socket):
                 connection.fileobj.shutdown(socket.SHUT_RDWR)
         later.signal("t1", 0)
         assert start_time(started["pid"]) == started["start"] and exits.empty()

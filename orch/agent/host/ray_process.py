@@ -28,6 +28,7 @@ from orch.actors.supervisor import HOST_RESOURCE
 from orch.agent.host.election import Head
 from orch.agent.host.settings import AgentSettings
 from orch.agent.own_ray import RAY_ENVIRONMENT, private_home
+from orch.platform import LINUX
 
 SESSION_FILE: Final = "session.pid"
 START_SECONDS: Final = 180.0
@@ -62,8 +63,8 @@ def ray_environment(settings: AgentSettings) -> dict[str, str]:
 def spawn(
     command: Sequence[str], environment: Mapping[str, str], directory: Path, log: Path
 ) -> subprocess.Popen[bytes]:
-    """Start a child in its own session. The kernel terminates the child if the agent dies."""
-    prctl = ctypes.CDLL(None).prctl
+    """Start a child in its own session. Linux terminates the child if the agent dies."""
+    prctl = ctypes.CDLL(None).prctl if LINUX else None
     with log.open("wb") as output:
         return subprocess.Popen(
             command,
@@ -73,7 +74,7 @@ def spawn(
             stdout=output,
             stderr=output,
             start_new_session=True,
-            preexec_fn=lambda: prctl(_PR_SET_PDEATHSIG, int(signal.SIGTERM)),
+            preexec_fn=(lambda: prctl(_PR_SET_PDEATHSIG, int(signal.SIGTERM))) if prctl else None,
         )
 
 

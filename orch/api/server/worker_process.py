@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import resource
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
@@ -27,6 +26,7 @@ from orch.model.node import NodePool
 from orch.model.record import Record
 from orch.model.security import Namespace
 from orch.model.service import Identity
+from orch.platform import LINUX, processes
 from orch.spec.load import parse_api
 from orch.spec.prepare import PreparedJob, prepare
 from orch.spec.settings import ServerSettings
@@ -74,7 +74,7 @@ async def work_apart(task: str, request: Record) -> bytes:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
             cwd="/",
-            env={"LC_CTYPE": "C.UTF-8", "PYTHONPATH": str(package)},
+            env={**processes.clean_environment(), "PYTHONPATH": str(package)},
         )
         try:
             answer, _ = await process.communicate(pack(request))
@@ -138,9 +138,13 @@ def _validate(request: ValidateRequest) -> dict[str, Any]:
 
 
 def _main(task: str) -> int:
-    os.nice(POLITE)
-    resource.setrlimit(resource.RLIMIT_CPU, (SECONDS, SECONDS))
-    resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
+    if sys.platform != "win32":
+        import resource
+
+        os.nice(POLITE)
+        resource.setrlimit(resource.RLIMIT_CPU, (SECONDS, SECONDS))
+        if LINUX:  # macOS rejects a limit below the address space that its shared libraries reserve
+            resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))
     data = sys.stdin.buffer.read()
     tasks: Mapping[str, Callable[[], Any]] = {
         "parse": lambda: parse(unpack(data, ParseRequest)),

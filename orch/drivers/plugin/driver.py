@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import contextlib
 import os
+import stat
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -33,6 +35,8 @@ from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesFolder
+
+assert sys.platform == "linux"
 
 HEALTHY, UNDETECTED = 2, 0
 SUCCESS, RETRY = 0, 1
@@ -244,8 +248,8 @@ def _collector(task_id: str) -> str:
 def _wake_reader(pipe: Path) -> None:
     """Unblock a reader that waits for a writer."""
     with contextlib.suppress(OSError, EscapesFolder), Confined(pipe.parents[1], follow=False).open(pipe) as opened:
-        if Path(opened.path).is_fifo():
-            os.close(os.open(opened.path, os.O_WRONLY | os.O_NONBLOCK))
+        if stat.S_ISFIFO(opened.handle.stat().st_mode):
+            os.close(opened.handle.reopen(os.O_WRONLY | os.O_NONBLOCK))
 
 
 def _moment(seconds: float) -> dict[str, int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +19,8 @@ from orch.lang.hcl import Diagnostics, Scope, parse_hcl
 from orch.model.errors import OrchError
 from orch.runtime.executor import Supervisors
 from orch.spec.free_maps import read_free
+
+assert sys.platform == "linux"
 
 DRIVER_TYPE: Final = 2
 log: Final = logging.getLogger("orch.drivers")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import re
-import signal
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,7 +18,9 @@ from orch.drivers.plugin import schema
 from orch.drivers.plugin.config import complete, read_fields
 from orch.drivers.schema import check_config
 from orch.model.errors import DriverError
-from orch.runtime.executor import SYSTEM_PATH, Supervisors, is_alive, read_state
+from orch.platform import processes
+from orch.runtime.executor import SYSTEM_PATH, Supervisors
+from orch.runtime.run_directory import is_alive, read_state
 
 COOKIE: Final = "e4327c2e01eabfd75a8a67adb114fb34a757d57eee7728d857a8cec6e91a7255"
 """The handshake cookie that keeps a plugin from being started by accident. Not a secret."""
@@ -173,7 +174,7 @@ class PluginProcess:
     def _end(self) -> None:
         """Terminate the plugin, but not its tasks, and remove its files."""
         with contextlib.suppress(DriverError):  # the plugin has exited
-            self._supervisors.signal(self._id, signal.SIGKILL)
+            self._supervisors.signal(self._id, processes.KILL)
             self._supervisors.wait(self._id, CALL_TIMEOUT)
         self._supervisors.destroy(self._id)
         if greeting := self._greeting():

@@ -11,14 +11,23 @@ import sys
 from functools import cache
 from typing import Final
 
-from orch.platform.posix.signals import KILL, SIGNALS, SYSTEM_PATH, clean_environment, kill, kill_group, stop_and_kill
+from orch.platform.posix.signals import (
+    KILL,
+    SIGNALS,
+    SYSTEM_PATH,
+    TASK_ENVIRONMENT,
+    clean_environment,
+    kill,
+    kill_group,
+    stop_and_kill,
+)
 from orch.platform.types import ProcessUsage
 
 assert sys.platform == "linux"
 
 __all__ = [
-    "KILL", "SIGNALS", "SYSTEM_PATH", "boot_id", "clean_environment", "descendants", "kill", "kill_group", "kill_tree",
-    "start_time", "usage",
+    "KILL", "SIGNALS", "SYSTEM_PATH", "TASK_ENVIRONMENT", "boot_id", "clean_environment", "descendants", "kill",
+    "kill_group", "kill_tree", "start_time", "usage",
 ]  # fmt: skip
 
 TICK_NS: Final = 1_000_000_000 // os.sysconf("SC_CLK_TCK")

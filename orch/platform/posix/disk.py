@@ -8,7 +8,7 @@ import os
 import sys
 from typing import Final
 
-from orch.platform import LINUX
+from orch.platform.system import LINUX
 from orch.platform.types import StrPath
 
 assert sys.platform != "win32"
@@ -78,6 +78,6 @@ def write_at(descriptor: int, data: bytes | memoryview, offset: int) -> int:
 
 
 def inodes(path: StrPath) -> tuple[int, int]:
-    """The total and the available inodes of a file system; (0, 0) if it has no such limit."""
+    """The total and the free inodes of a file system; (0, 0) if it has no such limit."""
     found = os.statvfs(path)
-    return found.f_files, found.f_favail
+    return found.f_files, found.f_ffree

@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import sys
 
-from orch.platform.posix.signals import KILL, SIGNALS, SYSTEM_PATH, clean_environment, kill, kill_group, stop_and_kill
+from orch.platform.posix.signals import (
+    KILL,
+    SIGNALS,
+    SYSTEM_PATH,
+    TASK_ENVIRONMENT,
+    clean_environment,
+    kill,
+    kill_group,
+    stop_and_kill,
+)
 from orch.platform.process_table import descendants, start_time, usage
 
 assert sys.platform != "win32"
 
 __all__ = [
-    "KILL", "SIGNALS", "SYSTEM_PATH", "boot_id", "clean_environment", "descendants", "kill", "kill_group", "kill_tree",
-    "start_time", "usage",
+    "KILL", "SIGNALS", "SYSTEM_PATH", "TASK_ENVIRONMENT", "boot_id", "clean_environment", "descendants", "kill",
+    "kill_group", "kill_tree", "start_time", "usage",
 ]  # fmt: skip
 
 

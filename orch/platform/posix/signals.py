@@ -9,17 +9,22 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
+from orch.platform.system import BACKEND_VARIABLE
+
 assert sys.platform != "win32"
 
 KILL: Final[int] = signal.SIGKILL
 SIGNALS: Final[Mapping[str, int]] = {name: known.value for name, known in signal.Signals.__members__.items()}
 """The signals that a task can be sent, by name."""
 SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+TASK_ENVIRONMENT: Final[Mapping[str, str]] = {}
+"""The variables without which programs fail on this OS."""
 
 
 def clean_environment() -> dict[str, str]:
-    """The least environment in which a program runs."""
-    return {"PATH": SYSTEM_PATH, "LC_CTYPE": "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"}
+    """The smallest environment in which a helper process of orch runs."""
+    backend = {name: os.environ[name] for name in (BACKEND_VARIABLE,) if name in os.environ}
+    return {"PATH": SYSTEM_PATH, "LC_CTYPE": "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8", **backend}
 
 
 def kill(pids: Iterable[int], number: int = KILL) -> None:
@@ -30,7 +35,7 @@ def kill(pids: Iterable[int], number: int = KILL) -> None:
 
 
 def kill_group(pid: int) -> None:
-    """Kill a child that was started with `start_new_session`, and the processes of its group."""
+    """Kill the leader of a process group, such as a child started with `start_new_session`, and its group."""
     kill([-pid])
 
 

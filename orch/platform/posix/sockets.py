@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from orch.platform import LINUX
+from orch.platform.system import LINUX
 
 assert sys.platform != "win32"
 
@@ -22,6 +22,8 @@ MAX_PATH: Final = 107 if LINUX else 103
 MAX_FILES: Final = 8
 BACKLOG: Final = 1024
 RETRY_DELAY: Final = 0.005
+REUSE_ADDRESS: Final[bool] = True
+"""Whether SO_REUSEADDR only ignores closed connections. On Windows it also takes a port that is in use."""
 
 
 def listen(path: str) -> socket.socket:

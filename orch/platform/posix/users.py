@@ -32,13 +32,19 @@ def find(user: str) -> User | None:
 
 def groups(user: User) -> list[int]:
     """All groups of an account."""
-    return os.getgrouplist(user.name, user.gid)
+    found = os.getgrouplist(user.name, user.gid)
+    return found[:16] if sys.platform == "darwin" else found  # macOS rejects a longer list
 
 
 def give(file: int | StrPath, owner: Owner | None, *, dir_fd: int | None = None) -> None:
     """Change the owner of an open file or of a path, if this process is root. A symlink is not followed."""
     if owner is not None and is_root():
         os.chown(file, *owner, dir_fd=dir_fd, follow_symlinks=isinstance(file, int))
+
+
+def make_private(path: StrPath) -> None:
+    """Close a directory to all other users."""
+    os.chmod(path, 0o700)  # noqa: PTH101
 
 
 def set_mode(descriptor: int, mode: int) -> None:

@@ -11,7 +11,6 @@ from orch.runtime.alloc_hooks.base import AllocHook
 from orch.runtime.consul.forwarder import Connect, forward
 from orch.runtime.fs.confined import Confined
 from orch.runtime.networking.network import HOST_MODES, wanted_network
-from orch.runtime.supervisor import wire
 
 HTTP_SOCKET: Final = "consul_http.sock"
 GRPC_SOCKET: Final = "consul_grpc.sock"
@@ -49,10 +48,7 @@ class ConsulSocketsHook(AllocHook):
         sockets: dict[str, Connect] = {HTTP_SOCKET: consul.open_stream, GRPC_SOCKET: grpc}
         files = Confined(self.context.folders.root, follow=False)
         for name, connect in sockets.items():
-            with files.directory("alloc/tmp") as directory:
-                listener = wire.listen(f"/proc/self/fd/{directory}/{name}")
-            self._stops += (forward(listener, connect),)
-            files.chmod(f"alloc/tmp/{name}", 0o666)
+            self._stops += (forward(files.listen(f"alloc/tmp/{name}"), connect),)
 
     def postrun(self) -> None:
         """Stop listening."""

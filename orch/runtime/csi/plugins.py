@@ -11,7 +11,6 @@ The second directory belongs to no allocation, so a plugin's next task finds the
 from __future__ import annotations
 
 import logging
-import os
 import shutil
 import threading
 import time
@@ -28,6 +27,7 @@ from orch.model.csi import StorageFacts
 from orch.model.errors import DriverError, NotFound, OrchError, SystemFailure
 from orch.model.job import CSIPluginConfig, Task
 from orch.model.volume import CSIInfo
+from orch.platform import LINUX, users
 from orch.runtime.fs import mounts
 
 log: Final = logging.getLogger("orch.runtime")
@@ -110,11 +110,13 @@ class StoragePlugins:
         config = task.csi_plugin_config
         if config is None:
             return
+        if not LINUX:
+            raise DriverError("CSI plugins need a Linux node; add a constraint on ${attr.kernel.name}")
         sockets, base = self._socket(alloc_id, task.name).parent, self.base(config.id)
         self._named[_key(alloc_id, task.name)] = config.id
         try:
             sockets.mkdir(parents=True, exist_ok=True, mode=0o711)
-            os.chown(sockets, *owner)
+            users.give(sockets, owner)
             (sockets / SOCKET).unlink(missing_ok=True)
             base.mkdir(parents=True, exist_ok=True)
             if has_own_root:

@@ -32,6 +32,7 @@ from orch.model.csi import Places, VolumeGrant
 from orch.model.errors import Conflict, DriverError, OrchError, SystemFailure, Timeout
 from orch.model.job import TaskGroup
 from orch.model.record import Record
+from orch.platform import processes
 from orch.runtime.csi.plugins import NODE, RunningPlugin, StoragePlugins
 
 log: Final = logging.getLogger("orch.runtime")
@@ -85,7 +86,7 @@ class StorageVolumes:
         self._known = store.read(KIND, MountedVolume)
         self._lock = threading.Lock()
         self._volume_locks: dict[tuple[str, str], threading.Lock] = {}
-        self._boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        self._boot = processes.boot_id()
 
     # --- the beginning of an allocation ----------------------------------------------------------------------
 

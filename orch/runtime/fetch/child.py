@@ -6,7 +6,6 @@ import contextlib
 import json
 import os
 import select
-import signal
 import subprocess
 import sys
 import threading
@@ -16,10 +15,10 @@ from pathlib import Path
 from typing import IO, Any, Final, final
 
 import orch
+from orch.platform import processes
 from orch.runtime.fetch.source import FetchFailed, Limits
 from orch.spec.artifact_source import ArtifactPlan
 
-PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 POLL: Final = 0.25
 """Seconds between checks for cancellation."""
 MAX_LINE: Final = 1 << 16
@@ -44,8 +43,8 @@ def run_child(
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         cwd="/",
-        env={**environment, "PATH": PATH, "LC_CTYPE": "C.UTF-8", "PYTHONPATH": str(package)},
-        process_group=0,
+        env={**environment, **processes.clean_environment(), "PYTHONPATH": str(package)},
+        start_new_session=True,
     ) as process:
         assert process.stdin is not None and process.stdout is not None
         try:
@@ -54,8 +53,7 @@ def run_child(
                 process.stdin.write(json.dumps(request).encode())
             return _result(process.stdout, limits.seconds, cancelled, _Progress(progress))
         finally:  # nothing may change the download once it is being checked
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
+            processes.kill_group(process.pid)
 
 
 def _result(output: IO[bytes], timeout: float, cancelled: threading.Event, progress: _Progress) -> str:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
-import contextlib
 import os
-import pwd
 import re
 import shlex
 import shutil
@@ -16,12 +14,13 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from orch.platform import processes, users
 from orch.runtime.fetch.source import FetchFailed, Source
 from orch.runtime.fetch.web import Transient, with_retries
 
 OPTIONS: Final = ("ref", "depth", "sshkey")
 KNOWN_HOSTS_VARIABLE: Final = "ORCH_SSH_KNOWN_HOSTS"
-PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+PATH: Final = processes.SYSTEM_PATH
 _TRANSIENT: Final = re.compile(r"error: (429|50[0234])|Failed to connect|Connection (refused|reset|timed)|early EOF")
 _URL: Final = re.compile(r"\b[a-z]+://[^\s']+")
 
@@ -31,8 +30,8 @@ def known_hosts(environment: Mapping[str, str]) -> bytes:
     paths = [environment.get(KNOWN_HOSTS_VARIABLE, "")]
     if not paths[0]:
         paths = ["/etc/ssh/ssh_known_hosts"]
-        with contextlib.suppress(KeyError):
-            paths.append(f"{pwd.getpwuid(os.getuid()).pw_dir}/.ssh/known_hosts")
+        if user := users.find(str(users.current()[0])):
+            paths.append(f"{user.home}/.ssh/known_hosts")
     return b"\n".join(Path(path).read_bytes() for path in paths if os.access(path, os.R_OK))
 
 

@@ -10,20 +10,17 @@ and `private` are closed to other users.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
-import pwd
 import stat
 from collections.abc import Iterable, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Final, final
 
+from orch.platform import handles, users
+from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
 
-LIBC: Final = ctypes.CDLL(None, use_errno=True)
-MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8
-MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 OPEN: Final = 0o777
 PRIVATE: Final = 0o700
 SHARED_FOLDERS: Final = ("data", "logs", "tmp")
@@ -32,11 +29,8 @@ TASK_FOLDERS: Final = ("local", "secrets", "private", "tmp")
 
 @cache
 def _nobody() -> tuple[int, int]:
-    try:
-        found = pwd.getpwnam("nobody")
-    except KeyError:
-        return os.getuid(), os.getgid()
-    return found.pw_uid, found.pw_gid
+    found = users.find("nobody")
+    return (found.uid, found.gid) if found else users.current()
 
 
 @final
@@ -64,7 +58,7 @@ class AllocDir:
         self.root.mkdir(exist_ok=True)
         self.root.chmod(0o755)
         for folder in ("", *SHARED_FOLDERS):
-            _make(f"{self.shared}/{folder}", OPEN, _nobody())
+            _make(f"{self.shared}/{folder}".rstrip("/"), OPEN, _nobody())
 
     def build_task(self, name: str, owner: tuple[int, int] | None) -> None:
         """Create a task's directories. Idempotent.
@@ -73,7 +67,7 @@ class AllocDir:
         root and its users are unknown; then only the agent's user may enter the task directory on the host.
         """
         folder = str(self.task(name))
-        _make(folder, OPEN if owner else PRIVATE, _nobody() if owner else (os.getuid(), os.getgid()))
+        _make(folder, OPEN if owner else PRIVATE, _nobody() if owner else users.current())
         _make(f"{folder}/local", OPEN, _nobody())
         _make(f"{folder}/tmp", 0o1777, _nobody())
         for secret in ("secrets", "private"):
@@ -83,34 +77,23 @@ class AllocDir:
         """Take over the sticky disk of a terminal allocation: the shared `data`, and each task's `local`."""
         for path in ("alloc/data", *(f"{name}/local" for name in tasks)):
             with contextlib.suppress(FileNotFoundError), predecessor.files.parent(path) as (source, name):
-                if stat.S_ISDIR(os.lstat(name, dir_fd=source).st_mode):
+                if stat.S_ISDIR(os.lstat(source.at(name), dir_fd=source.fd).st_mode):
                     self.files.remove(path)
                     with self.files.parent(path, create=True) as (target, _):
-                        os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
+                        os.rename(source.at(name), target.at(name), src_dir_fd=source.fd, dst_dir_fd=target.fd)
 
     def keep_secrets_in_memory(self, name: str, size_mb: int) -> None:
-        """Mount a tmpfs on a task's `secrets` and `private`, if the agent is root. Idempotent. Raises: OSError."""
-        if os.getuid() != 0:
-            return
-        device = self.task(name).stat().st_dev
-        for directory in ("secrets", "private"):
-            path = f"{self.task(name)}/{directory}"
-            handle = os.open(path, os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
-            try:
-                found = os.fstat(handle)
-                options = f"size={size_mb}m,mode={found.st_mode & 0o777:o},uid={found.st_uid},gid={found.st_gid}"
-                flags, target = MS_NOSUID | MS_NODEV | MS_NOEXEC, f"/proc/self/fd/{handle}".encode()
-                if found.st_dev == device and LIBC.mount(b"orch", target, b"tmpfs", flags, options.encode()) != 0:
-                    number = ctypes.get_errno()
-                    raise OSError(number, f"cannot mount a tmpfs on {path}: {os.strerror(number)}")
-            finally:
-                os.close(handle)
+        """Mount a tmpfs on a task's `secrets` and `private`, as root on Linux. Idempotent. Raises: OSError."""
+        if users.is_root():
+            device = self.task(name).stat().st_dev
+            for directory in ("secrets", "private"):
+                mounts.cover_with_memory(f"{self.task(name)}/{directory}", size_mb, device)
 
     def forget_secrets(self, tasks: Iterable[str]) -> None:
         """Unmount the tmpfs of each task's `secrets` and `private`, where there is one. Idempotent."""
         for name in tasks:
             for folder in ("secrets", "private"):
-                LIBC.umount2(f"{self.root}/{name}/{folder}".encode(), MNT_DETACH | UMOUNT_NOFOLLOW)
+                mounts.unmount(f"{self.root}/{name}/{folder}")
 
     def destroy(self) -> None:
         """Remove the allocation directory. A volume that is still mounted inside keeps its data."""
@@ -122,14 +105,10 @@ class AllocDir:
 def _make(path: str, mode: int, owner: tuple[int, int]) -> None:
     """Create a directory whose parent tasks cannot replace. Plain `os` calls: a task start needs nine directories.
 
-    A task may replace the directory itself with a symlink, so owner and mode are set through a descriptor.
+    A task may replace the directory itself with a symlink, so owner and mode are set through a handle.
     """
     with contextlib.suppress(FileExistsError):
         os.mkdir(path, mode)  # noqa: PTH102
-    handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
-    try:
-        if os.getuid() == 0:
-            os.fchown(handle, *owner)
-        os.fchmod(handle, mode)
-    finally:
-        os.close(handle)
+    with handles.Handle.directory(path, follow=False) as directory:
+        directory.chown(owner)
+        directory.chmod(mode)

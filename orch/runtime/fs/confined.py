@@ -1,8 +1,8 @@
 """File access inside a directory whose contents a task controls.
 
 The agent runs as root, and a task can replace any component of a path with a symlink at any moment. `Confined`
-therefore never gives the kernel a path of several components. It opens each component relative to the descriptor of
-its parent with O_NOFOLLOW, expands symlinks itself, and resolves `..` from its own stack of descriptors.
+therefore never gives the kernel a path of several components. It opens each component relative to the handle of
+its parent without following a symlink, expands symlinks itself, and resolves `..` from its own stack of handles.
 """
 
 from __future__ import annotations
@@ -11,23 +11,26 @@ import contextlib
 import errno
 import os
 import shutil
+import socket
 import stat
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import IO, Final, NamedTuple, final
 
 from orch.model.errors import OrchError
+from orch.platform import WINDOWS, handles, users
+from orch.platform.types import Owner as Owner
+from orch.platform.types import StrPath as StrPath
 
 MAX_LINKS: Final = 40
 MAX_DEPTH: Final = 64
 """Directories that `remove` keeps open at once."""
 MAX_READ: Final = 64 * 1024 * 1024
 """Default limit of `read_bytes`: a task can create a file that is larger than the node's memory."""
-_LOOK: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
-_LIST: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_NEW: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
-StrPath = str | os.PathLike[str]
-Owner = tuple[int, int]
+Entry = tuple[handles.Handle, str]
+"""A directory, and a name in it."""
 
 
 class EscapesFolder(OrchError):
@@ -38,15 +41,10 @@ class EscapesFolder(OrchError):
 
 
 class Opened(NamedTuple):
-    """An O_PATH descriptor, and the file's real location as components relative to the root."""
+    """A file's handle, and its real location as components relative to the root."""
 
-    fd: int
+    handle: handles.Handle
     parts: tuple[str, ...]
-
-    @property
-    def path(self) -> str:
-        """A name that refers to this file for as long as the descriptor is open, whatever the task renames."""
-        return f"/proc/self/fd/{self.fd}"
 
 
 @final
@@ -58,7 +56,7 @@ class Confined:
     """
 
     def __init__(self, root: StrPath, *, follow: bool = True) -> None:
-        self.root = os.fspath(root).rstrip("/")
+        self.root = _slashed(root).rstrip("/")
         self._follow = follow
 
     @contextlib.contextmanager
@@ -68,19 +66,14 @@ class Confined:
         try:
             yield found
         finally:
-            os.close(found.fd)
+            found.handle.close()
+
+    def directory(self, path: StrPath, *, create: bool = False, owner: Owner | None = None) -> handles.Handle:
+        """A directory; the caller closes the handle. `create` adds the missing directories, owned by `owner`."""
+        return self._walk([*self._split(path), "."], path, create=create, owner=owner).handle
 
     @contextlib.contextmanager
-    def directory(self, path: StrPath, *, create: bool = False, owner: Owner | None = None) -> Iterator[int]:
-        """A descriptor to use as `dir_fd`. `create` adds the missing directories, which belong to `owner`."""
-        found = self._walk([*self._split(path), "."], path, create=create, owner=owner)
-        try:
-            yield found.fd
-        finally:
-            os.close(found.fd)
-
-    @contextlib.contextmanager
-    def parent(self, path: StrPath, *, create: bool = False, owner: Owner | None = None) -> Iterator[tuple[int, str]]:
+    def parent(self, path: StrPath, *, create: bool = False, owner: Owner | None = None) -> Iterator[Entry]:
         """The directory that contains `path`, and the last component, which is not followed."""
         parts = [part for part in self._split(path) if part not in ("", ".")]
         if not parts or parts[-1] == "..":
@@ -91,7 +84,7 @@ class Confined:
     def stat(self, path: StrPath) -> os.stat_result:
         """The status of the file that `path` leads to."""
         with self.open(path) as found:
-            return os.fstat(found.fd)
+            return found.handle.stat()
 
     def is_file(self, path: StrPath) -> bool:
         """Whether `path` leads to a regular file below the root. Never raises."""
@@ -103,9 +96,9 @@ class Confined:
     def open_regular(self, path: StrPath) -> int:
         """A read-only descriptor of a regular file; the caller closes the descriptor."""
         with self.open(path) as found:
-            if not stat.S_ISREG(os.fstat(found.fd).st_mode):
+            if not stat.S_ISREG(found.handle.stat().st_mode):
                 raise OSError(errno.EINVAL, "not a regular file", os.fspath(path))
-            return os.open(found.path, os.O_RDONLY | os.O_CLOEXEC)
+            return found.handle.reopen(os.O_RDONLY)
 
     def read_bytes(self, path: StrPath, limit: int = MAX_READ) -> bytes:
         """The content of a regular file of at most `limit` bytes."""
@@ -117,26 +110,27 @@ class Confined:
 
     def write(self, path: StrPath, data: str | bytes, *, mode: int = 0o644, owner: Owner | None = None) -> None:
         """Create or replace a file atomically, with its parent directories. A symlink at `path` is replaced."""
-        with self.parent(path, create=True) as (directory, name):
-            draft = f".{name[:100]}.{os.urandom(4).hex()}"
-            handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600, dir_fd=directory)
-            try:
-                with open(handle, "wb") as file:
-                    file.write(data.encode() if isinstance(data, str) else data)
-                    file.flush()
-                    if owner is not None and os.getuid() == 0:
-                        os.fchown(handle, *owner)
-                    os.fchmod(handle, mode)
-                os.rename(draft, name, src_dir_fd=directory, dst_dir_fd=directory)
-            except OSError:
-                with contextlib.suppress(OSError):
-                    os.unlink(draft, dir_fd=directory)
-                raise
+        with self.parent(path, create=True) as (directory, name), _draft(directory, name) as file:
+            file.write(data.encode() if isinstance(data, str) else data)
+            file.flush()
+            users.give(file.fileno(), owner)
+            users.set_mode(file.fileno(), mode)
 
     def chmod(self, path: StrPath, mode: int) -> None:
         """Change the mode of the file that `path` leads to."""
         with self.open(path) as found:
-            Path(found.path).chmod(mode)
+            found.handle.chmod(mode)
+
+    def listen(self, path: StrPath) -> socket.socket:
+        """Listen on a socket that replaces `path`. Whoever can enter its directory can connect."""
+        with self.parent(path) as (directory, name):
+            listener = directory.listen(name)
+        try:
+            self.chmod(path, 0o666)
+        except (OSError, EscapesFolder):
+            listener.close()
+            raise
+        return listener
 
     def move_in(self, source: StrPath, path: StrPath) -> None:
         """Move a file or tree that no task can reach to `path`; across file systems it is copied.
@@ -157,20 +151,20 @@ class Confined:
             _remove(directory, name)
 
     def _split(self, path: StrPath) -> list[str]:
-        text = os.fspath(path)
+        text = _slashed(path)
         if "\0" in text:
             raise OSError(errno.EINVAL, "the path contains a NUL character", text)
-        if not text.startswith("/"):
+        if not _is_absolute(text):
             return text.split("/")
         if not f"{text}/".startswith(f"{self.root}/"):
-            real = os.path.realpath(self.root)
+            real = _slashed(os.path.realpath(self.root))
             if not f"{text}/".startswith(f"{real}/"):
                 raise EscapesFolder
             return text.removeprefix(real).split("/")
         return text.removeprefix(self.root).split("/")
 
     def _walk(self, parts: list[str], path: StrPath, *, create: bool, owner: Owner | None = None) -> Opened:
-        stack = [os.open(self.root or "/", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)]
+        stack = [handles.Handle.directory(self.root or "/")]
         names: list[str] = []
         waiting, links = parts[::-1], 0
 
@@ -178,7 +172,7 @@ class Confined:
             if levels > len(names):
                 raise EscapesFolder
             for _ in range(levels):
-                os.close(stack.pop())
+                stack.pop().close()
                 names.pop()
 
         try:
@@ -189,133 +183,142 @@ class Confined:
                     continue
                 stack.append(_step(stack[-1], name, create=create, owner=owner))
                 names.append(name)
-                mode = os.fstat(stack[-1]).st_mode
-                if stat.S_ISLNK(mode):
+                if stat.S_ISDIR(stack[-1].stat().st_mode):
+                    continue
+                if (target := stack[-1].link_target()) is not None:
                     if not self._follow:
                         raise EscapesFolder(f"{'/'.join(names)} is a symlink, which is not allowed in this path")
                     if (links := links + 1) > MAX_LINKS:
                         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
-                    target = os.readlink("", dir_fd=stack[-1])
-                    go_up(len(names) if target.startswith("/") else 1)
+                    go_up(len(names) if _is_absolute(target) else 1)
                     waiting += self._split(target)[::-1]
-                elif waiting and not stat.S_ISDIR(mode):
+                elif waiting:
                     raise OSError(errno.ENOTDIR, os.strerror(errno.ENOTDIR))
             return Opened(stack.pop(), tuple(names))
         except OSError as error:
             raise OSError(error.errno, error.strerror, os.fspath(path)) from None
         finally:
             for handle in stack:
-                os.close(handle)
+                handle.close()
 
 
-def _step(directory: int, name: str, *, create: bool, owner: Owner | None) -> int:
+def _slashed(path: StrPath) -> str:
+    return os.fspath(path).replace(os.sep, "/")
+
+
+def _is_absolute(path: str) -> bool:
+    return path.startswith("/") or bool(os.path.splitdrive(path)[0])
+
+
+def _step(directory: handles.Handle, name: str, *, create: bool, owner: Owner | None) -> handles.Handle:
     try:
-        return os.open(name, _LOOK, dir_fd=directory)
+        return directory.child(name)
     except FileNotFoundError:
         if not create:
             raise
     with contextlib.suppress(FileExistsError):
-        os.mkdir(name, 0o755, dir_fd=directory)
-        made = os.open(name, _LIST, dir_fd=directory)
-        try:
-            os.fchmod(made, 0o755)  # whatever the agent's umask is
-            if owner is not None and os.getuid() == 0:
-                os.fchown(made, *owner)
-        finally:
-            os.close(made)
-    return os.open(name, _LOOK, dir_fd=directory)
+        os.mkdir(directory.at(name), 0o755, dir_fd=directory.fd)
+        with directory.subdirectory(name) as made:
+            made.chmod(0o755)  # whatever the agent's umask is
+            if owner is not None:
+                made.chown(owner)
+    return directory.child(name)
 
 
-def _move(source: str, directory: int, name: str) -> None:
+@contextlib.contextmanager
+def _draft(directory: handles.Handle, name: str) -> Iterator[IO[bytes]]:
+    """A new file that replaces the entry `name` once the block has succeeded."""
+    draft = f".{name[:100]}.{os.urandom(4).hex()}"
+    descriptor = directory.open(draft, _NEW)
+    try:
+        with open(descriptor, "wb") as file:
+            yield file
+        os.replace(directory.at(draft), directory.at(name), src_dir_fd=directory.fd, dst_dir_fd=directory.fd)
+    except OSError:
+        with contextlib.suppress(OSError):
+            os.unlink(directory.at(draft), dir_fd=directory.fd)
+        raise
+
+
+def _move(source: str, directory: handles.Handle, name: str) -> None:
     found = os.lstat(source)
     if stat.S_ISDIR(found.st_mode):
-        with contextlib.ExitStack() as stack:
-            existing = None
-            with contextlib.suppress(FileNotFoundError, NotADirectoryError):
-                existing = stack.enter_context(_listing(directory, name))
-            if existing is not None:
+        existing = None
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+            existing = directory.subdirectory(name)
+        if existing is not None:
+            with existing:
                 _merge(source, existing)
-                return
+            return
         _remove(directory, name)
     try:
-        os.rename(source, name, dst_dir_fd=directory)
+        os.replace(source, directory.at(name), dst_dir_fd=directory.fd)
     except IsADirectoryError:
         _remove(directory, name)
-        os.rename(source, name, dst_dir_fd=directory)
+        os.replace(source, directory.at(name), dst_dir_fd=directory.fd)
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
         _copy(source, found, directory, name)
 
 
-def _copy(source: str, found: os.stat_result, directory: int, name: str) -> None:
-    def restore_metadata(handle: int) -> None:
-        if os.getuid() == 0:
-            os.fchown(handle, found.st_uid, found.st_gid)
-        os.fchmod(handle, stat.S_IMODE(found.st_mode))
-        os.utime(handle, ns=(found.st_atime_ns, found.st_mtime_ns))
-
+def _copy(source: str, found: os.stat_result, directory: handles.Handle, name: str) -> None:
+    owner, mode = (found.st_uid, found.st_gid), stat.S_IMODE(found.st_mode)
     _remove(directory, name)
     if stat.S_ISLNK(found.st_mode):
-        os.symlink(Path(source).readlink(), name, dir_fd=directory)
-    elif stat.S_ISDIR(found.st_mode):
-        os.mkdir(name, 0o700, dir_fd=directory)
-        with _listing(directory, name) as made:
+        os.symlink(Path(source).readlink(), directory.at(name), dir_fd=directory.fd)
+        return
+    if stat.S_ISDIR(found.st_mode):
+        os.mkdir(directory.at(name), 0o700, dir_fd=directory.fd)
+        with directory.subdirectory(name) as made:
             _merge(source, made)
-            restore_metadata(made)
+            made.chown(owner)
+            made.chmod(mode)
     elif stat.S_ISREG(found.st_mode):
-        draft = f".{name[:100]}.{os.urandom(4).hex()}"
-        handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600, dir_fd=directory)
-        try:
-            with open(handle, "wb") as file, open(source, "rb") as original:
-                shutil.copyfileobj(original, file)
-                file.flush()
-                restore_metadata(handle)
-            os.rename(draft, name, src_dir_fd=directory, dst_dir_fd=directory)
-        finally:
-            _remove(directory, draft)
+        with _draft(directory, name) as file, open(source, "rb") as original:
+            shutil.copyfileobj(original, file)
+            file.flush()
+            users.give(file.fileno(), owner)
+            users.set_mode(file.fileno(), mode)
+    else:
+        return
+    set_times(directory, name, found.st_atime_ns, found.st_mtime_ns)
 
 
-@contextlib.contextmanager
-def _listing(directory: int, name: str) -> Iterator[int]:
-    handle = os.open(name, _LIST, dir_fd=directory)
-    try:
-        yield handle
-    finally:
-        os.close(handle)
+def set_times(directory: handles.Handle, name: str, accessed_ns: int, modified_ns: int) -> None:
+    """Set the times of a directory's entry."""
+    os.utime(directory.at(name), ns=(accessed_ns, modified_ns), dir_fd=directory.fd, follow_symlinks=WINDOWS)
 
 
-def _merge(source: str, directory: int) -> None:
+def _merge(source: str, directory: handles.Handle) -> None:
     for name in os.listdir(source):  # noqa: PTH208
         _move(f"{source}/{name}", directory, name)
 
 
-def _remove(directory: int, name: str) -> None:
+def _remove(directory: handles.Handle, name: str) -> None:
     """Subtrees deeper than MAX_DEPTH are first renamed to the top, so that depth costs no stack or descriptors."""
     waiting = [name]
 
-    def remove(parent: int, entry: str, depth: int) -> None:
+    def remove(parent: handles.Handle, entry: str, depth: int) -> None:
+        path = parent.at(entry)
         try:
-            os.rmdir(entry, dir_fd=parent)  # fails with EBUSY on a mount point, which is then left alone
+            os.rmdir(path, dir_fd=parent.fd)  # fails with EBUSY on a mount point, which is then left alone
         except NotADirectoryError:
-            os.unlink(entry, dir_fd=parent)
+            os.unlink(path, dir_fd=parent.fd)
         except OSError as error:
             if error.errno != errno.ENOTEMPTY:
                 raise
             if depth == MAX_DEPTH:
                 waiting.append(f".remove-{os.urandom(8).hex()}")
-                os.rename(entry, waiting[-1], src_dir_fd=parent, dst_dir_fd=directory)
+                os.rename(path, directory.at(waiting[-1]), src_dir_fd=parent.fd, dst_dir_fd=directory.fd)
                 return
-            inner = os.open(entry, _LIST, dir_fd=parent)
-            try:
-                if os.getuid() != 0:
-                    os.fchmod(inner, 0o700)  # tools such as `go mod` leave read-only directories
-                for child in os.listdir(inner):  # noqa: PTH208
+            with parent.subdirectory(entry) as inner:
+                if not users.is_root():
+                    inner.chmod(0o700)  # tools such as `go mod` leave read-only directories
+                for child in inner.names():
                     with contextlib.suppress(OSError):
                         remove(inner, child, depth + 1)
-            finally:
-                os.close(inner)
-            os.rmdir(entry, dir_fd=parent)
+            os.rmdir(path, dir_fd=parent.fd)
 
     while waiting:
         with contextlib.suppress(OSError):

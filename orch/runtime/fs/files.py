@@ -13,6 +13,7 @@ from typing import Any, Final, final
 
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.record import Record
+from orch.platform import disk, handles
 from orch.runtime.fs.confined import Confined, Opened
 from orch.runtime.fs.confined import EscapesFolder as EscapesFolder
 
@@ -45,26 +46,27 @@ class AllocFiles:
     def list(self, path: str = "/") -> list[FileInfo]:
         """The entries of a directory, sorted by name."""
         with self._opened(path, "open") as opened:
-            if not stat.S_ISDIR(os.fstat(opened.fd).st_mode):
+            if not stat.S_ISDIR(opened.handle.stat().st_mode):
                 raise OrchError(f"open {self._full(path)}: not a directory")
             found = []
-            for entry in sorted(Path(opened.path).iterdir()):
+            directory = opened.handle
+            for name in sorted(directory.names()):
                 with suppress(FileNotFoundError):  # tasks remove files during the listing
-                    found.append(_describe(entry.name, entry.lstat()))
+                    found.append(_describe(name, os.lstat(directory.at(name), dir_fd=directory.fd)))
             return found
 
     def stat(self, path: str) -> FileInfo:
         """One file or directory, with its content type."""
         with self._opened(path, "stat") as opened:
-            found = os.fstat(opened.fd)
+            found = opened.handle.stat()
             name = Path(path).name or "/"
-            return _describe(name, found, _content_type(name, opened.fd, found.st_mode))
+            return _describe(name, found, _content_type(name, opened.handle, found.st_mode))
 
     @contextmanager
     def reading(self, path: str) -> Iterator[int]:
         """A regular file outside the secrets directories, opened for reading."""
         with self._opened(path, "stat") as opened:
-            mode = os.fstat(opened.fd).st_mode
+            mode = opened.handle.stat().st_mode
             parts = opened.parts
             if stat.S_ISDIR(mode):
                 raise UserError(f'file "{path}" is a directory')
@@ -72,7 +74,7 @@ class AllocFiles:
                 raise UserError(f"Reading secret file prohibited: {path}")
             if not stat.S_ISREG(mode):
                 raise UserError(f'file "{path}" is not a regular file')
-            readable = os.open(opened.path, os.O_RDONLY | os.O_CLOEXEC)
+            readable = opened.handle.reopen(os.O_RDONLY)
         try:
             yield readable
         finally:
@@ -84,7 +86,7 @@ class AllocFiles:
             if offset < 0:
                 raise UserError(f"can't seek to offset {offset}: seek {self._full(path)}: invalid argument")
             while limit is None or limit > 0:
-                data = os.pread(handle, READ_SIZE if limit is None else min(limit, READ_SIZE), offset)
+                data = disk.read_at(handle, READ_SIZE if limit is None else min(limit, READ_SIZE), offset)
                 if not data:
                     return
                 yield data
@@ -138,14 +140,14 @@ def go_mode(mode: int) -> str:
     return letters + "".join(letter if mode & 1 << 8 - at else "-" for at, letter in enumerate("rwxrwxrwx"))
 
 
-def _content_type(name: str, handle: int, mode: int) -> str:
+def _content_type(name: str, handle: handles.Handle, mode: int) -> str:
     """From the file name extension, or else from the first bytes."""
     known = mimetypes.guess_type(name)[0]
     if known is not None:
         return f"{known}; charset=utf-8" if known.startswith("text/") else known
     if not stat.S_ISREG(mode):
         return "application/octet-stream"
-    with open(f"/proc/self/fd/{handle}", "rb") as file:
+    with open(handle.reopen(os.O_RDONLY), "rb") as file:
         head = file.read(SNIFFED)
     is_text = all(byte >= 0x20 or byte in _TEXT_CONTROLS for byte in head)
     return "text/plain; charset=utf-8" if is_text else "application/octet-stream"

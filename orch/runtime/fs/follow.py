@@ -9,6 +9,7 @@ from typing import Final, Literal, NamedTuple
 
 from orch.model.errors import NotFound, UserError
 from orch.model.values import MILLISECOND
+from orch.platform import disk
 from orch.runtime.fs.files import AllocFiles
 from orch.runtime.fs.frames import Frame, Framer
 
@@ -37,7 +38,7 @@ def follow_file(
     with files.reading(path) as handle:
         at = _begin(os.fstat(handle).st_size, offset, origin)
         while True:
-            data = os.pread(handle, READ_SIZE, at)
+            data = disk.read_at(handle, READ_SIZE, at)
             if data:
                 yield Piece(path, at, data)
                 at += len(data)
@@ -92,7 +93,7 @@ def follow_logs(
 def _read_log(files: AllocFiles, path: str, at: int) -> Iterator[Piece]:
     try:
         with files.reading(path) as handle:
-            while data := os.pread(handle, READ_SIZE, at):
+            while data := disk.read_at(handle, READ_SIZE, at):
                 yield Piece(path, at, data)
                 at += len(data)
     except NotFound:  # not there yet, or rotated away while we were slow

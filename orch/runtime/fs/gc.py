@@ -6,12 +6,13 @@ Only allocations that the servers know to be terminal are collected; the servers
 from __future__ import annotations
 
 import logging
-import os
+import shutil
 import time
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+from orch.platform import disk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.fs.disk_watch import MIB, used_bytes
@@ -72,11 +73,10 @@ def reason_to_go(limits: Limits, *, count: int, age: int, disk: DiskUse, used: i
 
 def measure_disk(folder: Path) -> DiskUse:
     """The usage of a directory's file system, as seen by unprivileged users."""
-    found = os.statvfs(folder)
-    usable = found.f_blocks - found.f_bfree + found.f_bavail
+    space, (inodes, free) = shutil.disk_usage(folder), disk.inodes(folder)
+    usable = space.used + space.free
     return DiskUse(
-        bytes=100 * (1 - found.f_bavail / usable) if usable else 0.0,
-        inodes=100 * (1 - found.f_ffree / found.f_files) if found.f_files else 0.0,
+        bytes=100 * space.used / usable if usable else 0.0, inodes=100 * (1 - free / inodes) if inodes else 0.0
     )
 
 

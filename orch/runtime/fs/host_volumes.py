@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
@@ -86,7 +87,10 @@ class HostVolumes:
             path.mkdir(parents=True, exist_ok=True)
             self._folder.chmod(0o711)
             path.chmod(mode)
-            os.chown(path, *owner)
+            if sys.platform != "win32":
+                os.chown(path, *owner)
+            elif owner != (-1, -1):
+                raise UserError("uid and gid cannot be set on Windows; remove these parameters")
         except OSError as error:
             raise OrchError(f"cannot create the directory {path}: {error.strerror}") from error
         return str(path)

@@ -18,8 +18,9 @@ from typing import IO, Final, final
 
 from orch.interfaces import Servers
 from orch.model.errors import OrchError, SystemFailure
+from orch.platform import handles, users
 from orch.runtime.fs.alloc_dir import AllocDir
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesFolder, set_times
 
 LOOK_AGAIN: Final = 0.5
 """Seconds between polls for the end of the previous allocation."""
@@ -51,21 +52,43 @@ def pack_disk(output: IO[bytes], root: Path, folders: Sequence[str]) -> None:
     """Write an archive of these directories below `root`. Symlinks are stored, never followed. Raises: OSError."""
     files = Confined(root, follow=False)
     waiting = list(reversed(folders))
+    first_names: dict[tuple[int, int], str] = {}
     with tarfile.open(fileobj=output, mode="w|") as archive:
         while waiting:
             path = waiting.pop()
-            with contextlib.suppress(FileNotFoundError, EscapesFolder), files.parent(path) as (directory, name):
-                member = archive.gettarinfo(f"/proc/self/fd/{directory}/{name}", path)
-                if member is None or (path in folders and not member.isdir()):  # None: a socket
+            with (
+                contextlib.suppress(FileNotFoundError, EscapesFolder),
+                files.parent(path) as (directory, name),
+                directory.child(name) as entry,
+            ):
+                member = _member(path, entry, first_names)
+                if member is None or (path in folders and not member.isdir()):
                     continue
                 if member.isreg():
-                    with open(files.open_regular(path), "rb") as file:
+                    with open(entry.reopen(os.O_RDONLY), "rb") as file:
                         archive.addfile(member, file)
                     continue
                 archive.addfile(member)
                 if member.isdir():
-                    with files.open(path) as opened:
-                        waiting += sorted((f"{path}/{one.name}" for one in Path(opened.path).iterdir()), reverse=True)
+                    waiting += sorted((f"{path}/{one}" for one in entry.names()), reverse=True)
+
+
+def _member(path: str, entry: handles.Handle, first_names: dict[tuple[int, int], str]) -> tarfile.TarInfo | None:
+    """The header of a file; None for a socket, FIFO or device. `first_names` collects the files with hard links."""
+    found, member = entry.stat(), tarfile.TarInfo(path)
+    member.mode, member.mtime = stat.S_IMODE(found.st_mode), found.st_mtime
+    member.uid, member.gid = found.st_uid, found.st_gid
+    if (target := entry.link_target()) is not None:
+        member.type, member.linkname = tarfile.SYMTYPE, target
+    elif stat.S_ISDIR(found.st_mode):
+        member.type = tarfile.DIRTYPE
+    elif not stat.S_ISREG(found.st_mode):
+        return None
+    elif found.st_nlink > 1 and (first := first_names.setdefault((found.st_dev, found.st_ino), path)) != path:
+        member.type, member.linkname = tarfile.LNKTYPE, first
+    else:
+        member.size = found.st_size
+    return member
 
 
 def unpack_disk(data: Iterator[bytes], root: Path, folders: Sequence[str]) -> None:
@@ -90,36 +113,37 @@ def unpack_disk(data: Iterator[bytes], root: Path, folders: Sequence[str]) -> No
     if not pipe.is_complete():
         raise SystemFailure("the archive is truncated")
     for member in reversed(directories):  # last: extraction changes their times, and their modes may forbid it
-        with files.open(member.name) as opened:
-            _restore_metadata(opened.path, member)
+        with files.parent(member.name) as (parent, name), parent.subdirectory(name) as directory:
+            directory.chown((member.uid, member.gid))
+            directory.chmod(stat.S_IMODE(member.mode))
+            _restore_times(parent, name, member)
 
 
 def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, files: Confined) -> None:
     with files.parent(member.name, create=True) as (directory, name):
+        path, owner = directory.at(name), (member.uid, member.gid)
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(name, dir_fd=directory)
+            os.unlink(path, dir_fd=directory.fd)
         if member.issym():
-            os.symlink(member.linkname, name, dir_fd=directory)
-            if os.getuid() == 0:
-                os.chown(name, member.uid, member.gid, dir_fd=directory, follow_symlinks=False)
+            os.symlink(member.linkname, path, dir_fd=directory.fd)
+            users.give(path, owner, dir_fd=directory.fd)
         elif member.islnk():
-            with files.parent(member.linkname) as (source, original):
-                os.link(original, name, src_dir_fd=source, dst_dir_fd=directory, follow_symlinks=False)
+            with files.parent(member.linkname) as (source, first):
+                os.link(source.at(first), path, src_dir_fd=source.fd, dst_dir_fd=directory.fd, follow_symlinks=False)
         else:
-            handle = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600, dir_fd=directory)
             content = archive.extractfile(member)
             assert content is not None
-            with open(handle, "wb") as file:
+            with open(directory.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
                 shutil.copyfileobj(content, file)
                 file.flush()
-                _restore_metadata(handle, member)
+                users.give(file.fileno(), owner)
+                users.set_mode(file.fileno(), stat.S_IMODE(member.mode))
+            _restore_times(directory, name, member)
 
 
-def _restore_metadata(file: int | str, member: tarfile.TarInfo) -> None:
-    if os.getuid() == 0:
-        os.chown(file, member.uid, member.gid)
-    os.chmod(file, stat.S_IMODE(member.mode))  # noqa: PTH101
-    os.utime(file, (member.mtime, member.mtime))
+def _restore_times(directory: handles.Handle, name: str, member: tarfile.TarInfo) -> None:
+    modified = round(member.mtime * 1e9)
+    set_times(directory, name, modified, modified)
 
 
 @final

@@ -1,23 +1,31 @@
-"""Mounts of this host: listing, shared propagation, and bind mounts of descriptors."""
+"""Mounts of this host: listing, shared propagation, and bind mounts of descriptors. Only Linux mounts."""
 
 from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import os
 import re
+import stat
+import sys
+from functools import cache
 from pathlib import Path
 from typing import Final
 
-from orch.runtime.fs.alloc_dir import LIBC, MNT_DETACH, MS_NODEV, MS_NOSUID, UMOUNT_NOFOLLOW
-from orch.runtime.fs.confined import Confined
+from orch.platform import LINUX, handles
+from orch.runtime.fs.confined import Confined, StrPath
 
+MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8
+MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 0x1000, 0x4000, 0x40000, 0x100000
 TABLE: Final = Path("/proc/self/mountinfo")
 
 
 def mount_points(folder: Path) -> tuple[str, ...]:
     """The mount points at or below a directory, bind mounts included, the innermost last."""
+    if not LINUX:
+        return ()
     root = str(folder)
     points = (line.split(" ", 5)[4] for line in TABLE.read_text(errors="surrogateescape").splitlines())
     names = (re.sub(r"\\(\d{3})", lambda found: chr(int(found[1], 8)), point) for point in points)
@@ -36,21 +44,21 @@ def unshare(folder: Path) -> tuple[str, ...]:
     """Undo `share`, unless there are still mounts below the directory. Returns those mounts."""
     inside = tuple(point for point in mount_points(folder) if point != str(folder))
     if not inside:
-        LIBC.umount2(str(folder).encode(), MNT_DETACH | UMOUNT_NOFOLLOW)
+        unmount(folder)
     return inside
 
 
-def pin(source: str, target: Path) -> None:
-    """Bind-mount `source`, the /proc path of a descriptor, on a new `target`. Raises: OSError.
+def pin(source: handles.Handle, target: Path) -> None:
+    """Bind-mount an open file or directory on a new `target`. Raises: OSError.
 
     Another process can then be given `target`, which no renaming of the original redirects.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
-    if Path(source).is_dir():
+    if stat.S_ISDIR(source.stat().st_mode):
         target.mkdir()
     else:
         target.touch()
-    _mount(source.encode(), bytes(target), MS_BIND | MS_REC)
+    _mount(f"/proc/self/fd/{source.fd}".encode(), bytes(target), MS_BIND | MS_REC)
     _mount(None, bytes(target), MS_PRIVATE | MS_REC)
 
 
@@ -68,12 +76,32 @@ def mount_memory(target: Path) -> None:
     _mount(b"orch", bytes(target), MS_NOSUID | MS_NODEV, b"tmpfs", b"mode=700")
 
 
-def unmount(target: Path) -> None:
+def cover_with_memory(path: str, size_mb: int, device: int) -> None:
+    """Mount a tmpfs with the directory's owner and mode on a directory, if that is on `device`. Raises: OSError."""
+    if sys.platform == "linux" and LINUX:
+        with handles.Handle.directory(path, follow=False) as directory:
+            found = directory.stat()
+            options = f"size={size_mb}m,mode={found.st_mode & 0o777:o},uid={found.st_uid},gid={found.st_gid}"
+            flags, target = MS_NOSUID | MS_NODEV | MS_NOEXEC, directory.path.encode()
+            if found.st_dev == device and _libc().mount(b"orch", target, b"tmpfs", flags, options.encode()) != 0:
+                number = ctypes.get_errno()
+                raise OSError(number, f"cannot mount a tmpfs on {path}: {os.strerror(number)}")
+
+
+def unmount(target: StrPath) -> None:
     """Detach the mount at `target`, if there is a mount."""
-    LIBC.umount2(bytes(target), MNT_DETACH | UMOUNT_NOFOLLOW)
+    if LINUX:
+        _libc().umount2(os.fsencode(target), MNT_DETACH | UMOUNT_NOFOLLOW)
 
 
 def _mount(source: bytes | None, target: bytes, flags: int, kind: bytes | None = None, data: bytes = b"") -> None:
-    if LIBC.mount(source, target, kind, flags, data or None) != 0:
+    if _libc().mount(source, target, kind, flags, data or None) != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"cannot mount {target.decode()}: {os.strerror(number)}")
+
+
+@cache
+def _libc() -> ctypes.CDLL:
+    if not LINUX:
+        raise OSError(errno.ENOSYS, "mounts need Linux")
+    return ctypes.CDLL(None, use_errno=True)

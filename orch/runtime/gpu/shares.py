@@ -17,6 +17,7 @@ import psutil
 from orch.interfaces import Device
 from orch.model.alloc import TaskEvent
 from orch.model.errors import OrchError
+from orch.platform import LINUX
 from orch.runtime.alloc_runner import AllocRunner
 
 
@@ -90,6 +91,8 @@ def _belongs(pid: int, main: int, task_id: str) -> bool:
     try:
         if pid == main or main in (parent.pid for parent in psutil.Process(pid).parents()):
             return True
+        if not LINUX:
+            return False
         if Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[3] == str(main):
             return True
         groups = Path(f"/proc/{pid}/cgroup").read_text().splitlines()

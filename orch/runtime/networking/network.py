@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import logging
-import os
 import shlex
 import shutil
 import subprocess
@@ -25,6 +24,7 @@ from orch.model.alloc import Allocation, NetworkStatus
 from orch.model.errors import DriverError
 from orch.model.job import TaskGroup
 from orch.model.resources import AllocatedNetwork, NetworkResource
+from orch.platform import LINUX, users
 from orch.runtime.networking.cni import CONFIG_DIR, INTERFACE, MODE, PLUGIN_DIRS, CniNetworks, PortMap
 from orch.runtime.networking.resolv import Resolver, host_resolver
 
@@ -106,8 +106,8 @@ class Networks:
         if wanted.mode not in ("bridge", "none") and not wanted.mode.startswith(MODE):
             known = ", ".join(("host, bridge, none", *(MODE + name for name in self.cni.names())))
             raise DriverError(f'network mode "{wanted.mode}" is not known on this node: it has {known}')
-        if os.getuid() != 0:
-            raise DriverError(f'network mode "{wanted.mode}" needs orch to run as root')
+        if not (LINUX and users.is_root()):
+            raise DriverError(f'network mode "{wanted.mode}" needs orch to run as root on Linux')
         try:
             sandbox = maker.create_sandbox(alloc.id, wanted.hostname) if maker else _own_sandbox(alloc.id)
             status = self._join(alloc, wanted, sandbox.namespace, ports)
@@ -160,8 +160,9 @@ class Networks:
         is_free = self._disconnect(alloc_id)
         if maker is not None:
             maker.destroy_sandbox(alloc_id)
-        with contextlib.suppress(OSError):
-            _namespaces().remove(_name(alloc_id))
+        if LINUX:
+            with contextlib.suppress(OSError):
+                _namespaces().remove(_name(alloc_id))
         if is_free and (address := self._leased(alloc_id)):
             (self._leases / address).unlink(missing_ok=True)
         for file in self._files.glob(f"{alloc_id}.*"):  # hosts, resolv.conf, and the drivers' copies of them
@@ -273,7 +274,7 @@ def network_facts(cni: CniNetworks) -> tuple[dict[str, str], tuple[AllocatedNetw
 
     Jobs in bridge mode are constrained to certain versions of CNI plugins; orch's own bridge replaces those plugins.
     """
-    if os.getuid() != 0:
+    if not (LINUX and users.is_root()):
         return {}, ()
     versions = cni.versions()
     networks = [AllocatedNetwork(mode=MODE + name) for name in cni.names()]

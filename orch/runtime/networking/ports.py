@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import os
 import socket
 import time
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Final
+
+import psutil
 
 from orch.model.errors import DriverError
 from orch.model.resources import PortMapping
+from orch.platform import LINUX, sockets, users
 
 PATIENCE: Final = 5.0
 """Seconds to wait for a port's previous holder to release it."""
@@ -40,7 +41,8 @@ def prove_free(ports: Sequence[PortMapping], wait: Callable[[float], bool], pati
 def _is_taken(port: PortMapping) -> bool:
     family = socket.AF_INET6 if ":" in port.host_ip else socket.AF_INET
     with socket.socket(family) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if sockets.REUSE_ADDRESS:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((port.host_ip, port.value))
         except OSError as error:  # a non-local address or a privileged port does not show a conflict
@@ -50,15 +52,8 @@ def _is_taken(port: PortMapping) -> bool:
 
 def _owner_of(port: int) -> str:
     """The process that listens on the port, if this user can see that process."""
-    sockets = set()
-    for table in ("tcp", "tcp6"):
-        with contextlib.suppress(OSError):
-            for line in Path("/proc/net", table).read_text().splitlines()[1:]:
-                fields = line.split()
-                if fields[3] == "0A" and int(fields[1].rpartition(":")[2], 16) == port:
-                    sockets.add(f"socket:[{fields[9]}]")
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            if any(str(handle.readlink()) in sockets for handle in (process / "fd").iterdir()):
-                return f"{(process / 'comm').read_text().strip()} (process {process.name})"
-    return "a process" if os.getuid() == 0 else "a process of another user"
+    with contextlib.suppress(psutil.Error):  # macOS lists sockets only for root
+        for found in psutil.net_connections("tcp"):
+            if found.pid and found.status == psutil.CONN_LISTEN and found.laddr and found.laddr.port == port:
+                return f"{psutil.Process(found.pid).name()} (process {found.pid})"
+    return "a process of another user" if LINUX and not users.is_root() else "a process"

@@ -1,13 +1,17 @@
-"""Entry point of the zygote process: `python -I -S <directory> RUN_DIR`."""
+"""Entry point of the zygote process: `python -I -S <directory> RUN_DIR [LIBRARY_DIR]`."""
 
 import sys
 from pathlib import Path
+from types import ModuleType
 
-if not __package__:
-    folder = Path(__file__).resolve().parent
-    sys.path.append(str(folder.parent))  # last, so that no module there hides one of the standard library
-    __package__ = folder.name
+if "orch" not in sys.modules:  # an empty stand-in, because `orch/__init__.py` would cost memory in every supervisor
+    sys.modules["orch"] = ModuleType("orch")
+    sys.modules["orch"].__path__ = [str(Path(__file__).resolve().parents[2])]
+sys.path += sys.argv[2:]
 
-from .zygote import main  # needs the package name that is set above
+if sys.platform == "win32":
+    from orch.runtime.supervisor.windows.zygote import main
+else:
+    from orch.runtime.supervisor.zygote import main
 
 main(sys.argv[1])

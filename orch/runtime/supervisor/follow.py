@@ -17,15 +17,18 @@ import os
 import re
 import select
 import socket
+import sys
 import time
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
 
-from .kill import own_marks, read_control
+from orch.platform import LINUX, sockets
+
+from .kill import read_control
+from .records import REQUEST_TIMEOUT, own_marks, record, tell, tell_exit
 from .rotate import RotatingFile
-from .supervise import REQUEST_TIMEOUT, record, tell
-from .wire import PROTOCOL, Message, listen, receive
+from .wire import Message, receive
 
 READ_SIZE: Final = 1 << 16
 RETRY_DELAY: Final = 0.25
@@ -87,7 +90,7 @@ class Follower:
 
     def run(self) -> list[socket.socket]:
         """Follow until the container exits. Returns the connections that were notified of the exit."""
-        with listen(f"{self._folder}/ctl.sock") as self._listener:
+        with sockets.listen(f"{self._folder}/ctl.sock") as self._listener:
             try:
                 self._follow()
             finally:
@@ -121,7 +124,7 @@ class Follower:
             record(self._folder, "exit.json", {**ended, "time": time.time_ns()})
         for file in self._files.values():
             file.close()
-        tell(self._watchers, {"exited": ended, "protocol": PROTOCOL})
+        tell_exit(self._watchers, ended)
 
     # --- the daemon ------------------------------------------------------------------------------------------
 
@@ -219,15 +222,16 @@ class Follower:
         self._has_ended = not state.get("Running")
         if self._has_ended:
             return
-        pid = int(state.get("Pid") or 0)
-        try:
-            self._process = os.pidfd_open(pid)
-            if self._container.encode() not in read_control(f"/proc/{pid}/cgroup"):
+        if sys.platform == "linux" and LINUX:  # elsewhere containers run in a virtual machine
+            pid = int(state.get("Pid") or 0)
+            try:
+                self._process = os.pidfd_open(pid)
+                if self._container.encode() not in read_control(f"/proc/{pid}/cgroup"):
+                    self._let_process_go()
+            except OSError:  # the process just exited, or is on another host: ask the daemon
                 self._let_process_go()
-        except OSError:  # the process just exited, or is on another host: ask the daemon
-            self._let_process_go()
-            self._serve(RETRY_DELAY)
-            self._has_ended = not self._read_json("GET", "json")["State"].get("Running")
+                self._serve(RETRY_DELAY)
+                self._has_ended = not self._read_json("GET", "json")["State"].get("Running")
 
     def _let_process_go(self) -> None:
         if self._process >= 0:
@@ -313,10 +317,8 @@ class Follower:
 def connect_daemon(address: str) -> socket.socket:
     """A connection to `unix:///path` or `tcp://host:port`."""
     kind, _, place = address.partition("://")
-    if kind == "unix":
-        connection = socket.socket(socket.AF_UNIX)
-        connection.connect(place)
-        return connection
+    if sys.platform != "win32" and kind == "unix":
+        return sockets.connect(place)
     host, _, port = place.rpartition(":")
     return socket.create_connection((host, int(port)))
 

@@ -1,78 +1,18 @@
-"""Find and kill every process of a task, also those that tried to leave."""
-
-# Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH208
+"""Kill the processes of a cgroup, and read and write the kernel's control files."""
 
 from __future__ import annotations
 
 import contextlib
 import os
-import signal
 from collections.abc import Iterable
-from functools import cache
-from typing import Any, Final
+from typing import Final
+
+from orch.platform import processes
 
 READ_SIZE: Final = 1 << 16
 
-
-def start_time(pid: int) -> int:
-    """When the process started, in clock ticks since boot; 0 if it has exited.
-
-    Pid and start time identify a process.
-    """
-    try:
-        fields = read_control(f"/proc/{pid}/stat").rpartition(b")")[2].split()
-    except OSError:
-        return 0
-    return 0 if fields[0] in (b"Z", b"X") else int(fields[19])
-
-
-def own_marks() -> dict[str, Any]:
-    """By which a later process finds out whether this one still holds its task."""
-    return _marks_of(os.getpid())
-
-
-@cache
-def _marks_of(pid: int) -> dict[str, Any]:
-    boot = read_control("/proc/sys/kernel/random/boot_id").decode().strip()
-    return {"supervisor": pid, "supervisor_start": start_time(pid), "boot_id": boot}
-
-
-def descendants(pid: int) -> list[int]:
-    """All processes below `pid`, parents first."""
-    found: list[int] = []
-    waiting = [pid]
-    while waiting:
-        children = _children(waiting.pop())
-        found += children
-        waiting += children
-    return found
-
-
-def _children(pid: int) -> list[int]:
-    """The children of all threads of a process."""
-    found: list[int] = []
-    with contextlib.suppress(OSError):
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            found += [int(child) for child in read_control(f"/proc/{pid}/task/{thread}/children").split()]
-    return found
-
-
-def kill_tree(pid: int) -> None:
-    """Kill a process and its descendants. Each is stopped first, so that it cannot fork a child that escapes."""
-    found = [pid]
-    for process in found:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process, signal.SIGSTOP)
-        found += _children(process)
-    for process in found:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process, signal.SIGKILL)
-
-
-def kill_descendants() -> None:
-    """Kill everything below this process."""
-    _kill(descendants(os.getpid()))
+descendants: Final = processes.descendants
+start_time: Final = processes.start_time
 
 
 def kill_cgroup(folders: Iterable[str]) -> None:
@@ -84,17 +24,11 @@ def kill_cgroup(folders: Iterable[str]) -> None:
         if not _pids(folder):
             continue
         frozen = write_control(freezer, "FROZEN")
-        _kill(_pids(folder))
+        processes.kill(_pids(folder))
         if write_control(f"{folder}/pids.max", "0"):  # not earlier: the task could notice and exit by itself
-            _kill(_pids(folder))
+            processes.kill(_pids(folder))
         if frozen:
             write_control(freezer, "THAWED")
-
-
-def _kill(pids: Iterable[int]) -> None:
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, signal.SIGKILL)
 
 
 def oom_kills(folders: Iterable[str]) -> int:
@@ -117,7 +51,7 @@ def _pids(folder: str) -> list[int]:
 
 def read_control(path: str) -> bytes:
     """Read a kernel file, with half the system calls that `open` makes. Raises: OSError."""
-    handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    handle = os.open(path, os.O_RDONLY)
     try:
         parts = bytearray()
         while part := os.read(handle, READ_SIZE):
@@ -130,7 +64,7 @@ def read_control(path: str) -> bytes:
 def write_control(path: str, text: str) -> bool:
     """Write to a control file that must already be there."""
     try:
-        handle = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+        handle = os.open(path, os.O_WRONLY)
     except OSError:
         return False
     try:

@@ -14,13 +14,17 @@ import os
 import resource
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NoReturn
 
+from orch.platform import LINUX
+
 from .kill import write_control
 
+assert sys.platform != "win32"
+
 CLONE_NEWNET: Final = 0x40000000
-PR_SET_CHILD_SUBREAPER: Final = 36
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 UMASK: Final = 0o022
 """Also the umask of supervisors, so a spawned child inherits it."""
@@ -28,13 +32,15 @@ IGNORED_BY_PYTHON: Final = (signal.SIGPIPE, signal.SIGXFSZ)
 """A child would inherit that these signals are ignored."""
 OOM_SCORE: Final = "/proc/self/oom_score_adj"
 OPEN_FILES: Final = 65_536
+OPEN_FILES_ON_MACOS: Final = 10_240
+"""What every macOS allows; a higher limit may be rejected."""
 STACK: Final = 8 << 20
 AT_HARD_LIMIT: Final = ("AS", "CPU", "DATA", "FSIZE", "MEMLOCK", "NPROC", "RSS")
 
 Spec = dict[str, Any]
-"""`argv`, `path` (the executable), `env`, `cwd`. Optional: `uid`, `gid`, `groups`, `netns`, `tty`, `oom_score_adj`,
-`memlock`, `cgroups` (the task's), `joined_cgroups` (the host's), and `home_cgroups` (where the supervisor returns to
-from each of `cgroups`; `home_cgroup` if there is only one)."""
+"""`argv`, `path` (the executable), `env`, `cwd`. Optional: `uid`, `gid`, `groups`, `tty`, and on Linux `netns`,
+`oom_score_adj`, `memlock`, `cgroups` (the task's), `joined_cgroups` (the host's), and `home_cgroups` (where the
+supervisor returns to from each of `cgroups`; `home_cgroup` if there is only one)."""
 
 
 SHORTAGES: Final = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE)
@@ -49,11 +55,6 @@ class LaunchError(Exception):
         self.errno = number
 
 
-def become_subreaper() -> None:
-    """Make every orphaned descendant a child of this process."""
-    LIBC.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-
-
 def reset_inherited_state() -> None:
     """Discard the process state that tasks would inherit from Ray or from the shell that started the agent."""
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP, *IGNORED_BY_PYTHON}:
@@ -63,12 +64,14 @@ def reset_inherited_state() -> None:
         _set_soft_limit(getattr(resource, f"RLIMIT_{name}"), resource.RLIM_INFINITY)
     _set_soft_limit(resource.RLIMIT_CORE, 0)
     _set_soft_limit(resource.RLIMIT_STACK, STACK)
-    _set_soft_limit(resource.RLIMIT_NOFILE, max(resource.getrlimit(resource.RLIMIT_NOFILE)[0], OPEN_FILES))
+    for wanted in (OPEN_FILES_ON_MACOS, OPEN_FILES):
+        _set_soft_limit(resource.RLIMIT_NOFILE, max(resource.getrlimit(resource.RLIMIT_NOFILE)[0], wanted))
     with contextlib.suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, 0, 0)
-    with contextlib.suppress(OSError):
-        os.sched_setaffinity(0, range(os.sysconf("SC_NPROCESSORS_CONF")))
-    write_control(OOM_SCORE, "0")
+    if sys.platform == "linux" and LINUX:
+        with contextlib.suppress(OSError):
+            os.sched_setaffinity(0, range(os.sysconf("SC_NPROCESSORS_CONF")))
+        write_control(OOM_SCORE, "0")
 
 
 def _set_soft_limit(limit: int, wanted: int) -> None:
@@ -224,7 +227,7 @@ def _join(group: str) -> None:
 
 
 def _fork(spec: Spec, stdio: Sequence[int]) -> int:
-    report_read, report_write = os.pipe2(os.O_CLOEXEC)
+    report_read, report_write = os.pipe()
     with open(report_read, "rb") as report:
         try:
             pid = os.fork()

@@ -8,8 +8,12 @@ following a symlink, and every file is addressed relative to that descriptor. Ta
 
 from __future__ import annotations
 
+import contextlib
 import os
+import stat
 from typing import Final
+
+from orch.platform import handles
 
 NEAR_END: Final = 32 * 1024
 """Lines are examined when a write would end within this many bytes of the size limit."""
@@ -20,10 +24,10 @@ class RotatingFile:
 
     def __init__(self, folder: str, name: str, *, max_files: int, max_bytes: int) -> None:
         self.lost_bytes = 0
-        try:
-            self._folder = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
-        except OSError:
-            self._folder = -1  # every operation then fails with EBADF, and the output counts as lost
+        self._folder: handles.Handle | None = None
+        """None if the directory cannot be opened; all output then counts as lost."""
+        with contextlib.suppress(OSError):
+            self._folder = handles.Handle.directory(folder, follow=False)
         self._name = name
         self._max_files = max(max_files, 1)
         self._max_bytes = max(max_bytes, 1)
@@ -52,9 +56,9 @@ class RotatingFile:
     def close(self) -> None:
         """Close the current file and the directory."""
         self._close_file()
-        if self._folder >= 0:
-            os.close(self._folder)
-            self._folder = -1
+        if self._folder is not None:
+            self._folder.close()
+            self._folder = None
 
     def _close_file(self) -> None:
         if self._file >= 0:
@@ -89,44 +93,39 @@ class RotatingFile:
 
     def _open(self) -> None:
         self._close_file()
-        try:
-            # Without O_NONBLOCK a FIFO that the task created here would block the supervisor.
-            flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
-            self._file = os.open(self._path(self._number), flags, 0o644, dir_fd=self._folder)
-            self._counted = os.fstat(self._file).st_size
-        except OSError:
-            self._counted = 0
+        self._counted = 0
+        if self._folder is not None:
+            with contextlib.suppress(OSError):
+                self._file = self._folder.open(self._path(self._number), os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
+                self._counted = os.fstat(self._file).st_size
 
     def _next_file(self) -> None:
         self._number += 1
         self._go_to_free()
         self._open()
-        for number in sorted(self._numbers())[: -self._max_files]:
-            try:
-                os.unlink(self._path(number), dir_fd=self._folder)
-            except OSError:
-                continue
+        if self._folder is not None:
+            for number in sorted(self._numbers())[: -self._max_files]:
+                with contextlib.suppress(OSError):
+                    os.unlink(self._folder.at(self._path(number)), dir_fd=self._folder.fd)
 
     def _go_to_free(self) -> None:
         """Skip full files, and anything other than a regular file."""
-        while not self._is_free(self._path(self._number)):
+        while (found := self._stat(self._number)) and not (
+            stat.S_ISREG(found.st_mode) and found.st_size < self._max_bytes
+        ):
             self._number += 1
 
-    def _is_free(self, path: str) -> bool:
-        try:
-            found = os.lstat(path, dir_fd=self._folder)
-        except OSError:
-            return True
-        return found.st_mode & 0o170000 == 0o100000 and found.st_size < self._max_bytes
+    def _stat(self, number: int) -> os.stat_result | None:
+        if self._folder is not None:
+            with contextlib.suppress(OSError):
+                return os.lstat(self._folder.at(self._path(number)), dir_fd=self._folder.fd)
+        return None
 
     def _numbers(self) -> list[int]:
-        """Numbers of the files that are there."""
-        if self._folder < 0:
-            return []
-        prefix = self._name + "."
+        """The numbers of the existing files."""
         try:
-            with os.scandir(self._folder) as entries:
-                names = [entry.name for entry in entries if not entry.is_dir(follow_symlinks=False)]
+            names = [name.rpartition(".") for name in self._folder.names()] if self._folder else []
         except OSError:
             return []
-        return [int(n[len(prefix) :]) for n in names if n.startswith(prefix) and n[len(prefix) :].isdecimal()]
+        numbers = [int(end) for start, _, end in names if start == self._name and end.isdecimal()]
+        return [one for one in numbers if (found := self._stat(one)) and not stat.S_ISDIR(found.st_mode)]

@@ -5,33 +5,37 @@ kills the remaining processes and writes the remaining output; only then does it
 """
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH104, PTH106
+# ruff: noqa: PTH106
 
 from __future__ import annotations
 
 import contextlib
-import json
+import fcntl
 import os
 import selectors
 import signal
 import socket
+import sys
 import time
 import traceback
 from collections.abc import Callable
 from typing import Any, Final
 
-from .kill import kill_cgroup, kill_descendants, kill_tree, oom_kills, own_marks, start_time
-from .launch import SHORTAGES, LaunchError, become_subreaper, spawn
+from orch.platform import LINUX, processes, sockets
+
+from .family import own_family
+from .kill import kill_cgroup, oom_kills
+from .launch import SHORTAGES, LaunchError, spawn
+from .records import REQUEST_TIMEOUT, own_marks, record, reserve, tell, tell_exit
 from .rotate import RotatingFile
-from .wire import PROTOCOL, Message, listen, receive, send
+from .wire import Message, receive
+
+assert sys.platform != "win32"
 
 PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18
-REQUEST_TIMEOUT: Final = 2.0
 KILL_AGAIN: Final = 0.05
 """Seconds between two tries to kill what a task left behind."""
-RESERVED: Final = 512
-"""Bytes reserved on disk for the exit record."""
 OUTPUT_PATIENCE: Final = 2.0
 """Seconds to wait for the end of output after every process of the task is gone."""
 
@@ -66,20 +70,23 @@ class Supervisor:
         self._groups: list[str] = spec.get("made_cgroups") or spec.get("cgroups") or []
         self._oom_before = oom_kills(self._groups)
         self._spares_children = bool(spec.get("spares_children"))
+        self._family = own_family()
 
     def run(self) -> list[socket.socket]:
         """Start the task and serve it until it exits. Returns the connections that were notified of the exit."""
-        become_subreaper()
         os.umask(0o022)  # log files are readable by whoever can enter their directory
-        wakeup, notify = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        wakeup, notify = os.pipe()
+        for handle in (wakeup, notify):
+            os.set_blocking(handle, False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(notify, warn_on_full_buffer=False)
         self._selector.register(wakeup, selectors.EVENT_READ, lambda: self._reap(wakeup))
-        listener = listen(f"{self._folder}/ctl.sock")
+        listener = sockets.listen(f"{self._folder}/ctl.sock")
         self._selector.register(listener, selectors.EVENT_READ, lambda: self._accept(listener))
         try:
             if not self._has_started():
                 return []
+            self._track()
             while self._exit is None or self._commands or self._children_left() or self._streams:
                 self._wait()
             if self._spares_children:  # a next task's exit would kill the spared children, so accept none
@@ -102,7 +109,7 @@ class Supervisor:
         try:
             self._start()
         except (LaunchError, OSError) as error:
-            kill_descendants()
+            self._family.kill()
             tell(self._watchers, {"error": str(error), "may_pass": error.errno in SHORTAGES})
             return False
         return True
@@ -120,7 +127,7 @@ class Supervisor:
             self._main = self._adopt_detached(self._main)
         state = {
             "pid": self._main,
-            "start": start_time(self._main),
+            "start": processes.start_time(self._main),
             "time": time.time_ns(),
             **own_marks(),
         }
@@ -130,11 +137,10 @@ class Supervisor:
 
     def _output(self, logs: Message, stream: str) -> int:
         """Create the pipe of one output stream, and return the task's end."""
-        read, write = os.pipe2(os.O_CLOEXEC)
-        with contextlib.suppress(OSError, ImportError):
-            import fcntl
-
-            fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, PIPE_SIZE)
+        read, write = os.pipe()
+        if sys.platform == "linux" and LINUX:
+            with contextlib.suppress(OSError):
+                fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, PIPE_SIZE)
         os.set_blocking(read, False)
         self._streams[read] = RotatingFile(
             logs["folder"], f"{logs['name']}.{stream}", max_files=logs["max_files"], max_bytes=logs["max_bytes"]
@@ -166,7 +172,7 @@ class Supervisor:
             return []
         except OSError:  # a failing disk: connected watchers still get the exit
             traceback.print_exc()
-        tell(self._watchers, {"exited": self._exit, "protocol": PROTOCOL})
+        tell_exit(self._watchers, self._exit)
         return self._watchers
 
     # --- the loop ------------------------------------------------------------------------------------------
@@ -245,17 +251,15 @@ class Supervisor:
             self._signal(signal.SIGKILL)
             return
         kill_cgroup(self._groups)
-        if self._children_left():  # checking for children is cheap, but listing them is not
-            kill_descendants()
+        self._family.kill()
 
     def _children_left(self) -> bool:
-        if self._spares_children:
-            return False
-        try:
-            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-        except ChildProcessError:
-            return False
-        return True
+        return not self._spares_children and self._family.has_members()
+
+    def _track(self) -> None:
+        if self._family.poll_interval:
+            self._children_left()
+            self._after(self._family.poll_interval, self._track)
 
     # --- requests ------------------------------------------------------------------------------------------
 
@@ -292,6 +296,7 @@ class Supervisor:
 
     def _signal(self, number: int) -> Message:
         if self._exit is None:
+            self._children_left()  # notes the processes that the signal may orphan
             try:
                 os.kill(self._main, number)
             except OSError as error:
@@ -317,35 +322,7 @@ class Supervisor:
     def _abandon(self, pid: int) -> None:
         """The command's client disconnected: kill the command and its children."""
         self._selector.unregister(self._commands[pid])
-        kill_tree(pid)
-
-
-def record(folder: str, name: str, value: Message) -> None:
-    """Write a file of the run directory atomically."""
-    _write_draft(folder, name, json.dumps(value).encode())
-    os.rename(f"{folder}/{name}.new", f"{folder}/{name}")
-
-
-def reserve(folder: str, name: str) -> None:
-    """Reserve disk space for a file that is recorded later, when the disk may be full."""
-    _write_draft(folder, name, b"")
-
-
-def _write_draft(folder: str, name: str, data: bytes) -> None:
-    """Overwrite the reserved space, padding the JSON with blanks."""
-    handle = os.open(f"{folder}/{name}.new", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        os.write(handle, data.ljust(RESERVED))
-    finally:
-        os.close(handle)
-
-
-def tell(connections: list[socket.socket], message: Message) -> None:
-    """Send a message to every connected watcher."""
-    for connection in connections:
-        with contextlib.suppress(OSError):
-            connection.settimeout(REQUEST_TIMEOUT)
-            send(connection, message)
+        processes.kill_tree(pid)
 
 
 def _outcome(status: int) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The process from which supervisors are forked. It runs no task itself and holds no state.
 
-A fork costs more than most short tasks, because shared memory is copied on write. A supervisor therefore stays for a
-while after its task exits, and any client that was notified of the exit may send it the next task.
+A fork costs more than most short tasks, because shared memory is copied on write. On Linux a supervisor therefore
+stays for a while after its task exits, and any client that was notified of the exit may send it the next task.
 """
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
@@ -19,11 +19,16 @@ import sys
 import traceback
 from typing import Final, NoReturn
 
+from orch.platform import LINUX, sockets
+
 from .follow import Follower
 from .launch import reset_inherited_state
+from .records import IS_REUSED
 from .supervise import Supervisor
 from .wire import PROTOCOL as PROTOCOL
-from .wire import Message, listen, receive, send
+from .wire import Message, receive, send
+
+assert sys.platform != "win32"
 
 REQUEST_TIMEOUT: Final = 10.0
 LOOK_AROUND: Final = 30.0
@@ -42,7 +47,7 @@ def main(folder: str) -> None:
     if os.fork():
         os._exit(0)
     _settle(folder)
-    listener = listen(f"{folder}/zygote.sock")
+    listener = sockets.listen(f"{folder}/zygote.sock")
     gc.collect()
     gc.freeze()
     gc.disable()
@@ -70,7 +75,7 @@ def _settle(folder: str) -> None:
     null = os.open(os.devnull, os.O_RDWR)
     for handle, number in ((null, 0), (log, 1), (log, 2)):
         os.dup2(handle, number)
-    os.closerange(3, max(map(int, os.listdir("/proc/self/fd"))) + 1)
+    os.closerange(3, max(map(int, os.listdir("/proc/self/fd" if LINUX else "/dev/fd"))) + 1)
     reset_inherited_state()
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: None)  # ignoring would be inherited by tasks, a handler is not
@@ -83,9 +88,9 @@ def _look_after_supervisors(*_: object) -> None:
     A stopped supervisor reads no output, so its task would block once the pipe is full.
     """
     with contextlib.suppress(ChildProcessError):
-        while found := os.waitid(os.P_ALL, 0, os.WEXITED | os.WSTOPPED | os.WNOHANG):
-            if found.si_code == os.CLD_STOPPED:
-                os.kill(found.si_pid, signal.SIGCONT)
+        while (found := os.waitpid(-1, os.WUNTRACED | os.WNOHANG))[0]:
+            if os.WIFSTOPPED(found[1]):
+                os.kill(found[0], signal.SIGCONT)
 
 
 def _answer(connection: socket.socket, listener: socket.socket) -> None:
@@ -119,7 +124,7 @@ def _hold_tasks(message: Message, connection: socket.socket) -> NoReturn:
             kind = Supervisor if message["op"] == "start" else Follower
             listeners = kind(message, connection).run()
             count += 1
-            request = _next_request(listeners, IDLE_PATIENCE if count < MAX_TASKS else 0)
+            request = _next_request(listeners, IDLE_PATIENCE if count < MAX_TASKS else 0) if IS_REUSED else None
     except BaseException:
         traceback.print_exc()
         os._exit(1)

@@ -1,11 +1,11 @@
-"""The Task API: the HTTP API on a Unix socket in `secrets/`."""
+"""The Task API: the HTTP API on a Unix socket in `secrets/`. Python has no such sockets on Windows."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import final
 
-from orch.runtime.supervisor import wire
+from orch.platform import WINDOWS
 from orch.runtime.task_hooks.base import TaskHook
 
 
@@ -17,11 +17,8 @@ class ApiSocketHook(TaskHook):
 
     def prestart(self) -> None:
         """Listen, unless an earlier start did."""
-        if self._close is None:
-            with self.context.files.directory("secrets") as directory:
-                path = f"/proc/self/fd/{directory}/api.sock"
-                listener = wire.listen(path)
-            self.context.files.chmod("secrets/api.sock", 0o666)  # the directory's mode keeps other users out
+        if self._close is None and not WINDOWS:
+            listener = self.context.files.listen("secrets/api.sock")
             self._close = self.context.shared.servers.answer_api(listener)
 
     def restore(self) -> None:

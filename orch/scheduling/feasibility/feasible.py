@@ -149,8 +149,8 @@ def has_driver(node: Node, driver: str) -> bool:
 def _network_problem(node: Node, ask: Ask) -> str:
     """R-533. A group without a network requires mode `host`, regardless of the previous group's mode."""
     mode = (ask.network.mode if ask.network else "") or "host"
-    if mode == "none":
-        return ""
+    if mode == "none":  # no node lists this mode, but it needs a network namespace
+        return "missing network" if node.attributes.get("kernel.name") in ("darwin", "windows") else ""
     modes = {network.mode or "host" for network in node.node_resources.networks}
     is_old = mode == "bridge" and matches_version(node.attributes.get("nomad.version", ""), "< 0.12")
     if mode not in modes and not is_old:

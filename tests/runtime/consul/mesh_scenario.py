@@ -12,8 +12,8 @@ from typing import Any
 from unittest.mock import patch
 
 from orch.model.alloc import Allocation
+from orch.platform.posix.sockets import short_path
 from orch.runtime.consul import records, upkeep
-from orch.runtime.supervisor.wire import short_path
 from orch.spec.implied import CONSUL_VERSION
 from tests.support.cluster import LocalCluster, local_cluster, until
 from tests.support.consul import TestConsul, consul, consul_program

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from orch.platform import LINUX
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.confined import Confined, EscapesFolder
 from orch.runtime.fs.migrate import pack_disk, unpack_disk
@@ -105,7 +106,7 @@ def test_a_directory_swapped_for_a_symlink_during_writes_leaks_nothing(root: Pat
     try:
         for _ in range(500):
             with suppress(OSError, EscapesFolder), Confined(root).parent("place/marker") as (directory, name):
-                os.close(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, dir_fd=directory))
+                os.close(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, dir_fd=directory.fd))
     finally:
         done.set()
         swapper.join()
@@ -122,7 +123,7 @@ def test_move_in_merges_directories_and_replaces_symlinks(root: Path, outside: P
     assert (outside / "marker").read_text() == "host data"
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="mounting needs root")
+@pytest.mark.skipif(os.getuid() != 0 or not LINUX, reason="mounting needs root on Linux")
 def test_move_in_copies_to_another_file_system(root: Path, tmp_path: Path) -> None:
     (tmp_path / "new/sub").mkdir(parents=True)
     (tmp_path / "new/sub/key").write_text("new")
@@ -140,13 +141,13 @@ def test_move_in_copies_to_another_file_system(root: Path, tmp_path: Path) -> No
 def test_cleanup_removes_deep_trees_and_follows_no_symlink(root: Path, outside: Path) -> None:
     (root / "local/link").symlink_to(outside)
     with Confined(root).directory("local/" + "d/" * 300, create=True) as deep:
-        os.symlink(outside, "link", dir_fd=deep)
+        os.symlink(outside, "link", dir_fd=deep.fd)
     AllocDir(root).destroy()
     assert [path.name for path in root.parent.iterdir()] == ["outside"]
     assert (outside / "marker").exists()
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="mounting needs root")
+@pytest.mark.skipif(os.getuid() != 0 or not LINUX, reason="mounting needs root on Linux")
 def test_cleanup_keeps_the_data_of_a_mounted_volume(root: Path, outside: Path) -> None:
     subprocess.run(["mount", "--bind", outside, root / "local"], check=True)
     try:

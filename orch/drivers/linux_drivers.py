@@ -1,0 +1,37 @@
+"""Builds the drivers that need Linux. No other system imports this module, or the modules of these drivers."""
+
+from __future__ import annotations
+
+import sys
+
+from orch.drivers.bundle import SHOWN
+from orch.drivers.cores import Cores
+from orch.drivers.isolated import IsolatedDriver, IsolationPolicy, JavaDriver
+from orch.drivers.options import listed
+from orch.drivers.policy import denied_users
+from orch.drivers.qemu import EMULATORS, QemuDriver
+from orch.interfaces import Driver
+from orch.runtime.config import ClientConfig
+from orch.runtime.executor import Supervisors
+
+assert sys.platform == "linux"
+
+
+def linux_drivers(config: ClientConfig, supervisors: Supervisors, cores: Cores) -> dict[str, Driver]:
+    """exec, the isolated java driver and qemu."""
+    options = config.options
+    drivers: dict[str, Driver] = {}
+    shown = listed(options.get("chroot_env", "")) or SHOWN
+    for kind in (IsolatedDriver, JavaDriver):
+        policy = IsolationPolicy.of(options, kind.name)
+        drivers[kind.name] = kind(supervisors, config.data_dir / "bundles", shown, policy=policy, cores=cores)
+    flags = listed(options.get("qemu.args_allowlist", ""))
+    drivers["qemu"] = QemuDriver(
+        supervisors,
+        image_paths=listed(options.get("qemu.image_paths", "")),
+        allowed_args=None if "*" in flags else flags,
+        emulators=listed(options.get("qemu.emulators_allowlist", "")) or EMULATORS,
+        cores=cores,
+        denied_users=denied_users(options, "qemu"),
+    )
+    return drivers

@@ -1,0 +1,67 @@
+"""Reads a task's run directory, which its supervisor writes, and decides whether the task still runs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from orch.lifecycle.restart import ExitResult
+from orch.platform import processes
+from orch.runtime.supervisor.kill import kill_cgroup
+
+
+def read_state(folder: Path) -> dict[str, Any]:
+    """What the supervisor recorded at the start; empty if it is unreadable."""
+    try:
+        state = json.loads((folder / "state.json").read_text())
+    except (OSError, ValueError):
+        return {}
+    return state if isinstance(state, dict) else {}
+
+
+def has_supervisor(state: Mapping[str, Any]) -> bool:
+    """Whether the process that holds the task still lives."""
+    return is_alive({**state, "pid": state.get("supervisor", 0), "start": state.get("supervisor_start", 0)})
+
+
+def is_alive(state: Mapping[str, Any]) -> bool:
+    """Whether the recorded main process still runs: same pid, same start time, same boot of the host.
+
+    What a daemon holds has no such process.
+    """
+    return (
+        bool(state)
+        and state.get("boot_id") == processes.boot_id()
+        and processes.start_time(int(state.get("pid", 0))) == state.get("start", 0) != 0
+    )
+
+
+def kill_orphan(folder: Path, cgroups: Sequence[str] = ()) -> None:
+    """Kill a task that lost its supervisor. An unrelated process that has reused the pid is not killed."""
+    kill_cgroup(cgroups)
+    state = read_state(folder)
+    if is_alive(state):
+        processes.kill_tree(state["pid"])
+        processes.kill_group(state["pid"])
+
+
+def read_exit(folder: Path) -> ExitResult:
+    """The exit that this run directory records, once its supervisor is gone."""
+    try:
+        return exit_result(json.loads((folder / "exit.json").read_text()))
+    except (OSError, ValueError):
+        kill_orphan(folder)
+        return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
+
+
+def exit_result(recorded: Mapping[str, Any]) -> ExitResult:
+    """Decode a supervisor's exit record."""
+    return ExitResult(
+        exit_code=recorded["exit_code"],
+        signal=recorded["signal"],
+        oom_killed=recorded.get("oom_killed", False),
+        lost_output=recorded.get("lost_output", 0),
+        error=recorded.get("error", ""),
+    )
