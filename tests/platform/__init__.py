@@ -1,0 +1,1 @@
+"""The portable POSIX backend, which macOS runs, tested on Linux with the facilities of Linux switched off."""
