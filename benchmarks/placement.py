@@ -24,7 +24,7 @@ from orch.model.codec import from_json
 from orch.model.evaluation import JOB_REGISTER, Evaluation, Plan, PlanResult
 from orch.model.job import Job
 from orch.model.node import Node
-from orch.model.resources import AllocatedResources
+from orch.model.resources import AllocatedResources, CPUShare
 from orch.scheduling.ask import Ask
 from orch.scheduling.draw import draw_from
 from orch.scheduling.evaluate import Evaluator
@@ -46,11 +46,14 @@ GROUPS: Final[dict[str, dict[str, Any]]] = {
     "dynamic port": {"Networks": [PORT]},
     "one device each": {"Devices": [{"Name": "gpu", "Count": 1}]},
 }
-ONE_BY_ONE: Final[dict[str, dict[str, Any]]] = {
+VOLUMES: Final = {"data": {"Name": "data", "Type": "host", "Source": "data"}}
+ML_GROUPS: Final[dict[str, dict[str, Any]]] = {
     "a core each": {"Cores": 1},
-    "a host volume": {"Volumes": {"data": {"Name": "data", "Type": "host", "Source": "data"}}},
+    "a host volume": {"Volumes": VOLUMES},
+    "a core and a host volume": {"Cores": 1, "Volumes": VOLUMES},
+    "a core, a host volume and a device": {"Cores": 1, "Volumes": VOLUMES, **GROUPS["one device each"]},
 }
-"""Groups for which all nodes are ranked again for each allocation."""
+"""Groups that are measured in whole evaluations, on an empty cluster and on a cluster with reserved cores."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +80,7 @@ def main() -> None:
 
     world = make_world(options.nodes)
     measure_groups(world, options.count, tell)
+    measure_ml_groups(world, options.count, tell)
     measure_evaluations(world, options.count, tell)
     measure_view(world, tell)
     measure_preemption(world, tell)
@@ -97,9 +101,15 @@ def measure_groups(world: World, count: int, tell: Tell) -> None:
         tell(f"placements, {name}", count / seconds, "1/s")
         seconds = best(partial(place_slowly, world, job, 10), runs=3)
         tell(f"placements one by one, {name}", 10 / seconds, "1/s", count=10)
-    for name, group in ONE_BY_ONE.items():
-        seconds = best(partial(evaluate, world.view, make_job(10, **group)), runs=3)
-        tell(f"placements, {name}", 10 / seconds, "1/s", count=10)
+
+
+def measure_ml_groups(world: World, count: int, tell: Tell) -> None:
+    """Placements per second in whole evaluations of groups with cores and volumes."""
+    for cluster, view in (("", world.view), (", cores reserved on all nodes", with_reserved_cores(world))):
+        for name, group in ML_GROUPS.items():
+            for number in (10, count):
+                seconds = best(partial(evaluate, view, make_job(number, **group)), runs=50)
+                tell(f"placements, {name}{cluster}", number / seconds, "1/s", count=number)
 
 
 def measure_evaluations(world: World, count: int, tell: Tell) -> None:
@@ -165,6 +175,22 @@ def make_world(count: int) -> World:
     view.apply(ViewDelta(full=True, index=1, nodes=nodes))
     gc.freeze()  # as a scheduler does with its view, so that the garbage collector skips long-lived objects
     return World(nodes, view)
+
+
+def with_reserved_cores(world: World) -> ClusterView:
+    """A view of the same nodes, each with one or two reserved cores."""
+    job = make_job(1, name="pinned", Cores=1)
+    plain = Ask(job, job.task_groups[0]).plain
+    shares = (CPUShare(cpu_shares=1000, reserved_cores=(core,)) for core in range(4))
+    held = [replace(plain, tasks={"t": replace(plain.tasks["t"], cpu=share)}) for share in shares]
+    allocs = tuple(
+        make_alloc(f"{node.id}-{core}", job.id, node.id, held[(number // 2 + core) % 4])
+        for number, node in enumerate(world.nodes)
+        for core in range(1 + number % 2)
+    )
+    view = ClusterView()
+    view.apply(ViewDelta(full=True, index=1, nodes=world.nodes, jobs=(facts_of(job),), allocs=allocs))
+    return view
 
 
 def make_node(number: int) -> Node:

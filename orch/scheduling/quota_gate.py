@@ -112,7 +112,7 @@ class QuotaGate:
         if self._whole_job and not self._quota.borrow:
             return
         for picks in batches(count if self._quota.borrow else min(count, self._at_most(ask, count))):
-            admitted = self._admit(picks)
+            admitted = self._admit(ask, picks)
             yield admitted
             if len(admitted) < len(picks):
                 return
@@ -123,13 +123,19 @@ class QuotaGate:
         free = {name: max(most - quota.used[name], 0) - self._change.get(name, 0) for name, most in quota.limit.items()}
         return min((max(free[name], 0) // least for name, least in self._least_cost(ask).items()), default=count)
 
-    def _admit(self, picks: Sequence[Pick]) -> list[Pick]:
+    def _admit(self, ask: Ask, picks: Sequence[Pick]) -> list[Pick]:
         for number, (row, _, grant) in enumerate(picks):
             cost = self._cost(grant.resources, row)
-            if not self._quota.borrow and self._over(cost, None):
+            if not self._borrows_in_bulk(ask) and self._over(cost, None):
                 return list(picks[:number])
             add_amounts(cost, into=self._change)
         return list(picks)
+
+    def _borrows_in_bulk(self, ask: Ask) -> bool:
+        """Whether a pick may borrow at once. A group with cores or volumes first looks for a node that costs less."""
+        if not self._quota.borrow:
+            return False
+        return not (ask.cores or ask.group.volumes) or bool(self._whole_job or self._over(self._least_cost(ask), None))
 
     def failure(self, ask: Ask, admission: Admission, explain: Callable[[], AllocMetric]) -> AllocMetric:
         """Why a placement failed. `explain` examines the nodes, which is skipped if the quota alone decided."""

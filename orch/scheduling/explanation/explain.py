@@ -106,9 +106,10 @@ def explain(
 
 def rank(placer: Placer, number: int, name: str = "") -> tuple[Candidate, ...]:
     """The best nodes for the next allocation, best first, with each scorer's result."""
+    is_open = placer.open_rows(name)
     fit = placer.fit()
     parts = placer.parts(fit)
-    final = np.where(placer.open_rows(name) & (fit > NO_ROOM), mean(parts), NO_ROOM)
+    final = np.where(is_open & (fit > NO_ROOM), mean(parts), NO_ROOM)
     order = np.lexsort((np.arange(len(final)), -final))
     final[list(rows_served(placer))] = NO_ROOM
     able = (row for row in order.tolist() if final[row] > NO_ROOM and isinstance(placer.ask_node(row), Grant))

@@ -51,32 +51,55 @@ class VolumeCheck:
         """Whether the group requests no volumes."""
         return not self.requests
 
+    @cached_property
+    def is_constant(self) -> bool:
+        """Whether all new allocations of the group have the same feasible rows, wherever the others are placed."""
+        return not any(
+            request.per_alloc or request.access_mode == SINGLE_WRITER or (request.sticky and self.claims)
+            for request in self.requests
+        )
+
     def allowed(self, overlay: Overlay, alloc_name: str, mask: Bools) -> Bools:
         """Those rows of the mask that have all volumes for the allocation of that name."""
-        result = np.zeros_like(mask)
-        rows = np.flatnonzero(mask)
-        looks = self._looks(overlay.view, alloc_name)[rows]
-        if users := self._rows_with_csi_volumes(overlay.view):
-            looks = np.where(np.isin(rows, users), -1 - rows, looks)  # these rows are checked individually
-        _, first, numbers = np.unique(looks, return_index=True, return_inverse=True)
         unmet = self._unmet_claims(overlay)
-        answers = [not self._problem(overlay, alloc_name, row, unmet) for row in rows[first].tolist()]
-        result[rows] = np.array(answers, np.bool_)[numbers.reshape(-1)]
+        classes, count = self._classes(overlay.view, alloc_name)
+        users = self._rows_with_csi_volumes(overlay.view)
+        if count == 1 and not users:
+            row = int(mask.argmax()) if len(mask) else None
+            return mask & bool(row is not None and mask[row] and not self._problem(overlay, alloc_name, row, unmet))
+        rows = np.flatnonzero(mask)
+        if users:  # these rows are checked individually
+            classes = classes.copy()
+            classes[users] = np.arange(count, count + len(users))
+        row_of = np.full(count + len(users), -1)
+        row_of[classes[rows]] = rows
+        found = np.flatnonzero(row_of >= 0)
+        answers = np.zeros(len(row_of), np.bool_)
+        answers[found] = [not self._problem(overlay, alloc_name, row, unmet) for row in row_of[found].tolist()]
+        result: Bools = mask & answers.take(classes)
         return result
 
-    def _looks(self, view: ClusterView, alloc_name: str) -> Ints:
-        """An equivalence class for each row: rows that offer the same for all requests need only one check."""
-        looks = np.zeros(view.size, np.int64)
+    def _classes(self, view: ClusterView, alloc_name: str) -> tuple[Ints, int]:
+        """Each row's equivalence class (read-only), and a bound on the classes.
+
+        Rows that offer the same for all requests need only one check.
+        """
         plugins = {self.csi_volumes[item.source].plugin_id for item in self._named(alloc_name, CSI)
                    if item.source in self.csi_volumes}  # fmt: skip
         questions: list[tuple[Hashable, Callable[[Node], Hashable]]] = [
             (("host volume", item.source), partial(_host_volume, item.source)) for item in self._named(alloc_name, HOST)
         ]
         questions += [(("csi plugin", plugin), partial(_csi_plugin, plugin)) for plugin in sorted(plugins)]
-        for key, question in questions:
-            memo = view.ask_rows(key, question)
-            _, looks = np.unique(looks * (len(memo.values) + 1) + memo.codes, return_inverse=True)
-        return looks
+        memos = [view.ask_rows(key, question) for key, question in questions]
+        if not memos:
+            return np.zeros(view.size, np.int64), 1
+        classes, count = memos[0].codes, max(len(memos[0].values), 1)
+        for memo in memos[1:]:
+            classes, count = classes * len(memo.values) + memo.codes, count * max(len(memo.values), 1)
+            if count > view.size:
+                distinct, classes = np.unique(classes, return_inverse=True)
+                count = len(distinct)
+        return classes, count
 
     def _rows_with_csi_volumes(self, view: ClusterView) -> list[int]:
         """The rows with CSI volumes in use. A node can attach only a limited number."""
@@ -252,8 +275,10 @@ def volume_check(bundle: EvalBundle, group: TaskGroup) -> VolumeCheck:
     )
 
 
-def _host_volume(source: str, node: Node) -> ClientHostVolume | None:
-    return node.host_volumes.get(source)
+def _host_volume(source: str, node: Node) -> Hashable:
+    """The fields of a node's volume that the check depends on."""
+    volume = node.host_volumes.get(source)
+    return volume and (volume.id, volume.read_only)
 
 
 def _csi_plugin(plugin_id: str, node: Node) -> Hashable:

@@ -8,7 +8,6 @@ from functools import partial
 from typing import TypeAlias, final
 
 import numpy as np
-from msgspec.structs import replace
 
 from orch.scheduling.arrays import Floats, Ints
 from orch.scheduling.ask import Grant
@@ -25,15 +24,19 @@ Pick: TypeAlias = tuple[int, float, Grant]
 
 
 def can_choose_many(placer: Placer) -> bool:
-    """Whether scores depend only on counts. Volumes, cores and device affinities need one placement at a time."""
-    return placer.volumes.is_empty and not placer.must_ask and not placer.is_system
+    """Whether feasibility and scores depend only on counts.
+
+    Device affinities, nodes whose cores differ in speed, and some volumes need one placement at a time.
+    """
+    return placer.volumes.is_constant and not placer.is_scored_by_grant and not placer.is_system
 
 
 def choose_many(placer: Placer, count: int) -> Iterator[list[Pick]]:
     """The choices that `count` calls of `Placer.select` would make, in batches.
 
-    Each batch must be placed before the next is requested. Fewer than `count` are returned when capacity runs out. A
-    node without a free port or device is skipped, and the search continues with the other nodes.
+    The allocations of a batch have the same size, and must be placed before the next batch is requested. Fewer than
+    `count` are returned when capacity runs out. A node without a free port, device or core is skipped, and the search
+    continues with the other nodes.
     """
     for batch in _choose(placer, count):
         count -= len(batch)
@@ -47,35 +50,45 @@ def _choose(placer: Placer, count: int) -> Iterator[list[Pick]]:
     if placer.spreads or limits:
         yield from _choose_by_bucket(placer, limits, count)
         return
+    wanted = count
     while count > 0:
         fit = _open_fit(placer)
         first = _first_scores(placer, fit)
-        heads = _heads(placer, best_rows(first, placer.start, count), fit)
-        rows, finals = in_order(heads, first[heads.rows], partial(_later_fits, placer), count)
+        heads = _heads(placer, best_rows(first, placer.start, wanted), fit)
+        rows, finals = in_order(heads, first[heads.rows], partial(_later_fits, placer), wanted)
         pairs = list(zip(rows.tolist(), finals.tolist(), strict=True))
         if placer.gives_plain(heads.rows):
             plain = placer.ask.plain_grant
-            yield [(row, score, plain) for row, score in pairs]
+            yield [(row, score, plain) for row, score in pairs[:count]]
             return
         found = 0
-        for batch in _ask_in_order(placer, pairs):
+        for batch in _ask_in_order(placer, pairs, count):
             found += len(batch)
             yield batch
         if found == len(pairs):
             return
         count -= found
+        wanted = min(2 * wanted, count + placer.overlay.view.size)  # rank more rows, since more may refuse
 
 
-def _ask_in_order(placer: Placer, pairs: Iterable[tuple[int, float]]) -> Iterator[list[Pick]]:
-    """The grants of these rows. A row without a grant is omitted, which does not affect the other rows' scores."""
+def _ask_in_order(placer: Placer, pairs: Iterable[tuple[int, float]], count: int) -> Iterator[list[Pick]]:
+    """Up to `count` grants of these rows. Omitting a row without a grant does not affect the other rows' scores."""
     batch: dict[int, Pick] = {}
+    cpu = 0
     for row, score in pairs:
         if row in batch:  # its next grant depends on its previous grant
             yield list(batch.values())
             batch = {}
         answer = placer.ask_node(row)
-        if not isinstance(answer, Exhausted):
-            batch[row] = (row, score, answer)
+        if isinstance(answer, Exhausted):
+            continue
+        if batch and answer.usage.cpu != cpu:  # this row's cores have another speed
+            yield list(batch.values())
+            batch = {}
+        batch[row], cpu = (row, score, answer), answer.usage.cpu
+        count -= 1
+        if not count:
+            break
     yield list(batch.values())
 
 
@@ -109,7 +122,7 @@ class _NextFit:
 
     def __init__(self, placer: Placer, *, waits: bool) -> None:
         self._placer, self._waits = placer, waits
-        self._second = placer.overlay.fit(replace(placer.size, number=2))
+        self._second = placer.fit(2)
         self._taken: Counter[int] = Counter()
 
     def after_one_more(self, row: int) -> float | None:
@@ -125,7 +138,8 @@ class _NextFit:
         view, size, waiting = placer.overlay.view, placer.size, self._taken[row] if self._waits else 0
         more = waiting + 1
         capacity = view.capacity[:, row].tolist()
-        after = (used[0] + more * size.cpu, used[1] + more * size.memory, used[2] + more * size.disk)
+        cpu = int(placer.cpu_on(np.array([row]))[0]) if placer.ask.cores else size.cpu
+        after = (used[0] + more * cpu, used[1] + more * size.memory, used[2] + more * size.disk)
         if count + more > view.max_allocs[row] or any(use > room for use, room in zip(after, capacity, strict=True)):
             return None
         return score_one(capacity, after, spread=placer.prefer_empty)
@@ -133,8 +147,9 @@ class _NextFit:
 
 def _open_fit(placer: Placer) -> Floats:
     """The fit of the next allocation on every row; `NO_ROOM` on rows where it is not allowed."""
+    is_closed = ~placer.open_rows()
     fit = placer.fit()
-    np.copyto(fit, NO_ROOM, where=~placer.open_rows())
+    np.copyto(fit, NO_ROOM, where=is_closed)
     return fit
 
 
@@ -173,12 +188,12 @@ def _later_fits(placer: Placer, rows: Ints, numbers: Ints) -> Floats:
     overlay, size = placer.overlay, placer.size
     if placer.hosts is not None:
         return np.full((len(rows), len(numbers)), NO_ROOM)
-    if len(numbers) == 1:
-        return overlay.fit(replace(size, number=int(numbers[0]) + 1))[rows, None]
+    if len(numbers) == 1 and not placer.ask.cores:
+        return placer.fit(int(numbers[0]) + 1)[rows, None]
     capacity = overlay.view.capacity[:, rows, None]
-    after = (
-        overlay.used_in(rows)[:, :, None] + (numbers + 1) * np.array([size.cpu, size.memory, size.disk])[:, None, None]
-    )
+    each = np.empty((3, len(rows), 1), np.int64)
+    each[0, :, 0], each[1], each[2] = placer.cpu_on(rows), size.memory, size.disk
+    after = overlay.used_in(rows)[:, :, None] + (numbers + 1) * each
     free = overlay.view.max_allocs[rows] - overlay.counts_in(rows)
     fits = (after <= capacity).all(axis=0) & (numbers < free[:, None])
     return np.where(fits, score_fit(capacity, after, spread=placer.prefer_empty), NO_ROOM)

@@ -1,12 +1,14 @@
 """Per-node grants for a group whose score depends on the grant: the MHz of reserved cores, and device affinities.
 
-All nodes must be checked before one can be chosen. But nodes of one kind with the same cores give the same grant unless
-their allocations hold ports, devices or cores, so one such node represents them all.
+With device affinities, and on nodes whose cores differ in speed, the grant must be computed before the node can be
+ranked. Nodes of one kind with the same cores give the same grant unless their allocations hold ports, devices or cores,
+so one such node represents them all. Other nodes are ranked by `CoreCost`, and checked when they are about to win.
 """
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
+from functools import cached_property
 from typing import final
 
 import numpy as np
@@ -14,82 +16,116 @@ import numpy as np
 from orch.model.fit import core_places, core_speeds
 from orch.model.node import Node
 from orch.scheduling.arrays import Bools, Floats, Ints
-from orch.scheduling.ask import Ask
+from orch.scheduling.ask import Ask, Grant
 from orch.scheduling.assignment.devices import DEVICE_IDS
 from orch.scheduling.assignment.grant import Exhausted, grant
 from orch.scheduling.assignment.network import Draw
 from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.assignment.numa import device_places
 from orch.scheduling.overlay import Overlay
+from orch.scheduling.ranking.core_cost import CoreCost, fit_with_cpu
+from orch.scheduling.ranking.fit_column import Size
 from orch.scheduling.view import HOLDS_MORE
 
 
 @final
 class ScoreColumns:
-    """The grants of all rows as columns: the CPU needed, the device affinity score, and whether a resource is
-    exhausted.
+    """The grants of all rows as columns: the CPU needed, the device affinity score, and the exhausted rows.
+
+    `scored_by_grant` has those of the `feasible` rows whose score depends on their grant; None if there is no such row.
     """
 
-    def __init__(self, overlay: Overlay, ask: Ask, draw: Draw) -> None:
+    def __init__(self, overlay: Overlay, ask: Ask, draw: Draw, feasible: Bools) -> None:
         size = overlay.view.size
         self._overlay, self._ask, self._draw = overlay, ask, draw
-        self.cpu: Ints = np.zeros(size, np.int64)
-        self.liked: Floats = np.zeros(size)
-        self.lacks: Bools = np.zeros(size, np.bool_)
-        self._refusals: dict[int, Exhausted] = {}
-        self._others_matter = 1 if ask.has_ports else HOLDS_MORE
+        self._cost = CoreCost(overlay.view, ask)
+        has_affinity = any(device.affinities for device in ask.devices)
+        rows = feasible if has_affinity else feasible & self._cost.speeds.mixed
+        self.scored_by_grant: Bools | None = rows if has_affinity or rows.any() else None
+        self._lacks: Bools = np.zeros(size, np.bool_)
         self._known: Bools = np.zeros(size, np.bool_)
-        constraints = [item for device in ask.devices for item in device.constraints]
-        affinities = [item for device in ask.devices for item in device.affinities]
-        self._names_instances = any(DEVICE_IDS in (item.left_target, item.right_target) for item in constraints) or any(
-            DEVICE_IDS in (item.left_target, item.right_target) for item in affinities
-        )
+        self._refusals: dict[int, Exhausted] = {}
+        self._core_grants: dict[tuple[int, tuple[int, ...]], Grant | Exhausted] = {}
+        self._cores = overlay.view.ask_rows("cores", _cores)
+
+    @cached_property
+    def liked(self) -> Floats:
+        """The device affinity score of every checked row."""
+        return np.zeros(self._overlay.view.size)
+
+    @cached_property
+    def _cpu(self) -> Ints:
+        return self._cost.on(slice(None))
+
+    def cpu_on(self, rows: Ints) -> Ints:
+        """The MHz of one allocation on each of these rows, which must not be `scored_by_grant`."""
+        return self._cost.on(rows)
+
+    def fit(self, size: Size) -> Floats:
+        """The fit score on every row, as a new array. Rows that are `scored_by_grant` must be checked first."""
+        if self.scored_by_grant is None:
+            return self._cost.fit(self._overlay, size)
+        return fit_with_cpu(self._overlay, size, self._cpu)
 
     def forget(self, rows: Sequence[int]) -> None:
-        """Invalidate a row that changed."""
+        """Invalidate rows that changed."""
         self._known[list(rows)] = False
 
     def lacking(self) -> Bools:
         """The rows with an exhausted resource, among the rows with a valid result, as a new array."""
-        return self.lacks & self._known
+        return self._lacks & self._known
 
-    def refusal(self, row: int) -> Exhausted | None:
-        """The row's exhausted resource, if its result is valid."""
-        return self._refusals[row] if self.lacks[row] and self._known[row] else None
+    def grant_on(self, row: int, draw: Draw) -> Grant | Exhausted:
+        """One row's grant. Rows with the same cores, and the same cores in use, share a grant of nothing but cores."""
+        if self._refusals and self._lacks[row] and self._known[row]:
+            return self._refusals[row]
+        ask, use = self._ask, self._overlay.use_of(row)
+        if ask.has_ports or ask.devices or use.problem:
+            return grant(use.node, use, ask, draw)
+        key = (int(self._cores.codes[row]), use.held)
+        answer = self._core_grants.get(key)
+        if answer is None:
+            answer = self._core_grants[key] = grant(use.node, use, ask, draw)
+        return answer
 
-    def look(self, mask: Bools) -> None:
-        """Check those rows that have no valid result."""
+    def check(self, mask: Bools, *, only_idle: bool = False) -> None:
+        """Compute the grants of those rows that have no valid result.
+
+        `only_idle`: skip the rows that hold ports, devices or cores, each of which needs its own check.
+        """
         rows = np.flatnonzero(mask & ~self._known)
         if not len(rows):
             return
         view = self._overlay.view
-        alike = (view.special[rows] < self._others_matter) & (not self._names_instances)
+        alike = (view.special[rows] < (1 if self._ask.has_ports else HOLDS_MORE)) & (not self._names_instances)
         if self._overlay.changed_rows:
             alike &= ~np.isin(rows, self._overlay.changed_rows)
-        for row in rows[~alike].tolist():
-            self._ask_for(row, np.array([row]), self._overlay.use_of(row))
+        for row in () if only_idle else rows[~alike].tolist():
+            self._record(row, self.grant_on(row, self._draw))
         rows = rows[alike]
-        cores = view.ask_rows("cores", _cores)
-        looks = view.kind_of[rows] * (len(cores.values) + 1) + cores.codes[rows]
+        looks = view.kind_of[rows] * (len(self._cores.values) + 1) + self._cores.codes[rows]
         _, first, numbers = np.unique(looks, return_index=True, return_inverse=True)
         for number, place in enumerate(first.tolist()):
-            row = int(rows[place])
-            self._ask_for(row, rows[numbers == number], NodeUse(self._node(row)))
+            node = view.nodes[int(rows[place])]
+            assert node is not None
+            self._record(rows[numbers == number], grant(node, NodeUse(node), self._ask, self._draw))
 
-    def _node(self, row: int) -> Node:
-        node = self._overlay.view.nodes[row]
-        assert node is not None
-        return node
+    @cached_property
+    def _names_instances(self) -> bool:
+        """Whether a device constraint or affinity tests device IDs, which differ among nodes of one kind."""
+        return any(
+            DEVICE_IDS in (item.left_target, item.right_target)
+            for device in self._ask.devices
+            for item in (*device.constraints, *device.affinities)
+        )
 
-    def _ask_for(self, row: int, rows: Ints, use: NodeUse) -> None:
-        """Check one row, with the given usage, as the representative of all these rows."""
-        answer = grant(self._node(row), use, self._ask, self._draw)
+    def _record(self, rows: Ints | int, answer: Grant | Exhausted) -> None:
         self._known[rows] = True
-        self.lacks[rows] = isinstance(answer, Exhausted)
+        self._lacks[rows] = isinstance(answer, Exhausted)
         if isinstance(answer, Exhausted):
-            self._refusals.update(dict.fromkeys(rows.tolist(), answer))
+            self._refusals.update(dict.fromkeys([rows] if isinstance(rows, int) else rows.tolist(), answer))
         else:
-            self.cpu[rows] = answer.usage.cpu
+            self._cpu[rows] = answer.usage.cpu
             self.liked[rows] = answer.device_score or 0.0
 
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from orch.model.alloc import NodeScore
+from orch.model.fit import Usage
 from orch.scheduling.ranking.bulk import Pick
 from orch.scheduling.ranking.fit_column import score_one
 from orch.scheduling.ranking.select import AFFINITY, ANTI_AFFINITY, BINPACK, PENALTY, SPREAD, Placer
@@ -22,8 +23,8 @@ def node_scores(placer: Placer, picks: Sequence[Pick]) -> list[NodeScore]:
         return [NodeScore(norm_score=final) for _, final, _ in picks]
     taken: Counter[int] = Counter()
     scores = []
-    for row, final, _ in picks:
-        parts = _parts(placer, row, taken[row])
+    for row, final, grant in picks:
+        parts = _parts(placer, row, grant.usage, taken[row])
         if placer.spreads and not math.isclose(sum(parts.values()) / len(parts), final, abs_tol=1e-12):
             parts[SPREAD] = final * (len(parts) + 1) - sum(parts.values())
         scores.append(NodeScore(scores={ANTI_AFFINITY: 0.0, PENALTY: 0.0, AFFINITY: 0.0, **parts}, norm_score=final))
@@ -31,10 +32,10 @@ def node_scores(placer: Placer, picks: Sequence[Pick]) -> list[NodeScore]:
     return scores
 
 
-def _parts(placer: Placer, row: int, earlier: int) -> dict[str, float]:
+def _parts(placer: Placer, row: int, usage: Usage, earlier: int) -> dict[str, float]:
     """The parts that count, except spreads, after `earlier` picks of the same batch went to this row."""
     _, used = placer.overlay.use_in(row)
-    after = (used[0] + (earlier + 1) * placer.size.cpu, used[1] + (earlier + 1) * placer.size.memory)
+    after = (used[0] + (earlier + 1) * usage.cpu, used[1] + (earlier + 1) * usage.memory)
     parts = {BINPACK: score_one(placer.overlay.view.capacity[:, row].tolist(), after, spread=placer.prefer_empty)}
     if same := placer.neighbours.counts[row] + earlier:
         parts[ANTI_AFFINITY] = -(same + 1.0) / max(placer.ask.group.count, 1)

@@ -1,8 +1,8 @@
 """Selects the node for one more allocation of a group: the best feasible node with enough capacity.
 
 A `Placer` scores all rows at once. It caches what stays constant while the group is placed, and follows the overlay for
-the rest. It assigns ports, devices and cores only on a node that is about to win, or on every node when the assignment
-is part of the score.
+the rest. It assigns ports, devices and cores only on a node that is about to win, or beforehand where the assignment is
+part of the score.
 
 Ties go to the first row after a starting point that differs by evaluation, so that concurrent schedulers do not all
 choose the same node among many equal nodes.
@@ -16,6 +16,7 @@ from typing import Final, final
 from zlib import crc32
 
 import numpy as np
+from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
 from orch.model.node import Node
@@ -28,7 +29,7 @@ from orch.scheduling.feasibility.distinct import distinct_rules
 from orch.scheduling.feasibility.feasible import feasibility_for
 from orch.scheduling.feasibility.volumes import NO_VOLUMES, VolumeCheck
 from orch.scheduling.overlay import Overlay
-from orch.scheduling.ranking.fit_column import NO_ROOM, Size, score_fit
+from orch.scheduling.ranking.fit_column import NO_ROOM, Size
 from orch.scheduling.ranking.score import Neighbours, affinity_scores, as_column, spread_rules
 from orch.scheduling.ranking.score_columns import ScoreColumns
 from orch.scheduling.view import ClusterView
@@ -42,6 +43,8 @@ SPREAD: Final = "allocation-spread"
 
 MAX_ALLOCS: Final = "max allocation exceeded"
 AMOUNTS: Final = ("", MAX_ALLOCS, "cpu", "memory", "disk")
+MANY_REFUSALS: Final = 16
+"""After so many rows failed to grant cores, all idle rows are checked, one row for each kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +114,9 @@ class Placer:
         self.size = Size(cpu=usage.cpu, memory=usage.memory, disk=usage.disk, prefer_empty=prefer_empty)
         self.has_device_affinity = any(device.affinities for device in ask.devices)
         self.must_ask = bool(ask.cores) or self.has_device_affinity
-        self._outlooks = ScoreColumns(overlay, ask, draw) if self.must_ask else None
+        self._columns = ScoreColumns(overlay, ask, draw, self.static) if self.must_ask else None
+        self.is_scored_by_grant = self._columns is not None and self._columns.scored_by_grant is not None
+        """Whether the score of any row depends on which cores or devices the row grants."""
         overlay.followers.append(self._forget)
         self.start_anew(draw)
 
@@ -131,8 +136,8 @@ class Placer:
             for row in rows:
                 self._answers.pop(row, None)
                 self._refused.discard(row)
-        if self._outlooks is not None:
-            self._outlooks.forget(rows)
+        if self._columns is not None:
+            self._columns.forget(rows)
 
     # --- feasibility --------------------------------------------------------------------------------------------------
 
@@ -163,9 +168,12 @@ class Placer:
     def open_rows(self, alloc_name: str = "") -> Bools:
         """The feasible rows without a failed grant, as a new array. Computes the grants that the score depends on."""
         mask = self.feasible(alloc_name)
-        if self._outlooks is not None:
-            self._outlooks.look(mask)
-            mask &= ~self._outlooks.lacks
+        if (columns := self._columns) is not None:
+            if columns.scored_by_grant is not None:
+                columns.check(mask & columns.scored_by_grant)
+            if len(self._refused) >= MANY_REFUSALS:
+                columns.check(mask, only_idle=True)
+            mask &= ~columns.lacking()
         if self._refused:
             mask[list(self._refused)] = False
         if self._shard is not None:
@@ -174,7 +182,10 @@ class Placer:
 
     def refused(self) -> Bools:
         """The rows known to lack ports, devices or cores, as a new array."""
-        mask = np.zeros(self.overlay.view.size, np.bool_) if self._outlooks is None else self._outlooks.lacking()
+        mask = np.zeros(self.overlay.view.size, np.bool_)
+        if self._columns is not None:
+            self._columns.check(self.static)
+            mask = self._columns.lacking()
         mask[list(self._refused)] = True
         return mask
 
@@ -197,10 +208,11 @@ class Placer:
             view = self.overlay.view
             if self.ask.is_plain and not self.overlay.holds_special(row) and self._ground.ports.fine[view.kind_of[row]]:
                 return self.ask.plain_grant
-            node = view.nodes[row]
-            assert node is not None
-            refusal = self._outlooks.refusal(row) if self._outlooks is not None else None
-            answer = refusal or grant(node, self.overlay.use_of(row), self.ask, self.draw)
+            if self._columns is None:
+                use = self.overlay.use_of(row)
+                answer = grant(use.node, use, self.ask, self.draw)
+            else:
+                answer = self._columns.grant_on(row, self.draw)
             self._answers[row] = answer
             if isinstance(answer, Exhausted):
                 self._refused.add(row)
@@ -245,23 +257,24 @@ class Placer:
 
     # --- ranking ------------------------------------------------------------------------------------------------------
 
-    def fit(self) -> Floats:
-        """The fit of one more allocation on every row, from 0 to 1 or `NO_ROOM`, as a new array."""
-        if self._outlooks is None:
-            return self.overlay.fit(self.size)
-        view, size = self.overlay.view, self.size
-        capacity = view.capacity[:, : view.size]
-        after = self.overlay.used() + np.array([[0], [size.memory], [size.disk]])
-        after[0] += self._outlooks.cpu
-        fits = np.all(after <= capacity, axis=0) & (self.overlay.counts() < view.max_allocs[: view.size])
-        return np.where(fits, score_fit(capacity, after, spread=self.prefer_empty), NO_ROOM)
+    def fit(self, number: int = 1) -> Floats:
+        """The fit of the last of `number` more allocations on every row, from 0 to 1 or `NO_ROOM`, as a new array.
+
+        Call `open_rows` first.
+        """
+        size = self.size if number == 1 else replace(self.size, number=number)
+        return self.overlay.fit(size) if self._columns is None else self._columns.fit(size)
+
+    def cpu_on(self, rows: Ints) -> Ints:
+        """The MHz of one allocation on each of these rows. Not valid if `is_scored_by_grant`."""
+        return np.full(len(rows), self.size.cpu) if self._columns is None else self._columns.cpu_on(rows)
 
     def parts(self, fit: Floats, penalty: Bools | None = None) -> dict[str, Part]:
         """Each scorer's values for every row, in the order in which they are summed."""
         size = self.overlay.view.size
         parts = {BINPACK: Part(fit)}
-        if self._outlooks is not None and self.has_device_affinity:
-            parts[DEVICES] = Part(self._outlooks.liked)
+        if self._columns is not None and self.has_device_affinity:
+            parts[DEVICES] = Part(self._columns.liked)
         if self.is_system:
             return parts
         if self.neighbours.counts:
@@ -304,6 +317,8 @@ class Placer:
             if isinstance(answer, Grant):
                 break
             final[row] = NO_ROOM
+            if len(self._refused) == MANY_REFUSALS:
+                np.copyto(final, NO_ROOM, where=~self.open_rows(alloc_name))
         node = self.overlay.view.nodes[row]
         assert node is not None
         return Choice(row=row, node=node, grant=answer, final=float(final[row]), scores=self.scores_of(parts, row))
