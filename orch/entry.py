@@ -125,9 +125,10 @@ async def _is_given_up(settings: ServerSettings) -> bool:
 
 def _come_first(niceness: int) -> None:
     """Give this process priority over the host's tasks; Ray starts workers at a low priority."""
-    with suppress(OSError):  # only root may
-        for thread in Path("/proc/self/task").iterdir():
-            os.setpriority(os.PRIO_PROCESS, int(thread.name), niceness)
+    if sys.platform == "linux":
+        with suppress(OSError):  # only root may
+            for thread in Path("/proc/self/task").iterdir():
+                os.setpriority(os.PRIO_PROCESS, int(thread.name), niceness)
 
 
 def make_scheduler(config: bytes) -> Receiver:

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import os
 import shutil
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -17,7 +18,6 @@ from pathlib import Path
 from typing import Final
 
 from orch.actors.rpc.transport import LocalPeers
-from orch.agent.node import open_node
 from orch.agent.settings import NodeSettings
 from orch.model.errors import OrchError, StorageError
 from orch.storage.data_dir import LOCK_FILE, lock_folder
@@ -29,10 +29,15 @@ DATA: Final = "data"
 """The data directory within a home."""
 
 
+def _parent() -> Path:
+    """The directory of all homes. The default on macOS is too long for Ray's socket paths."""
+    return Path("/tmp" if sys.platform == "darwin" else tempfile.gettempdir())
+
+
 @contextmanager
 def temporary_home() -> Iterator[Path]:
     """A directory that this process owns, removed at the end."""
-    home = Path(tempfile.mkdtemp(prefix=PREFIX))
+    home = Path(tempfile.mkdtemp(prefix=PREFIX, dir=_parent()))
     lock = lock_folder(home)
     try:
         home.chmod(0o711)  # tasks of other users must reach their directories
@@ -44,7 +49,7 @@ def temporary_home() -> Iterator[Path]:
 
 def clear_homes(node_options: Mapping[str, str]) -> None:
     """Remove abandoned homes and stop their tasks."""
-    for file in Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{LOCK_FILE}"):
+    for file in _parent().glob(f"{PREFIX}*/{LOCK_FILE}"):
         try:
             lock = lock_folder(file.parent)
         except StorageError:  # it is in use, or another user's
@@ -61,5 +66,7 @@ def clear_homes(node_options: Mapping[str, str]) -> None:
 
 async def _end_tasks(directory: Path, options: Mapping[str, str]) -> None:
     """Stop a node directory's tasks. Raises: StorageError while its agent is still running."""
+    from orch.agent.node import open_node  # rarely needed, and large
+
     settings = NodeSettings(actor="nobody", servers=("nobody",), data_dir=str(directory), options=options)
     await open_node(settings, LocalPeers().seen_from("nobody")).close(stop_tasks=True)

@@ -13,6 +13,7 @@ from typing import Final
 
 from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.actors.supervisor import USER_HOME
+from orch.agent.ray_daemons import LogForwarder, fewer_daemons
 from orch.model.errors import SystemFailure
 
 RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
@@ -29,6 +30,8 @@ RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     "RAY_USAGE_STATS_REPORT_URL": "off",  # a head reports even that reporting is disabled; this is no URL
 }
 """Settings of a Ray that orch starts itself."""
+_ON_DEMAND: Final[Mapping[str, str]] = {"RAY_enable_worker_prestart": "0"}
+"""By default Ray keeps an idle worker of 50 MiB for each CPU."""
 
 
 def set_ray_environment() -> None:
@@ -53,7 +56,8 @@ def private_home(directory: Path) -> dict[str, str]:
     home = directory / "home"
     home.mkdir(mode=0o700, parents=True, exist_ok=True)
     (home / "ray_bootstrap_config.yaml").write_text("{}\n")
-    return {"HOME": str(home), USER_HOME: str(Path.home()), "PYTHONUSERBASE": site.getuserbase()}
+    variable = "USERPROFILE" if os.name == "nt" else "HOME"  # what `~` expands to
+    return {variable: str(home), USER_HOME: str(Path.home()), "PYTHONUSERBASE": site.getuserbase()}
 
 
 @contextmanager
@@ -68,12 +72,25 @@ def _environment(variables: Mapping[str, str]) -> Iterator[None]:
         os.environ.update(before)
 
 
-def start_ray(folder: Path) -> None:
-    """Start a Ray that only this process uses. Raises: SystemFailure."""
+@contextmanager
+def private_ray(directory: Path) -> Iterator[None]:
+    """A Ray that only this process uses, which is shut down at the end. Raises: SystemFailure."""
+    import ray
+
+    logs = LogForwarder()
+    try:
+        _start(directory, logs)
+        yield
+    finally:
+        logs.stop()
+        ray.shutdown()
+
+
+def _start(directory: Path, logs: LogForwarder) -> None:
     import ray
 
     try:
-        with _environment(private_home(folder)):
+        with _environment({**private_home(directory), **_ON_DEMAND}), fewer_daemons(logs):
             ray.init(
                 address="local",
                 namespace=RAY_NAMESPACE,
@@ -82,11 +99,10 @@ def start_ray(folder: Path) -> None:
                 include_dashboard=False,
                 log_to_driver=False,
                 configure_logging=False,
-                _temp_dir=str(folder),
+                _temp_dir=str(directory),
             )
     except Exception as error:  # Ray raises plain exceptions here
-        ray.shutdown()
-        told = " ".join(str(error).split())
+        reason = " ".join(str(error).split())
         raise SystemFailure(
-            f"Ray did not start: {told}. Check that this machine has free CPU and memory, then try again"
+            f"Ray did not start: {reason}. Check that this machine has free CPU and memory, then try again"
         ) from error

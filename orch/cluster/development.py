@@ -5,18 +5,18 @@ from __future__ import annotations
 import os
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from msgspec.structs import replace
 
+from orch.actors.server_options import is_tls_on
 from orch.agent.config import Setting
 from orch.agent.config.loader import HOST_VARIABLE
 from orch.agent.home import DATA, clear_homes, temporary_home
 from orch.agent.host_checks import check_port, resolve_address
-from orch.agent.own_ray import set_ray_environment, start_ray
+from orch.agent.own_ray import private_ray, set_ray_environment
 from orch.agent.settings import ClusterSettings
-from orch.api.server.tls import check_files
 from orch.cluster.changes import Changes
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
@@ -30,27 +30,27 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
     With a `data_dir`, state, settings and running tasks are kept for the next start.
     """
     set_ray_environment()
-    import ray
-
     settings = settings or ClusterSettings()
     check_port(resolve_address(settings.http_host), settings.http_port)
-    check_files(settings.server_options)
+    if is_tls_on(settings.server_options):
+        from orch.api.server.tls import check_files
+
+        check_files(settings.server_options)
     clear_homes(_for_dev(settings, Path()).node_options)
     address = {name: Setting(value=str(getattr(settings, name)), source="dev") for name in ("http_host", "http_port")}
-    with temporary_home() as home:
+    with temporary_home() as home, ExitStack() as stack:
         settings = _for_dev(settings, own_folder(Path(data_dir or home / DATA).absolute(), mode=0o711))
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
         with _without_host_files():
-            start_ray(ray_dir)
+            stack.enter_context(private_ray(ray_dir))
         try:
             for number, handler in handlers.items():  # Ray installs handlers that exit at once
                 signal.signal(number, handler)
             yield up(settings, changes=Changes(flags=address), checks_ray=False)
         finally:
             down(stop_tasks=not data_dir)
-            ray.shutdown()
 
 
 @contextmanager
