@@ -74,6 +74,8 @@ class ViewDelta(Record):
     pools: tuple[NodePool, ...] = ()
     config: SchedulerConfig | None = None
     checksum: int = 0
+    jobs_deleted: tuple[tuple[str, str], ...] = ()
+    """Namespace and ID of deleted jobs. A job is listed again whenever one of its allocations becomes terminal."""
 
 
 def mark(record: Node | Allocation) -> int:

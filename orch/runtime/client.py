@@ -366,8 +366,15 @@ class Client:
     def _forget(self, runner: AllocRunner) -> None:
         runner.destroy()
         if runner.alloc.is_client_terminal:  # otherwise its terminal status has yet to be reported
-            with self._lock:
-                self._runners.pop(runner.alloc.id, None)
+            self._drop(runner.alloc)
+
+    def _drop(self, alloc: Allocation) -> None:
+        """Remove a destroyed allocation's runner, and the stored job with the last allocation of that job."""
+        with self._lock:  # `_add` stores the job again after it has added a runner
+            self._runners.pop(alloc.id, None)
+            others = (runner.alloc for runner in self._runners.values())
+            if not any(other.job_id == alloc.job_id and other.namespace == alloc.namespace for other in others):
+                self._database.put_later(Write("job", job_key(alloc), None))
 
     def _remove(self, alloc_id: str) -> None:
         """Stop and remove an allocation that the servers have deleted."""
@@ -379,8 +386,7 @@ class Client:
             while not runner.wait_until_finished(CLEAN_UP_PATIENCE):
                 log.warning("allocation %s is still running after it was told to stop", alloc_id)
             runner.destroy()
-            with self._lock:
-                self._runners.pop(alloc_id, None)
+            self._drop(runner.alloc)
         finally:
             self._removing.discard(alloc_id)
 

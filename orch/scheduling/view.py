@@ -21,13 +21,13 @@ from orch.model.bundle import JobFacts, ViewDelta, as_checksum, mark
 from orch.model.errors import SystemFailure
 from orch.model.evaluation import PlanResult, SchedulerConfig
 from orch.model.fit import amounts_of, capacity_of, holds_ports_only, is_plain
-from orch.model.job import BATCH, SYSBATCH
 from orch.model.node import Node, NodePool
 from orch.model.node_class import computed_class
 from orch.model.resources import AllocatedResources
 from orch.scheduling.arrays import Bools, Floats, Ints
 from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.feasibility.targets import UNIQUE_PREFIXES, resolve
+from orch.scheduling.known_jobs import KnownJobs
 from orch.scheduling.memo import Memo, recall
 from orch.scheduling.ranking.fit_column import FitColumn, Size
 
@@ -76,8 +76,7 @@ class ClusterView:
         self.rows: dict[str, int] = {}
         self.nodes: list[Node | None] = []
         self.allocs: dict[str, Allocation] = {}
-        self.jobs: dict[tuple[str, str, int], JobFacts] = {}
-        self._batch_ids: set[str] = set()
+        self._jobs = KnownJobs()
         self.pools: dict[str, NodePool] = {}
         self.capacity: Ints = np.zeros((3, FIRST_ROWS), np.int64)
         self.used: Ints = np.zeros((3, FIRST_ROWS), np.int64)
@@ -143,14 +142,12 @@ class ClusterView:
     def batch_allocs(self) -> Iterator[Allocation]:
         """The allocations of every job ID that a batch or sysbatch job has, in any namespace."""
         for job_id, allocs in self._by_job.items():
-            if job_id in self._batch_ids:
+            if job_id in self._jobs.batch_ids:
                 yield from allocs.values()
 
     def job_facts(self, alloc: Allocation) -> JobFacts | None:
         """The facts of an allocation's job version, or else of any version of the job."""
-        return self.jobs.get((alloc.namespace, alloc.job_id, alloc.job_version)) or self.jobs.get(
-            (alloc.namespace, alloc.job_id, -1)
-        )
+        return self._jobs.of(alloc)
 
     def ask_kinds(self, key: Hashable, question: Callable[[Node], Hashable]) -> Memo:
         """The cached results, by kind, of a check that `key` identifies."""
@@ -215,11 +212,7 @@ class ClusterView:
         self.config = delta.config or self.config
         for pool in delta.pools:
             self.pools[pool.name] = pool
-        for facts in delta.jobs:
-            self.jobs[(facts.namespace, facts.id, facts.version)] = facts
-            self.jobs[(facts.namespace, facts.id, -1)] = facts
-            if facts.type in (BATCH, SYSBATCH):
-                self._batch_ids.add(facts.id)
+        crowded = [facts for facts in delta.jobs if self._jobs.add(facts)]
         for node_id in delta.nodes_deleted:
             self._delete_node(node_id)
         for node in delta.nodes:
@@ -228,6 +221,10 @@ class ClusterView:
         for alloc_id in delta.allocs_deleted:
             self._forget(alloc_id)
         self._add_up()
+        for facts in crowded if delta.from_index else ():  # a new view gets its jobs before their allocations
+            self._jobs.trim(facts, self.allocs_of(facts.id).values())
+        for namespace, job_id in delta.jobs_deleted:
+            self._jobs.remove(namespace, job_id, self.allocs_of(job_id).values())
         self.index = delta.index
         if delta.checksum and delta.checksum != as_checksum(self.checksum):
             raise ViewDrift(
