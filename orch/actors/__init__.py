@@ -9,8 +9,8 @@
 Actors are plain classes that call each other by name (`server-1`, `scheduler-a`, `node-<id>`) through a `Peers` value
 (`rpc/transport.py`). A message is a method name and msgpack bytes. Every call has a deadline, and a failed call has an
 unknown outcome, so every request must be idempotent. `supervisor.py` runs the same classes as Ray actors: Ray places,
-starts, restarts and finds them, and carries their first calls. Actors that call each other often switch to a direct TCP
-connection (`rpc/tcp.py`).
+starts, restarts and finds them, and carries every call. The calls of one event loop turn to one actor share a Ray call
+(`rpc/batching.py`).
 
 Servers call nodes through `host/endpoint.py`. Logs, files and exec sessions are streamed (`rpc/streams.py`). Tasks
 reach the HTTP API through their node (`rpc/tunnels.py`).

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from orch.actors.rpc.tcp import LINE, Listener
+from orch.actors.rpc.batching import Sessions
 from orch.actors.rpc.transport import PULSE, RAY_NAMESPACE, Receiver, answer_in_envelope, pulse
 from orch.model.codec import pack
 from orch.model.errors import OrchError, SystemFailure
@@ -30,7 +30,7 @@ USER_HOME: Final = "ORCH_USER_HOME"
 PIN: Final = 0.001
 """The share of a host's resource that pins an actor to the host."""
 MAX_CALLS: Final = 100_000
-"""Concurrent calls per actor; most are long polls."""
+"""Concurrent Ray calls per actor; most wait for a long poll."""
 
 RETRY_SECONDS: Final = 1.0
 """How long an actor that cannot start waits before it retries."""
@@ -120,7 +120,7 @@ class Shell:
         self._config = config
         self._description = Description(version=version(), config=config)
         self._receiver: Receiver = Waiting("the actor has not started yet")
-        self._listener = Listener(self.handle, _own_address)
+        self._sessions = Sessions(self.handle)
         self._start()
 
     def _start(self) -> None:
@@ -132,10 +132,12 @@ class Shell:
             self._receiver = Waiting(str(error))
             asyncio.get_running_loop().call_later(RETRY_SECONDS, self._start)
 
+    async def exchange(self, batch: bytes) -> bytes:
+        """Start a batch of another actor's requests, and return the next responses for that actor."""
+        return await self._sessions.exchange(batch)
+
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Handle one message; the result or the error is returned as bytes."""
-        if method == LINE:
-            return await answer_in_envelope(self._listener, method, payload)
         if method == DESCRIBE:
             return await answer_in_envelope(_Constant(self._description), method, payload)
         return await answer_in_envelope(self._receiver, method, payload)
@@ -147,6 +149,10 @@ class Shell:
 
 class OrchServer(Shell):
     """A server. `ps` and Ray's dashboard show an actor's class name."""
+
+
+class OrchBroker(Shell):
+    """An eval broker."""
 
 
 class OrchScheduler(Shell):
@@ -161,7 +167,12 @@ class OrchFakeNodes(Shell):
     """An agent for fake nodes."""
 
 
-_ROLES: Final[dict[str, type[Shell]]] = {"server": OrchServer, "scheduler": OrchScheduler, "node": OrchNode}
+_ROLES: Final[dict[str, type[Shell]]] = {
+    "server": OrchServer,
+    "broker": OrchBroker,
+    "scheduler": OrchScheduler,
+    "node": OrchNode,
+}
 
 
 class _Constant:
@@ -170,13 +181,6 @@ class _Constant:
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         return pack(self._result)
-
-
-def _own_address() -> str:
-    """The address at which other actors reach this process."""
-    import ray
-
-    return str(ray.util.get_node_ip_address())  # type: ignore[no-untyped-call]  # Ray does not type it
 
 
 def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:

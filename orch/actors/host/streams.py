@@ -79,7 +79,7 @@ def snapshot(client: Client, arguments: Mapping[str, Any]) -> Flow:
 
 
 def _tar(root: Path, folders: tuple[str, ...]) -> Iterator[bytes]:
-    read, write = os.pipe2(os.O_CLOEXEC)
+    read, write = os.pipe()
 
     def pack() -> None:
         try:

@@ -1,1 +1,1 @@
-"""How actors call one another: deadlines, server selection, streams and tunnels."""
+"""How actors call one another: deadlines, batching, server selection, streams and tunnels."""

@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, Protocol
 
-from orch.actors.rpc.tcp import LINE, Line, LineAddress, Lines, are_allowed
+from orch.actors.rpc.batching import Link
 from orch.model.codec import pack, unpack
 from orch.model.errors import JobFileError, NotFound, OrchError, Problem, Timeout, error_named
 
@@ -31,7 +32,8 @@ PULSE: Final = "pulse"
 HEAD_THREADS: Final = 4
 """Maximum concurrent queries to Ray's head. Each may block for a minute while the head is unreachable."""
 HEAD_SECONDS: Final = 10.0
-LINE_SECONDS: Final = 5.0
+EXIT_CHECK_SECONDS: Final = 0.1
+"""How often a process with open calls checks for exited peers. Ray itself fails such calls only after 1 to 2 s."""
 
 
 class NoActor(NotFound):
@@ -133,7 +135,7 @@ class _LocalView:
 
 
 class RayPeers:
-    """Ray actors of the orch namespace, called through their handles or, if called often, over direct TCP.
+    """Ray actors of the orch namespace, called through their handles, in batches (`batching.py`).
 
     Only Ray's head resolves handles, and the head may be unreachable for any length of time. A handle is therefore
     cached as long as its actor may restart, and is resolved on dedicated threads that block nothing else.
@@ -146,31 +148,48 @@ class RayPeers:
         self._searches: dict[str, asyncio.Task[Any]] = {}
         self._greetings: set[asyncio.Task[None]] = set()
         self._head = ThreadPoolExecutor(HEAD_THREADS, "ray-head")
-        self._lines = Lines(self._line_to) if are_allowed() else None
+        self._links: dict[str, Link] = {}
+        self._exit_check: asyncio.TimerHandle | None = None
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
         deadline = asyncio.get_running_loop().time() + min(timeout, MAX_CALL_SECONDS)
-        line = self._lines.to(target) if self._lines is not None and method not in (PULSE, LINE) else None
-        if line is None:
-            return open_envelope(await self._through_ray(target, method, payload, timeout, deadline))
-        return open_envelope(await _over(line, target, method, payload, timeout, deadline))
-
-    async def _line_to(self, target: str) -> LineAddress:
-        return unpack(await self.call(target, LINE, timeout=LINE_SECONDS), LineAddress)
-
-    async def _through_ray(self, target: str, method: str, payload: bytes, timeout: float, deadline: float) -> bytes:
-        from ray.exceptions import ActorUnavailableError, GetTimeoutError, RayActorError
-
         handle = self._handles.get(target) or await self._found(target, timeout)
         try:
-            async with asyncio.timeout_at(deadline):
-                return bytes(await _send(handle, method, payload))
-        except (TimeoutError, GetTimeoutError) as error:
+            if method == PULSE:  # never batched: a thread of its own serves it
+                async with asyncio.timeout_at(deadline):
+                    response = await handle.pulse.options(concurrency_group=PULSE).remote()
+            else:
+                response = await self._link(target, handle).call(method, payload, deadline=deadline)
+        except TimeoutError as error:
             raise Timeout(f"{target} did not answer {method} within {timeout:g} s") from error
-        except RayActorError as error:
-            if not isinstance(error, ActorUnavailableError):
-                self._handles.pop(target, None)
+        except Exception as error:
+            from ray.exceptions import ActorDiedError, RayError
+
+            if not isinstance(error, RayError | ConnectionError):
+                raise
+            if isinstance(error, ActorDiedError) and self._handles.get(target) is handle:
+                del self._handles[target]
+                self._links.pop(target, None)
             raise Timeout(f"{target} disconnected during {method}; the outcome is unknown") from error
+        return open_envelope(response)
+
+    def _link(self, target: str, handle: Any) -> Link:
+        link = self._links.get(target)
+        if link is None or not link.is_usable:
+            link = self._links[target] = Link(partial(_exchange, handle))
+        if self._exit_check is None:
+            self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
+        return link
+
+    def _check_for_exits(self) -> None:
+        """Fail the open calls to actors whose process has exited."""
+        self._exit_check = None
+        waiting = {target: link for target, link in self._links.items() if link.is_waiting}
+        if waiting:
+            self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
+        for target, link in waiting.items():
+            if link.has_connected and _is_restarting(self._handles[target]):
+                link.fail(ConnectionResetError("the actor's process has exited"))
 
     def meet(self, targets: Iterable[str]) -> None:
         for target in targets:
@@ -231,20 +250,22 @@ class RayPeers:
             del self._searches[target]
 
 
-async def _over(line: Line, target: str, method: str, payload: bytes, timeout: float, deadline: float) -> bytes:
-    try:
-        return await line.call(method, payload, deadline=deadline)
-    except TimeoutError as error:
-        raise Timeout(f"{target} did not answer {method} within {timeout:g} s") from error
-    except ConnectionError as error:
-        raise Timeout(f"{target} disconnected during {method}; the outcome is unknown") from error
+def _exchange(handle: Any, batch: bytes, receive: Callable[[bytes | BaseException], None]) -> None:
+    """Send a batch in one Ray call, and pass the result to `receive` on this event loop."""
+    loop = asyncio.get_running_loop()
+
+    def completed(result: Future[bytes]) -> None:  # on a thread of Ray
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(receive, result.exception() or result.result())
+
+    handle.exchange.remote(batch).future().add_done_callback(completed)
 
 
-def _send(handle: Any, method: str, payload: bytes) -> Any:
-    """Send a call, and return an awaitable of its response."""
-    if method == PULSE:
-        return handle.pulse.options(concurrency_group=PULSE).remote()
-    return handle.handle.remote(method, payload)
+def _is_restarting(handle: Any) -> bool:
+    """Whether Ray's head has told this process that the actor is restarting. Sends nothing."""
+    from ray.core.generated.gcs_pb2 import ActorTableData
+
+    return bool(handle._get_local_state() == ActorTableData.RESTARTING)
 
 
 def _address_of(handle: Any) -> tuple[str, int]:

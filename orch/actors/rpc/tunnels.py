@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, final
 
@@ -31,6 +30,7 @@ READ_SECONDS: Final = 20.0
 IDLE_SECONDS: Final = 60.0
 """A connection is closed after this time without a read from its node."""
 OPEN_SECONDS: Final = 20.0
+ACCEPT_RETRY_SECONDS: Final = 0.1
 
 
 @dataclass
@@ -50,6 +50,11 @@ class TunnelEnds:
         self._server = server
         self._tunnels: dict[str, _Tunnel] = {}
         self._next = 0
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the API is running."""
+        return bool(self.doors)
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Serve a node's tunnel call. Raises: NotFound when the connection is closed."""
@@ -112,21 +117,19 @@ class TunnelMouths:
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self._listeners: set[socket.socket] = set()
+        self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
         self._connections: set[asyncio.Task[None]] = set()
 
     def open(self, listener: socket.socket, door: str = TASKS) -> None:
         """Start accepting connections, and relay them to an entry point of the API."""
         listener.setblocking(False)
-        self._listeners.add(listener)
-        asyncio.get_running_loop().add_reader(listener, self._accept, listener, door)
+        self._listeners[listener] = task = asyncio.create_task(self._accept(listener, door))
+        task.add_done_callback(lambda _: listener.close())
 
     def shut(self, listener: socket.socket) -> None:
-        """Stop accepting connections on a listener."""
-        if listener in self._listeners:
-            self._listeners.discard(listener)
-            asyncio.get_running_loop().remove_reader(listener)
-            listener.close()
+        """Stop accepting connections on a listener, and close the listener."""
+        if (task := self._listeners.pop(listener, None)) is not None:
+            task.cancel()
 
     def close(self) -> None:
         """Close all listeners and connections."""
@@ -135,9 +138,13 @@ class TunnelMouths:
         for connection in self._connections:
             connection.cancel()
 
-    def _accept(self, listener: socket.socket, door: str) -> None:
-        with suppress(BlockingIOError):
-            connection, _ = listener.accept()
+    async def _accept(self, listener: socket.socket, door: str) -> None:
+        while True:
+            try:
+                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+            except OSError:  # an aborted connection, or too many open files
+                await asyncio.sleep(ACCEPT_RETRY_SECONDS)
+                continue
             task = asyncio.create_task(self._serve(connection, door))
             self._connections.add(task)
             task.add_done_callback(self._connections.discard)

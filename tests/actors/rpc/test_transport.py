@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Iterator
+from concurrent.futures import Future
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from ray.core.generated.gcs_pb2 import ActorTableData
 from ray.exceptions import ActorDiedError, ActorUnavailableError
 
+from orch.actors.rpc.batching import Sessions
 from orch.actors.rpc.transport import RayPeers
 from orch.model.errors import NotFound, Timeout
 from tests.support.cluster import until
@@ -24,6 +27,7 @@ class Head:
         self.here.set()
         self.asked: list[str] = []
         self.fate: Exception | None = None
+        self.state = ActorTableData.ALIVE
 
     def find(self, target: str) -> Any:
         self.asked.append(target)
@@ -32,11 +36,21 @@ class Head:
             raise NotFound("no actor is named nobody")
 
         async def answer(method: str, payload: bytes) -> bytes:
-            if self.fate is not None:
-                raise self.fate
+            if method == "poll":
+                await asyncio.Event().wait()
             return b"+" + method.encode()
 
-        return SimpleNamespace(handle=SimpleNamespace(remote=answer))
+        sessions = Sessions(answer)
+
+        def exchange(batch: bytes) -> Any:
+            result: Future[bytes] = Future()
+            if self.fate is not None:
+                result.set_exception(self.fate)
+            else:
+                sessions.exchange(batch).add_done_callback(lambda reply: result.set_result(reply.result()))
+            return SimpleNamespace(future=lambda: result)
+
+        return SimpleNamespace(exchange=SimpleNamespace(remote=exchange), _get_local_state=lambda: self.state)
 
 
 @pytest.fixture
@@ -91,6 +105,18 @@ def test_a_handle_lasts_as_long_as_its_actor(head: Head, fate: Exception, asked:
         head.fate = None
         assert await peers.call("server-2", "ping") == b"ping"
         assert len(head.asked) == asked
+
+    asyncio.run(story())
+
+
+def test_open_calls_fail_as_soon_as_ray_restarts_their_actor(head: Head) -> None:
+    async def story() -> None:
+        peers = RayPeers(head.find)
+        poll = asyncio.create_task(peers.call("server-2", "poll", timeout=60))
+        await peers.call("server-2", "ping")
+        head.state = ActorTableData.RESTARTING
+        with pytest.raises(Timeout, match="disconnected during poll; the outcome is unknown"):
+            await poll
 
     asyncio.run(story())
 

@@ -1,0 +1,96 @@
+"""The driver of `test_on_ray.py`, and its actors. Prints what it observed as one line of JSON."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import random
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import psutil
+
+from orch.actors import supervisor
+from orch.actors.rpc.transport import PULSE, RayPeers
+from orch.agent.own_ray import set_ray_environment, start_ray
+from orch.model.errors import NotFound, OrchError, Timeout
+
+ACTORS = ("server-1", "broker-1", "scheduler-1-1", "node-a")
+
+
+class Echo:
+    def __init__(self, config: bytes) -> None:
+        self._released = asyncio.Event()
+
+    async def handle(self, method: str, payload: bytes) -> bytes:
+        if method == "poll":
+            await self._released.wait()
+        elif method == "release":
+            self._released.set()
+        elif method == "missing":
+            raise NotFound("no such job")
+        return b"%d" % os.getpid() if method == "pid" else payload
+
+
+async def pid_of(peers: RayPeers, actor: str) -> int:
+    while True:
+        with suppress(Timeout):
+            return int(await peers.call(actor, "pid", timeout=60))
+        await asyncio.sleep(0.05)
+
+
+async def error_of(call: Any) -> str:
+    try:
+        await call
+    except OrchError as error:
+        return f"{type(error).__name__}: {error}"
+    return ""
+
+
+async def observe() -> dict[str, Any]:
+    from ray._private.state import actors
+
+    peers = RayPeers()
+    processes = [psutil.Process(await pid_of(peers, actor)) for actor in ACTORS]
+    seen: dict[str, Any] = {"dashboard": {one["Name"]: one["ActorClassName"] for one in actors().values()}}
+
+    poll = asyncio.create_task(peers.call("server-1", "poll", b"late", timeout=120))
+    small = [b"%d" % number for number in range(500)]
+    seen["small"] = await asyncio.gather(*(peers.call("server-1", "echo", one, timeout=60) for one in small)) == small
+    large = random.Random(1).randbytes(50 << 20)  # twice this would not fit into the object store
+    seen["large"] = await peers.call("server-1", "echo", large, timeout=120) == large
+    seen["error"] = await error_of(peers.call("server-1", "missing", timeout=60))
+    seen["deadline"] = await error_of(peers.call("server-1", "poll", timeout=0.01))
+    seen["pulse"] = await error_of(peers.call("server-1", PULSE, timeout=60))
+    seen["titles"] = [process.cmdline()[0].split(".")[0].strip() for process in processes]
+    seen["listeners"] = [sum(one.status == "LISTEN" for one in process.net_connections()) for process in processes]
+    seen["poll_waited"] = not poll.done()
+    await peers.call("server-1", "release", timeout=60)
+    seen["poll"] = (await poll).decode()
+
+    poll = asyncio.create_task(peers.call("node-a", "poll", timeout=120))
+    await peers.call("node-a", "echo", timeout=60)
+    processes[-1].kill()
+    seen["killed"] = await error_of(poll)
+    seen["restarted"] = await pid_of(peers, "node-a") != processes[-1].pid
+    return seen
+
+
+def main(directory: Path) -> None:
+    set_ray_environment()
+    import ray
+
+    start_ray(directory)
+    try:
+        for actor in ACTORS:
+            supervisor.ensure_actor(actor, supervisor.hosts()[0], "tests.actors.rpc.on_ray:Echo", b"")
+        print(json.dumps(asyncio.run(observe())))
+    finally:
+        ray.shutdown()
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

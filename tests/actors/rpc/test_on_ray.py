@@ -1,0 +1,44 @@
+"""Actors on a real Ray: how operators see them, and what their callers observe."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(420)]
+
+
+def observe() -> dict[str, Any]:
+    with tempfile.TemporaryDirectory(prefix="r", dir="/tmp", ignore_cleanup_errors=True) as directory:
+        command = [sys.executable, "-m", "tests.actors.rpc.on_ray", directory]
+        done = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return dict(json.loads(done.stdout.splitlines()[-1]))
+
+
+def test_actors_show_their_role_and_are_called_through_ray_alone() -> None:
+    assert observe() == {
+        "dashboard": {
+            "orch-server-1": "OrchServer",
+            "orch-broker-1": "OrchBroker",
+            "orch-scheduler-1-1": "OrchScheduler",
+            "orch-node-a": "OrchNode",
+        },
+        "titles": ["ray::OrchServer", "ray::OrchBroker", "ray::OrchScheduler", "ray::OrchNode"],
+        "listeners": [1, 1, 1, 1],  # the port of the Ray worker
+        "small": True,
+        "large": True,
+        "error": "NotFound: no such job",
+        "deadline": "Timeout: server-1 did not answer poll within 0.01 s",
+        "pulse": "",
+        "poll_waited": True,
+        "poll": "late",
+        "killed": "Timeout: node-a disconnected during poll; the outcome is unknown",
+        "restarted": True,
+    }
