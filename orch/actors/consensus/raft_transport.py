@@ -1,5 +1,6 @@
-"""The Raft transport: one call in flight per peer, while further messages are queued and batched.
+"""The Raft transport: a few calls in flight per peer, while further messages are queued and batched.
 
+Acknowledgements and votes return in the response to the call that asked for them, which halves the number of calls.
 A failed call loses its messages; the core is notified and resends what matters. Snapshots are sent separately, in
 chunks.
 """
@@ -8,7 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict, deque
 from collections.abc import Callable, Coroutine, Iterable
+from dataclasses import dataclass, field
 from typing import Final
 
 import google_crc32c
@@ -19,15 +22,23 @@ from orch.actors.tasks import end_tasks
 from orch.model.codec import pack, unpack
 from orch.model.errors import OrchError, StorageError
 from orch.model.record import Record
-from orch.raft.messages import Message, MessageKind, Snapshot, SnapshotMeta, decode_message, encode_message
+from orch.raft.messages import LOCAL_KINDS, Message, MessageKind, Snapshot, SnapshotMeta, decode_message, encode_message
 
 log: Final = logging.getLogger("orch.links")
 
-MAX_BATCH_BYTES: Final = 90_000
-"""Ray sends payloads up to this size inline, and larger payloads through shared memory."""
+MAX_BATCH_BYTES: Final = 512 * 1024
+MAX_IN_FLIGHT: Final = 2
+"""Calls per peer. More calls would only make the batches smaller."""
 MAX_WAITING: Final = 10_000
 CALL_SECONDS: Final = 2.0
+HOLD_SECONDS: Final = 0.05
+"""How long a response waits for an acknowledgement. After a slower fsync, the acknowledgement needs its own call."""
 CHUNK_BYTES: Final = 512 * 1024
+
+_REQUESTS: Final = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.VOTE, MessageKind.PRE_VOTE})
+_REPLIES: Final = frozenset(
+    {MessageKind.APPEND_REPLY, MessageKind.HEARTBEAT_REPLY, MessageKind.VOTE_REPLY, MessageKind.PRE_VOTE_REPLY}
+)
 
 
 class SnapshotChunk(Record):
@@ -43,6 +54,14 @@ class SnapshotChunk(Record):
     offset: int
     data: bytes
     message: bytes = b""
+
+
+@dataclass(slots=True)
+class _Peer:
+    queue: deque[bytes] = field(default_factory=deque)
+    senders: int = 0
+    held: deque[asyncio.Future[list[bytes]]] = field(default_factory=deque)
+    """The responses to this peer's calls that wait for acknowledgements, oldest first."""
 
 
 class RaftTransport:
@@ -65,21 +84,46 @@ class RaftTransport:
         self._snapshot_done = snapshot_done
         self._read_snapshot = read_snapshot
         self._need_snapshot = need_snapshot
-        self._waiting: dict[int, list[bytes]] = {}
+        self.step: Callable[[tuple[Message, ...]], None] = lambda _: None
+        """Receives the messages of other servers."""
+        self._by_id: defaultdict[int, _Peer] = defaultdict(_Peer)
         self._tasks: set[asyncio.Task[None]] = set()
 
     def send(self, messages: Iterable[Message]) -> None:
         """Queue messages without blocking. Messages that overflow the queue are dropped, as on a network."""
+        replies: dict[int, list[bytes]] = {}
+        queued: dict[int, _Peer] = {}
         for message in messages:
+            peer = self._by_id[message.to]
             if message.kind is MessageKind.INSTALL_SNAPSHOT:
                 self._run(self._send_snapshot(message))
-                continue
-            queue = self._waiting.get(message.to)
-            if queue is None:
-                self._waiting[message.to] = [encode_message(message)]
-                self._run(self._drain(message.to))
-            elif len(queue) < MAX_WAITING:
-                queue.append(encode_message(message))
+            elif message.kind in _REPLIES and any(not response.done() for response in peer.held):
+                replies.setdefault(message.to, []).append(encode_message(message))
+            elif len(peer.queue) < MAX_WAITING:
+                peer.queue.append(encode_message(message))
+                queued[message.to] = peer
+        for server, batch in replies.items():
+            self._respond(self._by_id[server], batch)
+        for server, peer in queued.items():
+            if peer.senders < MAX_IN_FLIGHT:
+                peer.senders += 1
+                self._run(self._drain(server, peer))
+
+    async def serve(self, payload: bytes) -> bytes:
+        """Process the messages of a peer's call. The response carries the next acknowledgements for that peer."""
+        messages = read_batch(payload)
+        self.step(messages)
+        if not any(message.kind in _REQUESTS for message in messages):
+            return b""
+        loop, held = asyncio.get_running_loop(), self._by_id[messages[0].sender].held
+        response: asyncio.Future[list[bytes]] = loop.create_future()
+        held.append(response)
+        timer = loop.call_later(HOLD_SECONDS, lambda: response.done() or response.set_result([]))
+        try:
+            return pack(await response)
+        finally:
+            timer.cancel()
+            held.remove(response)
 
     async def close(self) -> None:
         """Stop sending."""
@@ -90,22 +134,28 @@ class RaftTransport:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _drain(self, server: int) -> None:
-        queue = self._waiting[server]
+    def _respond(self, peer: _Peer, batch: list[bytes]) -> None:
+        """Complete the oldest held response."""
+        next(response for response in peer.held if not response.done()).set_result(batch)
+
+    async def _drain(self, server: int, peer: _Peer) -> None:
+        queue = peer.queue
         while queue:
             batch: list[bytes] = []
             size = 0
             while queue and (not batch or size + len(queue[0]) <= MAX_BATCH_BYTES):
                 size += len(queue[0])
-                batch.append(queue.pop(0))
+                batch.append(queue.popleft())
             try:
-                await self._peers.call(self._address(server), "raft", pack(tuple(batch)), timeout=CALL_SECONDS)
+                response = await self._peers.call(self._address(server), "raft", pack(batch), timeout=CALL_SECONDS)
+                if response and (replies := read_batch(response)):
+                    self.step(replies)
             except Exception as error:  # whatever happened to the peer, this sender must keep running
                 if not isinstance(error, OrchError):
-                    log.exception("server %d failed to process Raft messages", server)
+                    log.exception("the exchange of Raft messages with server %d failed", server)
                 queue.clear()
                 self._unreachable(server)
-        del self._waiting[server]
+        peer.senders -= 1
 
     async def _send_snapshot(self, message: Message) -> None:
         assert message.snapshot is not None, "a snapshot message carries its snapshot"
@@ -144,8 +194,9 @@ class RaftTransport:
 
 
 def read_batch(payload: bytes) -> tuple[Message, ...]:
-    """The messages of one call."""
-    return tuple(decode_message(item) for item in unpack(payload, tuple[bytes, ...]))
+    """The messages of one call or response, except those that no other server may send."""
+    messages = (decode_message(item) for item in unpack(payload, tuple[bytes, ...]))
+    return tuple(message for message in messages if message.kind not in LOCAL_KINDS)
 
 
 class IncomingSnapshots:

@@ -99,6 +99,7 @@ class Replica:
         self._saving_since: float | None = None
         """When the current fsync began (loop time)."""
         self._links = links
+        links.step = self.step
         self._on_applied = on_applied
         self._on_role = on_role
         self._on_fatal = on_fatal
@@ -267,6 +268,10 @@ class Replica:
         if messages and (self.is_leader or messages[-1].sender == self.leader):
             self._heard_leader = time.monotonic()
         self._work.set()
+
+    async def serve(self, payload: bytes) -> bytes:
+        """Serve another server's call with Raft messages; the response carries this server's acknowledgements."""
+        return await self._links.serve(payload)
 
     def wake(self) -> None:
         """Look for work now: the core was called from outside."""

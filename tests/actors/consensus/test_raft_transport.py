@@ -1,14 +1,20 @@
-"""Snapshots on their way to another server: in pieces, and from where they were broken off."""
+"""Raft messages between servers: acknowledgements share calls, and snapshots resume where they were interrupted."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from types import SimpleNamespace
 
+import pytest
+
+from orch.actors.consensus import raft_transport
 from orch.actors.consensus.raft_transport import CHUNK_BYTES, IncomingSnapshots, RaftTransport, SnapshotChunk
+from orch.actors.rpc.transport import LocalPeers
 from orch.model.codec import pack, unpack
 from orch.model.errors import Timeout
 from orch.raft.messages import Message, MessageKind, Snapshot, SnapshotMeta
+from tests.support.cluster import until
 
 DATA = bytes(range(256)) * (CHUNK_BYTES // 64)
 
@@ -83,3 +89,58 @@ def test_another_snapshot_is_never_mixed_with_what_is_left_of_the_last_one() -> 
         assert [message.snapshot for message in receiver.arrived] == [Snapshot(SnapshotMeta(8), DATA[::-1])]
 
     asyncio.run(story())
+
+
+class Pair:
+    """The transports of servers 1 and 2."""
+
+    def __init__(self) -> None:
+        self.peers = LocalPeers()
+        self.calls: list[int] = []
+        self.received: dict[int, list[Message]] = {1: [], 2: []}
+        self.transports = {server: self._open(server) for server in (1, 2)}
+
+    def _open(self, server: int) -> RaftTransport:
+        transport = RaftTransport(
+            self.peers.seen_from(str(server)),
+            address=str,
+            unreachable=lambda _: None,
+            snapshot_done=lambda _, failed: None,
+            read_snapshot=lambda _: b"",
+            need_snapshot=lambda: None,
+        )
+        transport.step = self.received[server].extend
+
+        async def handle(method: str, payload: bytes) -> bytes:
+            self.calls.append(server)
+            return await transport.serve(payload)
+
+        self.peers.add(str(server), SimpleNamespace(handle=handle))
+        return transport
+
+
+APPEND = Message(MessageKind.APPEND, to=2, sender=1)
+ACKNOWLEDGEMENT = Message(MessageKind.APPEND_REPLY, to=1, sender=2)
+
+
+async def test_an_acknowledgement_returns_in_the_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(raft_transport, "HOLD_SECONDS", 60.0)
+    monkeypatch.setattr(raft_transport, "CALL_SECONDS", 60.0)
+    pair = Pair()
+    pair.transports[1].send([APPEND, APPEND, Message(MessageKind.UNREACHABLE, to=2, sender=1)])
+    await until(lambda: pair.received[2])
+    pair.transports[2].send([ACKNOWLEDGEMENT, ACKNOWLEDGEMENT])
+    await until(lambda: pair.received[1])
+    assert pair.received == {1: [ACKNOWLEDGEMENT] * 2, 2: [APPEND] * 2}
+    assert pair.calls == [2]
+
+
+async def test_a_slow_disk_blocks_no_heartbeat_and_loses_no_acknowledgement(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(raft_transport, "HOLD_SECONDS", 0.001)
+    monkeypatch.setattr(raft_transport, "CALL_SECONDS", 60.0)
+    pair = Pair()
+    for number in range(1, 2 * raft_transport.MAX_IN_FLIGHT + 1):
+        pair.transports[1].send([APPEND])
+        await until(lambda number=number: len(pair.received[2]) == number)
+    pair.transports[2].send([ACKNOWLEDGEMENT])
+    await until(lambda: pair.received[1] == [ACKNOWLEDGEMENT])
