@@ -29,7 +29,7 @@ class DeviceWatch:
         for runner in self.runners():
             for task, problem in _failures(runner, groups, silent):
                 if (runner.alloc.id, task) in before:
-                    runner.fail(task, events.device_failure(problem))
+                    runner.state.fail(task, events.device_failure(problem))
                 else:
                     self._suspects.add((runner.alloc.id, task))
 

@@ -24,12 +24,10 @@ Reported = Callable[[tuple[Allocation, ...]], None]
 class Reporter:
     """Sends updates in batches from one thread, and retries a batch that failed."""
 
-    def __init__(
-        self, report: Callable[[str], Allocation | None], on_updates: Reported, end_is_known: Reported
-    ) -> None:
+    def __init__(self, report: Callable[[str], Allocation | None], on_updates: Reported, acknowledge: Reported) -> None:
         self._report = report
         self._on_updates = on_updates
-        self._end_is_known = end_is_known
+        self._acknowledge = acknowledge
         self._waiting: dict[str, Allocation | None] = {}
         self._condition = threading.Condition()
         self._is_closed = False
@@ -66,7 +64,7 @@ class Reporter:
             reports = [fixed or self._report(alloc_id) for alloc_id, fixed in waiting.items()]
             try:
                 self._on_updates(tuple(report for report in reports if report is not None))
-                self._end_is_known(tuple(one for one in reports if one is not None and one.is_client_terminal))
+                self._acknowledge(tuple(one for one in reports if one is not None and one.is_client_terminal))
             except OrchError as problem:
                 level = logging.INFO if self._is_closed else logging.WARNING  # the next agent sends them
                 log.log(level, "failed to send %d allocation updates, will retry: %s", len(waiting), problem)

@@ -18,6 +18,7 @@ from orch.model.alloc import TaskEvent
 from orch.model.errors import DriverError, OrchError
 from orch.model.job import Task
 from orch.model.values import SECOND
+from orch.runtime.alloc_state import AllocState
 from orch.runtime.context import SetupFailed
 from orch.runtime.setup import TaskSetup, problem_list
 from orch.runtime.task_hooks.base import TaskHook, Watch
@@ -30,7 +31,9 @@ STOP_AGAIN: Final = 5 * SECOND
 
 
 class Owner(Protocol):
-    """The allocation runner, as a task runner sees it."""
+    """The task coordinator, as a task runner sees it."""
+
+    state: AllocState
 
     def task_started(self, name: str) -> None:
         """The task is running."""
@@ -43,18 +46,6 @@ class Owner(Protocol):
 
     def task_exited(self, name: str, result: ExitResult) -> None:
         """The task exited."""
-
-    def task_note(self, name: str, event: TaskEvent) -> None:
-        """Add a task event."""
-
-    def task_restart(self, name: str, event: TaskEvent) -> None:
-        """A hook requests a restart."""
-
-    def fail(self, task: str, event: TaskEvent) -> None:
-        """A hook fails the task."""
-
-    def is_dead(self, task: str) -> bool:
-        """Whether the task will not restart."""
 
 
 @final
@@ -70,6 +61,7 @@ class TaskRunner:
         self._alloc_id = setup.context.alloc.id
         self._shared = setup.context.shared
         self._owner = owner
+        self._state = owner.state
         self._lock = threading.Lock()
         self._watches: list[Watch] = []
         self._exit: ExitResult | None = None
@@ -248,18 +240,18 @@ class TaskRunner:
 
     def restart(self, event: TaskEvent) -> None:
         """Restart the task without using up a restart attempt."""
-        self._owner.task_restart(self._name, event)
+        self._state.restart(self._name, event)
 
     def fail(self, event: TaskEvent) -> None:
         """Stop the task and mark it failed."""
-        self._owner.fail(self._name, event)
+        self._state.fail(self._name, event)
 
     def environment_changed(self) -> None:
         """Interpolate the task's services again."""
         self._owner.task_changed(self._name)
 
     def _note(self, event: TaskEvent) -> None:
-        self._owner.task_note(self._name, event)
+        self._state.note(self._name, event)
 
     # --- exiting -------------------------------------------------------------------------------------------
 
@@ -291,7 +283,7 @@ class TaskRunner:
         self._release_if_dead()
 
     def _release_if_dead(self) -> None:
-        if self._owner.is_dead(self._name):
+        if self._state.is_dead(self._name):
             for hook in reversed(self._hooks):
                 hook.dead()
 

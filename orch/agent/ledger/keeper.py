@@ -153,7 +153,7 @@ class Keeper:
         for runner, text in notes:
             log.info("allocation %s: %s", runner.alloc.id, text)
             for task in runner.tasks:
-                runner.task_note(task, TaskEvent(type="Ray Reservation", display_message=text))
+                runner.state.note(task, TaskEvent(type="Ray Reservation", display_message=text))
         if has_changed:
             self._on_change()
 

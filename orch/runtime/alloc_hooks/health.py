@@ -8,7 +8,8 @@ from typing import final
 from orch.lifecycle import events
 from orch.lifecycle.health import CheckStatus, Verdict
 from orch.model.alloc import AllocDeploymentStatus
-from orch.runtime.alloc_hooks.base import AllocControl, AllocHook
+from orch.runtime.alloc_control import AllocControl
+from orch.runtime.alloc_hooks.base import AllocHook
 from orch.runtime.context import AllocContext
 from orch.runtime.health.watch import HealthWatch
 
@@ -21,7 +22,7 @@ class HealthHook(AllocHook):
         self, context: AllocContext, control: AllocControl, checks: Callable[[], tuple[CheckStatus, ...]]
     ) -> None:
         super().__init__(context, control)
-        self._watch = HealthWatch(context.shared, lambda: (control.states, checks()), self._decided)
+        self._watch = HealthWatch(context.shared, lambda: (self.state.tasks, checks()), self._decided)
 
     def prerun(self) -> None:
         """Start `healthy_deadline`."""
@@ -46,5 +47,5 @@ class HealthHook(AllocHook):
 
     def _decided(self, verdict: Verdict) -> None:
         for task, reason in verdict.reasons.items():
-            self.control.task_note(task, events.unhealthy(reason))
+            self.state.note(task, events.unhealthy(reason))
         self.context.shared.changed(self.context.alloc.id)

@@ -12,7 +12,8 @@ from orch.lifecycle import events
 from orch.lifecycle.health import CheckStatus
 from orch.model.errors import DriverError
 from orch.model.service import Service
-from orch.runtime.alloc_hooks.base import AllocControl, AllocHook
+from orch.runtime.alloc_control import AllocControl
+from orch.runtime.alloc_hooks.base import AllocHook
 from orch.runtime.context import AllocContext, TaskContext
 from orch.runtime.health.addresses import Addresses
 from orch.runtime.health.checks import CheckResult, ServiceHooks
@@ -79,7 +80,7 @@ class ServicesHook(AllocHook):
         node, network = self.context.shared.node(), self.context.network_status
         addresses = Addresses(self.context.alloc, owner, node, network, driver)
         with self._lock:
-            if self.control.is_serving(owner):
+            if self.state.is_serving(owner):
                 self._owners.add(owner)
                 self._services.register(self.context.alloc, owner, filled, addresses)
 
@@ -115,10 +116,10 @@ class ServicesHook(AllocHook):
         return DriverNetwork()
 
     def _note(self, task: str, text: str) -> None:
-        self.control.task_note(task, events.hook_message(text))
+        self.state.note(task, events.hook_message(text))
 
     def _check_failed(self, task: str, reason: str) -> None:
         """A group's check cannot pass before a main task runs, so its failures must not restart prestart tasks."""
         main = [name for name, one in self._tasks.items() if one.task.lifecycle is None]
-        if task or any(map(self.control.is_serving, main)):
-            self.control.task_restart(task, events.restart_signaled(reason), is_failure=True)
+        if task or any(map(self.state.is_serving, main)):
+            self.state.restart(task, events.restart_signaled(reason), is_failure=True)

@@ -1,0 +1,59 @@
+"""The order of the allocation hooks, and what happens when a hook fails."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from orch.model.errors import DriverError
+from orch.runtime.alloc_control import AllocControl
+from orch.runtime.alloc_hooks.consul_sockets import ConsulSocketsHook
+from orch.runtime.alloc_hooks.csi_volumes import CsiVolumeHook
+from orch.runtime.alloc_hooks.disk import DiskHook
+from orch.runtime.alloc_hooks.health import HealthHook
+from orch.runtime.alloc_hooks.network import NetworkHook
+from orch.runtime.alloc_hooks.services import ServicesHook
+from orch.runtime.setup import TaskSetup
+
+SETUP_HOOKS: Final = (DiskHook, NetworkHook, ConsulSocketsHook, CsiVolumeHook)
+"""These run in order before the services and health hooks. All hooks are torn down in reverse order."""
+
+
+@final
+class HookChain:
+    """All hooks of one allocation."""
+
+    def __init__(self, setup: TaskSetup, control: AllocControl) -> None:
+        context = setup.context
+        self._state = control.state
+        self.services = ServicesHook(context, setup.tasks, control, lambda: self.health.check())
+        self.health: HealthHook = HealthHook(context, control, self.services.statuses)
+        self._hooks = (*(hook(context, control) for hook in SETUP_HOOKS), self.services, self.health)
+        self.is_set_up = False
+        """Whether `prerun` has succeeded."""
+
+    @property
+    def may_block(self) -> bool:
+        """Whether any hook may wait for something outside this process."""
+        return any(hook.may_block for hook in self._hooks)
+
+    def prerun(self) -> bool:
+        """Set the allocation up. False if a hook failed the allocation, or the allocation was stopped meanwhile."""
+        state = self._state
+        try:
+            for hook in self._hooks:
+                hook.prerun()
+        except (OSError, DriverError) as error:
+            message = str(error)
+            if not state.is_terminal:
+                state.step(lambda machine, now: machine.setup_failed(message, now))
+                return False
+        with state.lock:
+            self.is_set_up = not state.is_terminal
+        if not self.is_set_up:  # the teardown may have run before a hook was done
+            self.postrun()
+        return self.is_set_up
+
+    def postrun(self) -> None:
+        """Tear the allocation down. Idempotent."""
+        for hook in reversed(self._hooks):
+            hook.postrun()

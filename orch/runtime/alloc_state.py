@@ -1,0 +1,150 @@
+"""The state machine of one allocation, made thread-safe and durable.
+
+Events come from many threads (workers, the exit watcher, timers), and each is one step of the machine under a lock.
+A started task's handle is on disk before the task is reported as running, so an agent that dies at any moment finds
+the task again.
+"""
+
+from __future__ import annotations
+
+import random
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from typing import final
+
+from orch.interfaces import TaskHandle, Write
+from orch.lifecycle.alloc import AllocMachine
+from orch.lifecycle.effects import Effect
+from orch.model.alloc import TASK_DEAD, TaskEvent, TaskState
+from orch.runtime.context import AllocContext
+from orch.runtime.run_state import RunState
+from orch.runtime.task_counters import group_key
+
+
+@final
+class AllocState:
+    """`handles` returns the task handles to store with each step.
+
+    `after_step` is called outside the lock with the step's effects, and whether the caller is a starter thread.
+    """
+
+    def __init__(
+        self,
+        context: AllocContext,
+        known: RunState | None,
+        handles: Callable[[], Mapping[str, TaskHandle]],
+        after_step: Callable[[Sequence[Effect], bool], None],
+    ) -> None:
+        self.lock = threading.RLock()
+        """Guards the machine, and the replacement of `context.alloc`."""
+        self._context = context
+        self._shared = context.shared
+        self._handles = handles
+        self._after_step = after_step
+        self._machine = AllocMachine(
+            context.group,
+            context.job.type,
+            now=time.time_ns(),
+            draw=random.random,
+            states=known.states if known else None,
+            max_kill_timeout=context.shared.config.max_kill_timeout,
+            redact=context.redactor.event,
+            started_at=known.started_at if known else 0,
+            is_gang=context.job.is_gang,
+        )
+
+    @property
+    def tasks(self) -> Mapping[str, TaskState]:
+        """The state of each task."""
+        with self.lock:
+            return self._machine.states
+
+    @property
+    def status(self) -> tuple[str, str]:
+        """The allocation's client status and its description."""
+        with self.lock:
+            return self._machine.status
+
+    @property
+    def is_terminal(self) -> bool:
+        """Whether all tasks are dead. Their resources may still be in teardown."""
+        return self._machine.is_finished
+
+    @property
+    def finished_at(self) -> int:
+        """When the last task finished."""
+        return max((state.finished_at for state in self._machine.states.values()), default=0)
+
+    def is_dead(self, task: str) -> bool:
+        """Whether a task will not restart."""
+        return self._machine.states[task].state == TASK_DEAD
+
+    def is_serving(self, task: str) -> bool:
+        """Whether the services of a task, or ("") of the group, should be registered now."""
+        with self.lock:
+            return self._machine.is_serving(task)
+
+    def running_tasks(self) -> tuple[str, ...]:
+        """The names of the running tasks."""
+        with self.lock:
+            return self._machine.running_tasks()
+
+    def note(self, task: str, event: TaskEvent) -> None:
+        """Add an event to a task, or ("") to all tasks."""
+        with self.lock:
+            for name in [task] if task else self._machine.states:
+                self._machine.note(name, event, time.time_ns())
+        self._shared.changed(self._context.alloc.id)
+
+    def restart(self, task: str, event: TaskEvent, *, is_failure: bool = False) -> None:
+        """Restart a task, or ("") all running tasks. A failure uses up a restart attempt."""
+        self.step(lambda machine, now: machine.restart(event, now, task=task, is_failure=is_failure))
+
+    def fail(self, task: str, event: TaskEvent) -> None:
+        """Fail a running task that cannot continue on this node; the job may reschedule it."""
+        self.step(lambda machine, now: machine.fail(task, event, now))
+
+    def adopt(self, alive: Sequence[str]) -> list[str]:
+        """Mark the tasks that survived an agent restart as running. Returns the tasks that exited meanwhile."""
+        with self.lock:
+            lost = [name for name in self._machine.running_tasks() if name not in alive]
+            for name in alive:
+                self._machine.adopt(name, time.time_ns())
+        return lost
+
+    def step(
+        self,
+        action: Callable[[AllocMachine, int], list[Effect]],
+        *,
+        if_not_stored: Callable[[BaseException], None] | None = None,
+        is_starter: bool = False,
+    ) -> None:
+        """One step of the machine, then its effects. The new state is reported once it is on disk.
+
+        If the write fails, the state is reported anyway, unless `if_not_stored` handles the failure.
+        """
+        context, shared = self._context, self._shared
+
+        def report(written: Future[None]) -> None:
+            problem = written.exception()
+            if problem is not None and if_not_stored is not None:
+                if_not_stored(problem)
+            else:
+                shared.changed(context.alloc.id)
+
+        with self.lock:
+            before = self._machine.states
+            effects = action(self._machine, time.time_ns())
+            shared.counters.step(group_key(context.alloc, context.job), before, self._machine.states)
+            shared.timers.set(context.alloc.id, self._machine.deadline, lambda: self.step(AllocMachine.tick))
+            written = self.store()
+        written.add_done_callback(report)
+        self._after_step(effects, is_starter)
+
+    def store(self) -> Future[None]:
+        """Queue a write of the task states and handles. The lock makes the newest state the last write."""
+        with self.lock:
+            state = RunState(states=self._machine.states, handles=self._handles(), started_at=self._machine.started_at)
+            return self._shared.database.put_later(Write("run", self._context.alloc.id, state))

@@ -1,0 +1,83 @@
+"""Connects an allocation's state machine with its task runners: effects go to the tasks, and outcomes come back."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import final
+
+from orch.lifecycle import events
+from orch.lifecycle.effects import Abort, Deregister, Effect, Finish, Start, Stop
+from orch.lifecycle.restart import ExitResult
+from orch.model.alloc import TaskEvent
+from orch.runtime.alloc_hooks.chain import HookChain
+from orch.runtime.alloc_state import AllocState
+from orch.runtime.context import AllocContext
+from orch.runtime.task_counters import group_key
+from orch.runtime.task_runner import TaskRunner
+
+
+@final
+class TaskCoordinator:
+    """Keeps service registrations in step with the tasks. `finish` runs in a pool thread once all tasks are dead."""
+
+    def __init__(
+        self,
+        context: AllocContext,
+        state: AllocState,
+        hooks: HookChain,
+        runners: Mapping[str, TaskRunner],
+        finish: Callable[[], None],
+    ) -> None:
+        self.state = state
+        self._context = context
+        self._shared = context.shared
+        self._hooks = hooks
+        self._services = hooks.services
+        self._runners = runners
+        self._finish = finish
+
+    def execute(self, effects: Sequence[Effect], is_starter: bool) -> None:
+        """Execute the effects of one step; slow work goes to a pool. A starter thread starts a single task inline."""
+        self._hooks.health.check()
+        for effect in effects:
+            match effect:
+                case Start(task=name):
+                    self._services.task_starting()
+                    self._runners[name].begin(is_starter=is_starter and len(effects) == 1)
+                case Abort(task=name):
+                    self._runners[name].call_off()
+                case Stop():
+                    self._shared.workers.submit(self._stop_task, effect)
+                case Deregister(task=name):
+                    self._services.deregister(name)
+                case Finish():
+                    is_quick = not self._hooks.may_block and all(task.starts_quickly for task in self._runners.values())
+                    (self._shared.starters if is_quick else self._shared.workers).submit(self._finish)
+
+    def _stop_task(self, stop: Stop) -> None:
+        self._services.wait_until_left()
+        self._runners[stop.task].stop(stop.signal, stop.timeout)
+
+    def task_started(self, name: str) -> None:
+        """A task is running. The task is failed if its handle cannot be stored."""
+
+        def fail(problem: BaseException) -> None:
+            self._shared.workers.submit(self.state.fail, name, events.killing_failed_task(str(problem)))
+
+        self.state.step(lambda machine, now: machine.task_started(name, now), if_not_stored=fail)
+        self._services.task_started(name)
+
+    def task_changed(self, name: str) -> None:
+        """The environment of a running task was restored or has changed."""
+        self._services.register(name)
+
+    def task_start_failed(self, name: str, event: TaskEvent | None, *, recoverable: bool) -> None:
+        """A task could not be started."""
+        self.state.step(lambda machine, now: machine.task_start_failed(name, event, now, recoverable=recoverable))
+
+    def task_exited(self, name: str, result: ExitResult) -> None:
+        """A task exited; its services are deregistered until it runs again."""
+        self._services.deregister(name)
+        if result.oom_killed:
+            self._shared.counters.add(group_key(self._context.alloc, self._context.job), name, "oom_killed")
+        self.state.step(lambda machine, now: machine.task_exited(name, result, now))
