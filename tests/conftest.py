@@ -8,14 +8,16 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.metadata import serve_no_cloud
+from tests.support.ports import refusing_address
 
-# Inherited by every process that a test starts, so that no test reaches a real metadata service, even on a cloud host.
+# Inherited by every process that a test starts, so that no test reaches a real metadata service or Consul agent.
 _METADATA = serve_no_cloud()
 os.environ.update(
     ORCH_CLOUD_METADATA_URL=f"http://{_METADATA}",
     AWS_EC2_METADATA_SERVICE_ENDPOINT=f"http://{_METADATA}",
     GCE_METADATA_HOST=_METADATA,
     GCE_METADATA_IP=_METADATA,
+    ORCH_CONSUL_ADDR=refusing_address(),
 )
 
 # A busy machine is slow, not wrong: no example has a time limit of its own (pytest's limit holds for the whole test).

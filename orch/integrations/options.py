@@ -5,7 +5,8 @@ from typing import Any, Final
 
 OPTIONS: Final = {
     "services.stand_in_for_consul": "`1`: register services of the provider `consul` in orch's own catalog instead.",
-    "consul.address": "Address of the Consul agent, such as `https://127.0.0.1:8501`. Default `127.0.0.1:8500`.",
+    "consul.address": "Address of the Consul agent, such as `https://127.0.0.1:8501`. Default: the variable "
+    "`ORCH_CONSUL_ADDR`, or else `127.0.0.1:8500`.",
     "consul.token": "ACL token of the node.",
     "consul.token_file": "File that holds the node's ACL token. It is read for every request.",
     "consul.ssl": "`1`: use TLS even if the address does not start with `https://`.",

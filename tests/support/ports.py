@@ -8,6 +8,14 @@ from typing import Final
 
 RANGE: Final = (61_000, 65_500)
 """Nobody is given these by chance: the system gives lower ones to who takes any, and Ray's workers begin at 10,002."""
+_held: list[socket.socket] = []
+
+
+def refusing_address() -> str:
+    """A loopback `host:port` that refuses connections. This process holds the port, so nothing can listen there."""
+    _held.append(socket.socket())
+    _held[-1].bind(("127.0.0.1", 0))
+    return f"127.0.0.1:{_held[-1].getsockname()[1]}"
 
 
 def free_port() -> int:

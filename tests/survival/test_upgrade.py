@@ -55,9 +55,11 @@ def released(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
 
 
 def up(cluster: Cluster, *more: str) -> None:
-    metadata = f"cloud.metadata_url={os.environ['ORCH_CLOUD_METADATA_URL']}"  # the release reads no such variable
+    # The release reads neither variable.
+    metadata = f"cloud.metadata_url={os.environ['ORCH_CLOUD_METADATA_URL']}"
+    consul = f"consul.address={os.environ['ORCH_CONSUL_ADDR']}"
     flags = ("-raw-exec", "-data-dir", str(cluster.data_dir), "-http-port", str(cluster.port), "-option", metadata)
-    done = cluster.ray.orch("up", *flags, *more)
+    done = cluster.ray.orch("up", *flags, "-option", consul, *more)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
