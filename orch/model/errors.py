@@ -105,6 +105,10 @@ class Conflict(UserError):
         super().__init__(message)
 
 
+class PreconditionFailed(Conflict):
+    """A check-and-set write found that its object has changed."""
+
+
 class NotHeld(Conflict):
     """The evaluation was redelivered to another scheduler, so the caller's token is stale."""
 

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from orch.model.command import Command
 from orch.model.errors import NotFound
+from orch.requests import preconditions
 from orch.state.snapshot import Snapshot
 
 
@@ -91,10 +92,17 @@ def subject(name: str, arguments: Mapping[str, Any]) -> Subject:
 def carry_out(name: str, snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Decide one request.
 
-    Raises: UserError if the request is invalid.
+    Raises: UserError if the request is invalid, or its precondition does not hold.
     """
     _load()
     function = OPERATIONS.get(name)
     if function is None:
         raise NotFound(f"unknown operation {name!r}")
+    preconditions.check(snapshot, arguments)
     return function(snapshot, arguments, context)
+
+
+@operation("precondition.check")
+def check_only(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
+    """Write nothing: the request only has its precondition checked."""
+    return Decision()
