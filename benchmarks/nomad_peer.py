@@ -54,6 +54,9 @@ class _Connection:
     async def call(self, method: str, body: dict[str, Any]) -> dict[bytes, Any]:
         self._writer.write(msgpack.packb({"ServiceMethod": method}) + msgpack.packb({"Region": "global", **body}))
         header, response = await self._read(), await self._read()
+        if b"keyring has not been initialized" in header.get(b"Error", b""):  # just after the first election
+            await asyncio.sleep(0.2)
+            return await self.call(method, body)
         if header.get(b"Error"):
             raise RuntimeError(f"{method}: {header[b'Error'].decode()}")
         return response
