@@ -17,19 +17,14 @@ from orch.model.blocks import from_blocks, to_blocks
 from orch.model.command import CODES, ApplyPlanResults, Command, Together
 from orch.model.document import Document
 from orch.model.errors import StorageError
-from orch.model.job import Job
+from orch.model.job import Job, TaskGroup
 
 T = TypeVar("T")
 
 FORMAT_VERSION: Final = 2
 """Format 2 added commands and optional fields, so format 1 is read unchanged."""
 MAX_SHARED: Final = 16 << 10
-"""Size in bytes of the largest job that is deduplicated against similar jobs."""
-OWN: Final = (
-    *("ID", "Name", "ParentID", "Meta", "Payload", "DispatchIdempotencyToken"),
-    *("Status", "SubmitTime", "CreateIndex", "ModifyIndex", "JobModifyIndex"),
-)
-"""The fields in which similar jobs differ."""
+"""Size in bytes of the largest task groups that jobs share in memory."""
 _NUMBERS: Final = {kind: number for number, kind in CODES.items()}
 
 
@@ -61,42 +56,52 @@ class _Same:
         return isinstance(other, _Same) and self.value is other.value
 
 
-@lru_cache(maxsize=256)
-def _form_of(same: _Same) -> msgspec.Raw:
-    """A document's encoding, cached because a job is sent to the log, a scheduler and each of its nodes."""
-    value: Document = same.value
-    if not isinstance(value, Job) or not value.task_groups:
-        return msgspec.Raw(msgspec.msgpack.encode(_to_plain(value)))
-    plain = value.to_short_json(without="TaskGroups")
-    plain["TaskGroups"] = _form_of_groups(_Same(value.task_groups))
-    return msgspec.Raw(msgspec.msgpack.encode(plain))
+class _DecodedGroups(tuple[TaskGroup, ...]):
+    """A job's groups with the bytes that they were decoded from: a job goes on to a scheduler, nodes and snapshots."""
+
+    form: bytes
 
 
-@lru_cache(maxsize=256)
-def _form_of_groups(same: _Same) -> msgspec.Raw:
-    """The encoding of a job's groups, which similar jobs share."""
-    return msgspec.Raw(msgspec.msgpack.encode([group.to_short_json() for group in same.value]))
+@lru_cache(maxsize=16)
+def _form_of_groups(same: _Same) -> bytes:
+    """The encoding of new groups, cached so that a thread can encode a large job in advance."""
+    return msgspec.msgpack.encode([group.to_short_json() for group in same.value])
 
 
 def _to_bytes(value: Any) -> Any:
-    return _form_of(_Same(value)) if isinstance(value, Document) else _to_plain(value)
+    if not isinstance(value, Job) or not (groups := value.task_groups):
+        return _to_plain(value)
+    plain = value.to_short_json(without="TaskGroups")
+    form = groups.form if isinstance(groups, _DecodedGroups) else _form_of_groups(_Same(groups))
+    plain["TaskGroups"] = msgspec.Raw(form)
+    return plain
 
 
 def _from_bytes(kind: type, value: Any) -> Any:
-    """Decode a document from another orch process without validation. Similar jobs share their common parts."""
+    """Decode a document from another orch process without validation."""
     if not issubclass(kind, Document):
         return _from_plain(kind, value)
-    if kind is not Job:
+    if kind is not Job or not value.get("TaskGroups"):
         return kind.trusted(value)
-    own = {name: value.pop(name) for name in OWN if name in value}
-    form = msgspec.msgpack.encode(value)
-    return (_pattern(form) if len(form) <= MAX_SHARED else Job.trusted(value)).with_json(own)
+    groups = _read_groups(value.pop("TaskGroups"))
+    return Job.trusted(value).changed(task_groups=groups)
+
+
+def _read_groups(plain: list[Any]) -> _DecodedGroups:
+    """Equal groups are one object, so the children of a parameterized or periodic job need little memory."""
+    form = msgspec.msgpack.encode(plain)
+    known = _groups_with(form) if len(form) <= MAX_SHARED else []
+    if not known:
+        groups = _DecodedGroups(map(TaskGroup.trusted, plain))
+        groups.form = bytes(memoryview(form))  # without the encoder's spare capacity
+        known.append(groups)
+    return known[0]
 
 
 @lru_cache(maxsize=256)
-def _pattern(form: bytes) -> Job:
-    """The parts that similar jobs share."""
-    return Job.trusted(msgspec.msgpack.decode(form))
+def _groups_with(form: bytes) -> list[_DecodedGroups]:
+    """A cell for the groups with this encoding; empty at first."""
+    return []
 
 
 _encoder: Final = msgspec.msgpack.Encoder(enc_hook=_to_bytes)

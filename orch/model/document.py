@@ -6,10 +6,12 @@ pydantic would compile each annotation separately.
 """
 
 from collections.abc import Callable, Mapping
-from functools import cache
+from functools import cache, lru_cache
+from itertools import compress
 from math import isfinite
+from operator import is_not
 from types import UnionType
-from typing import Annotated, Any, ClassVar, NamedTuple, Self, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Final, NamedTuple, Self, TypeVar, Union, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, WrapValidator
 
@@ -18,6 +20,9 @@ from orch.model.values import NIL, NIL_MAP, FrozenMap, freeze, json_name
 T = TypeVar("T")
 V = TypeVar("V")
 D = TypeVar("D", bound="Document")
+
+MAX_SHARED: Final = 256
+"""How many recent values of each type of flat block are shared between documents."""
 
 
 class Document(BaseModel):
@@ -41,45 +46,37 @@ class Document(BaseModel):
 
     def to_json(self) -> dict[str, Any]:
         """The document as Nomad's HTTP API shows it: plain dicts and lists that the caller owns."""
-        return _written(self, False)
+        return _encoder(type(self))(self)
 
     def to_short_json(self, without: str = "") -> dict[str, Any]:
         """Like `to_json`, without default values and without one field."""
-        return _written(self, True, without)
+        return _short_encoder(type(self), without)(self)
 
     @classmethod
     def trusted(cls, values: Mapping[str, Any]) -> Self:
         """Build a document from JSON of known types, without validation. Null means absent."""
-        read = _read(cls, values)
-        return _made(cls, {**_defaults(cls), **read}, set(read))
-
-    def with_json(self, values: Mapping[str, Any]) -> Self:
-        """A copy updated from JSON of known types, without validation."""
-        return self.changed(**_read(type(self), values))
+        decode: Callable[[Mapping[str, Any]], Self] = _decoder(cls)
+        return decode(values)
 
     def changed(self, **fields: Any) -> Self:
         """A copy with some fields replaced; the values are trusted to be of the right type."""
-        return _made(type(self), {**self.__dict__, **fields}, self.__pydantic_fields_set__ | fields.keys())
+        given = self.__pydantic_fields_set__
+        return _made(type(self), self.__dict__ | fields, given if given.issuperset(fields) else given.union(fields))
 
 
-def _read(kind: type[Document], values: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields that the JSON sets. Null means absent."""
-    fields, read = _by_name(kind), dict[str, Any]()
-    for name, value in values.items():
-        if value is not None and name in fields:
-            field = fields[name]
-            read[field.attribute] = value if field.read is None else field.read(value)
-    return read
+_set_values, _set_given, _set_extra, _set_private = (
+    vars(BaseModel)[slot].__set__
+    for slot in ("__dict__", "__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
+)
 
 
 def _made(kind: type[D], values: dict[str, Any], given: set[str]) -> D:
     """A document with these fields. Defaults are frozen and shared, since pydantic would copy hundreds for one job."""
-    made = kind.__new__(kind)
-    set_attribute = object.__setattr__
-    set_attribute(made, "__dict__", values)
-    set_attribute(made, "__pydantic_fields_set__", given)
-    set_attribute(made, "__pydantic_extra__", None)
-    set_attribute(made, "__pydantic_private__", None)
+    made = object.__new__(kind)
+    _set_values(made, values)
+    _set_given(made, given)
+    _set_extra(made, None)
+    _set_private(made, None)
     return made
 
 
@@ -118,14 +115,14 @@ FreeMap = Annotated[FrozenMap[str, Any], WrapValidator(_read_free)]
 # Decoding and encoding of documents. pydantic takes several times as long, and jobs are converted at every step.
 
 
-class _Field(NamedTuple):
-    """`read` and `write` are None where a value is the same in JSON."""
+Convert = Callable[[Any], Any]
 
+
+class _Field(NamedTuple):
     attribute: str
     name: str
     default: Any
-    read: Callable[[Any], Any] | None
-    write: Callable[[Any, bool], Any] | None
+    kind: Any
     is_omitted: bool
 
 
@@ -136,79 +133,137 @@ def _fields(kind: type[Document]) -> tuple[_Field, ...]:
             attribute,
             name := field.alias or attribute,
             field.get_default(call_default_factory=True),
-            _reader(field.annotation),
-            _writer(field.annotation),
+            _bare(field.annotation),
             name in kind.OMIT_EMPTY,
         )
         for attribute, field in kind.model_fields.items()
     )
 
 
-@cache
-def _by_name(kind: type[Document]) -> Mapping[str, _Field]:
-    return {field.name: field for field in _fields(kind)}
+def _bare(kind: Any) -> Any:
+    """A type without its annotations and without `| None`."""
+    return _bare(get_args(kind)[0]) if get_origin(kind) in (Annotated, Union, UnionType) else kind
+
+
+def _is_document(kind: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, Document)
 
 
 @cache
-def _defaults(kind: type[Document]) -> Mapping[str, Any]:
-    return {field.attribute: field.default for field in _fields(kind)}
+def _decoder(kind: type[Document]) -> Convert:
+    """The function behind `trusted`. Flat blocks, such as policies, are the same in most jobs and are built once."""
+    defaults = {field.attribute: field.default for field in _fields(kind)}
+    readers = {field.name: (field.attribute, _reader(field.kind)) for field in _fields(kind)}
+
+    def decode(values: Mapping[str, Any]) -> Document:
+        fields, given = defaults.copy(), set()
+        for name, value in values.items():
+            if value is not None and name in readers:
+                attribute, read = readers[name]
+                fields[attribute] = value if read is None else read(value)
+                given.add(attribute)
+        return _made(kind, fields, given)
+
+    if any(field.kind not in (str, int, bool) for field in _fields(kind)):
+        return decode
+    shared = lru_cache(MAX_SHARED)(lambda **values: decode(values))
+
+    def decode_flat(values: Mapping[str, Any]) -> Document:
+        try:
+            return shared(**values)
+        except TypeError:  # an unknown key holds a list or a map
+            return decode(values)
+
+    return decode_flat
 
 
-def _reader(kind: Any) -> Callable[[Any], Any] | None:
-    """The decoder for a type."""
-    origin, inner = get_origin(kind), get_args(kind)
-    if origin in (Annotated, Union, UnionType):
-        return _reader(inner[0])
-    if isinstance(kind, type) and issubclass(kind, Document):
-        return kind.trusted
+def _reader(kind: Any) -> Convert | None:
+    """The decoder for a type; None if values are the same in JSON."""
+    origin = get_origin(kind)
     if origin not in (tuple, FrozenMap):
-        return None
-    item = _reader(inner[0] if origin is tuple else inner[1])
+        return _decoder(kind) if _is_document(kind) else None
+    inner = _bare(get_args(kind)[origin is FrozenMap])
+    if inner is str:
+        return tuple if origin is tuple else FrozenMap
+    item = _reader(inner)
     if item is None:
         return freeze
     if origin is tuple:
-        return lambda values: tuple([item(one) for one in values])
+        return lambda values: tuple(map(item, values))
     return lambda values: FrozenMap({key: item(one) for key, one in values.items()})
 
 
-def _written(document: Document, is_short: bool, without: str = "") -> dict[str, Any]:
-    values, shown = document.__dict__, dict[str, Any]()
-    for attribute, name, default, _, write, is_omitted in _fields(type(document)):
-        value = values[attribute]
-        if is_short and (value is default or name == without or value == default):
-            continue
-        if write is not None:
-            value = write(value, is_short)
-        if value or not is_omitted:
-            shown[name] = value
-    return shown
+@cache
+def _encoder(kind: type[Document]) -> Callable[[Document], dict[str, Any]]:
+    """The function behind `to_json`."""
+    fields = [(field.attribute, field.name, _writer(field.kind, _encoder), field.is_omitted) for field in _fields(kind)]
+
+    def encode(document: Document) -> dict[str, Any]:
+        values, shown = document.__dict__, {}
+        for attribute, name, write, is_omitted in fields:
+            value = values[attribute]
+            if write is not None and value is not None:
+                value = write(value)
+            if value or not is_omitted:
+                shown[name] = value
+        return shown
+
+    return encode
 
 
-def _writer(kind: Any) -> Callable[[Any, bool], Any] | None:
-    """The encoder for a type."""
-    origin, inner = get_origin(kind), get_args(kind)
-    if origin in (Annotated, Union, UnionType):
-        return _writer(inner[0])
-    if isinstance(kind, type) and issubclass(kind, Document):
-        return lambda value, is_short: None if value is None else _written(value, is_short)
+@cache
+def _short_encoder(kind: type[Document], without: str = "") -> Callable[[Document], dict[str, Any]]:
+    """The function behind `to_short_json`. Most fields hold their default object, and are skipped without a loop."""
+    fields = [
+        (field.attribute, field.name, field.default, _writer(field.kind, _short_encoder), field.is_omitted)
+        for field in _fields(kind)
+        if field.name != without
+    ]
+    attributes, defaults = [field[0] for field in fields], [field[2] for field in fields]
+
+    def encode(document: Document) -> dict[str, Any]:
+        values, shown = document.__dict__, {}
+        differing = compress(fields, map(is_not, map(values.__getitem__, attributes), defaults))
+        for attribute, name, default, write, is_omitted in differing:
+            value = values[attribute]
+            if default is not None and value == default:
+                continue
+            if write is not None and value is not None:
+                value = write(value)
+            if value or not is_omitted:
+                shown[name] = value
+        return shown
+
+    return encode
+
+
+def _writer(kind: Any, encoder: Callable[[Any], Convert]) -> Convert | None:
+    """The encoder for a type; None if values are the same in JSON."""
+    origin = get_origin(kind)
     if origin not in (tuple, FrozenMap):
-        return None
-    item = _writer(inner[0] if origin is tuple else inner[1])
+        return (lambda value: encoder(type(value))(value)) if _is_document(kind) else None
+    inner = _bare(get_args(kind)[origin is FrozenMap])
+    if inner is str:
+        copy, nil = (list, NIL) if origin is tuple else (dict, NIL_MAP)
+        return lambda values: None if values is nil else copy(values)
+    item = _writer(inner, encoder)
     if item is None:
-        return lambda value, _: _plain(value)
+        return _plain
     if origin is tuple:
-        return lambda values, is_short: None if values is NIL else [item(one, is_short) for one in values]
-    return lambda values, is_short: (
-        None if values is NIL_MAP else {key: item(one, is_short) for key, one in values.items()}
+        return lambda values: None if values is NIL else list(map(item, values))
+    return lambda values: (
+        None if values is NIL_MAP else {key: None if one is None else item(one) for key, one in values.items()}
     )
 
 
 def _plain(value: Any) -> Any:
     """Frozen data as JSON that the caller owns. Numbers that JSON cannot represent become null."""
+    if type(value) is str:
+        return value
     if value is NIL or value is NIL_MAP:
         return None
     if isinstance(value, tuple):
-        return [_plain(item) for item in value]
+        return list(map(_plain, value))
     if isinstance(value, dict):
         return {key: _plain(item) for key, item in value.items()}
     return None if isinstance(value, float) and not isfinite(value) else value

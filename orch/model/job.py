@@ -453,7 +453,10 @@ class Job(Document):
 
     def group(self, name: str) -> TaskGroup | None:
         """The task group of that name."""
-        return next((group for group in self.task_groups if group.name == name), None)
+        for group in self.task_groups:
+            if group.name == name:
+                return group
+        return None
 
     def asks_same(self, other: "Job") -> bool:
         """Whether both jobs are equal, apart from server-managed fields (R-106: then there is no new version)."""

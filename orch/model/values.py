@@ -108,9 +108,9 @@ NIL_MAP: Final = _NilMap()
 def freeze(value: Any) -> Any:
     """A deeply frozen copy of plain JSON data: dicts become `FrozenMap`, lists become tuples."""
     if isinstance(value, dict):
-        return FrozenMap({str(key): freeze(item) for key, item in value.items()})
-    if isinstance(value, list | tuple):
-        return tuple(freeze(item) for item in value)
+        return FrozenMap({str(key): item if type(item) is str else freeze(item) for key, item in value.items()})
+    if isinstance(value, (list, tuple)):
+        return tuple(map(freeze, value))
     return value
 
 

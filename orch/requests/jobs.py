@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace as replace_fields
+from functools import lru_cache
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
@@ -53,21 +54,21 @@ def server_settings(snapshot: Snapshot, context: Context) -> ServerSettings:
 
 
 def _vault_identity(settings: Mapping[str, Any]) -> Identity:
-    """What tasks with a `vault` block log in with, if their files do not say it."""
-    audience = str(settings.get("vault.default_identity.aud", "vault.io"))
-    return Identity.model_construct(
-        audience=tuple(name.strip() for name in audience.split(",")),
-        ttl=parse_duration(str(settings.get("vault.default_identity.ttl", "1h"))),
-    )
+    """The default identity with which tasks that have a `vault` block log in."""
+    option = "vault.default_identity"
+    return _identity(str(settings.get(f"{option}.aud", "vault.io")), str(settings.get(f"{option}.ttl", "1h")))
 
 
 def _consul_identity(settings: Mapping[str, Any], option: str) -> Identity | None:
-    """What services or tasks log in with at Consul, if their files do not say it; None: nothing."""
+    """The default identity with which services or tasks log in to Consul, if one is configured."""
     audience = str(settings.get(f"{option}.aud", ""))
-    if not audience:
-        return None
+    return _identity(audience, str(settings.get(f"{option}.ttl", "1h"))) if audience else None
+
+
+@lru_cache(maxsize=8)
+def _identity(audience: str, ttl: str) -> Identity:
     names = tuple(name.strip() for name in audience.split(","))
-    return Identity.model_construct(audience=names, ttl=parse_duration(str(settings.get(f"{option}.ttl", "1h"))))
+    return Identity.model_construct(audience=names, ttl=parse_duration(ttl))
 
 
 class CheckedJob(NamedTuple):

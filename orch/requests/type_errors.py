@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import string
 from base64 import b64decode
-from collections.abc import Iterator, Mapping
-from functools import lru_cache
+from collections.abc import Mapping
 from typing import Any, Final
 
-import msgspec
-
-from orch.spec.dedupe import part
 from orch.spec.durations import parse_duration
-from orch.spec.schema import INTEGERS, SCHEMA, BlockType, Field
+from orch.spec.schema import INTEGERS, MAX_INT, SCHEMA, BlockType, Field
 
 _TYPES: Final = {"text": "string", "bytes": "[]uint8", "duration": "time.Duration", "uint": "uint64", "texts": "string"}
 _BASE64: Final = frozenset(string.ascii_letters + string.digits + "+/")
@@ -24,51 +20,41 @@ def first_misfit(document: Any, request: str = "JobRegisterRequest") -> str:
     """The first value of a job that is not of its field's type; empty if all are. `request`: what holds the job."""
     if not isinstance(document, Mapping):
         return _sentence(document, f"{request}.Job", "api.Job")
-    parted = part(document)
-    if parted is not None and not _misfit(parted.own) and _is_fit(parted.pattern):
-        return ""
-    return _misfit(document)
+    return _block(SCHEMA["Job"], document, "Job")
 
 
-@lru_cache(maxsize=256)
-def _is_fit(pattern: bytes) -> bool:
-    return not _misfit(msgspec.msgpack.decode(pattern))
-
-
-def _misfit(document: Mapping[str, Any]) -> str:
-    return next(_block(SCHEMA["Job"], document, "Job"), "")
-
-
-def _block(block: BlockType, value: Mapping[str, Any], path: str) -> Iterator[str]:
+def _block(block: BlockType, value: Mapping[str, Any], path: str) -> str:
+    plain_types = block.plain_types
     for key, item in value.items():
+        kind = type(item)
+        if item is None or (kind is plain_types.get(key) and (kind is not int or 0 <= item <= MAX_INT)):
+            continue
         field = block.by_json.get(key) or block.by_folded_json.get(key.lower())
-        if field is not None and item is not None:
-            yield from _field(block, field, item, f"{path}.{field.json}")
+        if field is not None and (problem := _field(block, field, item, f"{path}.{field.json}")):
+            return problem
+    return ""
 
 
-def _field(block: BlockType, field: Field, value: Any, path: str) -> Iterator[str]:
-    place, wanted = f"{block.name}.{path}", _go_type(field)
+def _field(block: BlockType, field: Field, value: Any, path: str) -> str:
     if field.shape == "one":
-        yield from _item(field, value, place, path)
-        return
-    if not isinstance(value, list if field.shape == "list" else Mapping):
-        yield _sentence(value, place, f"[]{wanted}" if field.shape == "list" else f"map[string]{wanted}")
-        return
+        return _item(block, field, value, path)
+    if not isinstance(value, list if field.shape == "list" else (dict, Mapping)):
+        container = "[]" if field.shape == "list" else "map[string]"
+        return _sentence(value, f"{block.name}.{path}", container + _go_type(field))
     for item in value if isinstance(value, list) else value.values():
-        if item is not None:
-            yield from _item(field, item, place, path)
+        if item is not None and (problem := _item(block, field, item, path)):
+            return problem
+    return ""
 
 
-def _item(field: Field, value: Any, place: str, path: str) -> Iterator[str]:
+def _item(block: BlockType, field: Field, value: Any, path: str) -> str:
     if field.is_block:
-        if isinstance(value, Mapping):
-            yield from _block(SCHEMA[field.item], value, path)
-        else:
-            yield _sentence(value, place, _go_type(field).removeprefix("*"))
-    elif field.item == "bytes" and isinstance(value, str):
-        yield from filter(None, (base64_problem(value),))
-    elif not _fits(field.item, value):
-        yield _sentence(value, place, _go_type(field))
+        if isinstance(value, (dict, Mapping)):  # the test for dict is faster
+            return _block(SCHEMA[field.item], value, path)
+        return _sentence(value, f"{block.name}.{path}", _go_type(field).removeprefix("*"))
+    if field.item == "bytes" and isinstance(value, str):
+        return base64_problem(value)
+    return "" if _fits(field.item, value) else _sentence(value, f"{block.name}.{path}", _go_type(field))
 
 
 def base64_problem(text: str) -> str:

@@ -17,17 +17,25 @@ _LOGS: Final = {"MaxFiles": 10, "MaxFileSizeMB": 10, "Disabled": False}
 
 def filled(block: Mapping[str, Any], defaults: Mapping[str, Any]) -> Json:
     """The block with each null replaced by its default."""
-    return {key: defaults.get(key) if value is None else value for key, value in block.items()}
+    result = {**block}
+    for key in defaults:
+        if result.get(key, True) is None:
+            result[key] = defaults[key]
+    return result
 
 
 def without_empty(block: Mapping[str, Any], fields: Iterable[str]) -> Json:
     """The block with empty lists and maps of these fields as null, so that both mean the same to a diff."""
-    return {**block, **{name: block[name] or None for name in fields}}
+    result = {**block}
+    for name in fields:
+        if not result[name]:
+            result[name] = None
+    return result
 
 
 def each(blocks: Sequence[Json] | None, change: Callable[[Json], Json]) -> list[Json] | None:
     """Every block changed; null stays null."""
-    return None if blocks is None else [change(block) for block in blocks]
+    return None if blocks is None else list(map(change, blocks))
 
 
 def canonicalize_service(service: Json, name: str) -> Json:

@@ -38,10 +38,11 @@ class Fault:
 class Faults:
     """The ledger of one block's faults; steps only write to it, the function that made it freezes it."""
 
-    __slots__ = ("_found", "_path")
+    __slots__ = ("_field", "_found", "_outer")
 
-    def __init__(self, path: str = "") -> None:
-        self._path = path
+    def __init__(self, path: str = "", outer: Faults | None = None) -> None:
+        """`path` is relative to `outer`. Full paths are built only for faults, which are rare."""
+        self._field, self._outer = path, outer
         self._found: list[Fault] = []
 
     def add(self, text: str, at: str = "", hint: str = "") -> None:
@@ -51,7 +52,7 @@ class Faults:
     def head(self, heading: str, inner: Faults, tail: str = "") -> None:
         """Put the faults of an inner block under a heading; nothing if there are none."""
         if inner._found:
-            self._found.append(Fault(heading, inner._path, inner.freeze(), tail=tail))
+            self._found.append(Fault(heading, inner.path(""), inner.freeze(), tail=tail))
 
     def join(self, inner: Faults) -> None:
         """Take over the faults of an inner block as they are."""
@@ -59,11 +60,12 @@ class Faults:
 
     def inside(self, field: str) -> Faults:
         """A new ledger for a block inside this one."""
-        return Faults(self.path(field))
+        return Faults(field, self)
 
     def path(self, field: str) -> str:
         """The full path of a field of this block."""
-        return f"{self._path}.{field}" if self._path and field else self._path or field
+        own = self._field if self._outer is None else self._outer.path(self._field)
+        return f"{own}.{field}" if own and field else own or field
 
     def freeze(self) -> tuple[Fault, ...]:
         return tuple(self._found)

@@ -25,15 +25,11 @@ def mutate(job: Job, settings: ServerSettings, *, into: Faults) -> Job:
         job = job.changed(priority=settings.job_default_priority)
     if not job.region:
         job = job.changed(region=settings.region)
-    job = job.changed(task_groups=tuple(_with_proxies(job, into=into)))
-    if job.is_gang:
-        job = job.changed(task_groups=tuple(map(with_gang_port, job.task_groups)))
-    job = job.changed(task_groups=tuple(_with_gpus(expose_checks(group)) for group in job.task_groups))
-    job = job.changed(task_groups=tuple(add_implied_constraints(group) for group in job.task_groups))
-    job = job.changed(task_groups=tuple(_isolate_python(group, job, settings) for group in job.task_groups))
-    if not job.node_pool:
-        job = job.changed(node_pool=_default_pool(job, settings))
-    return job.changed(task_groups=tuple(_add_identities(group, settings) for group in job.task_groups))
+    groups = []
+    for group in _with_proxies(job, into=into):
+        group = _with_gpus(expose_checks(with_gang_port(group) if job.is_gang else group))
+        groups.append(_add_identities(_isolate_python(add_implied_constraints(group), job, settings), settings))
+    return job.changed(task_groups=tuple(groups), node_pool=job.node_pool or _default_pool(job, settings))
 
 
 def _with_proxies(job: Job, *, into: Faults) -> Iterator[TaskGroup]:
@@ -94,6 +90,8 @@ def _service_identity(service: Service, settings: ServerSettings) -> Service:
 
 
 def _task_identities(task: Task, group: TaskGroup, settings: ServerSettings) -> Task:
+    if not (task.templates or task.vault or task.services):
+        return task
     wanted: list[Identity] = []
     consul = task.consul or group.consul
     if settings.consul_task_identity is not None and task.templates:

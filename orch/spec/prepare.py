@@ -3,24 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from functools import lru_cache
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Any
 
 from orch.model.errors import Problem
 from orch.model.job import Job
 from orch.spec.canonicalize import canonicalize
-from orch.spec.dedupe import named, nobodys, part, stands_alone
 from orch.spec.faults import Fault, Faults, describe, problems
 from orch.spec.mutate import mutate
 from orch.spec.read_json import read_job
 from orch.spec.server import to_job
 from orch.spec.settings import ServerSettings
-from orch.spec.validate import check_names, validate, warn
+from orch.spec.validate import validate, warn
 from orch.spec.validate.unsupported import warn_unsupported
-
-PATTERNS: Final = 256
-"""Patterns of jobs that are remembered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,32 +60,8 @@ def from_api_json(document: Any) -> tuple[dict[str, Any], tuple[Problem, ...]]:
 
 
 def prepare(document: Any, settings: ServerSettings | None = None) -> PreparedJob:
-    """Do with a job's JSON what registration does: fill in, add what follows, check everything."""
+    """Prepare a job's JSON as registration does: fill in defaults, add implied parts, and validate."""
     settings = settings or ServerSettings()
-    return _prepare_alike(document, settings) or prepare_anew(document, settings)
-
-
-def _prepare_alike(document: Any, settings: ServerSettings) -> PreparedJob | None:
-    """What is known of an accepted job of the same pattern, with the names of this one; None if that will not do."""
-    parted = part(document)
-    known = _pattern(parted.pattern, settings) if parted is not None else None
-    job = named(known.job, parted.own) if parted is not None and known is not None else None
-    if known is None or job is None:
-        return None
-    found = Faults()
-    check_names(job, into=found)
-    return None if found.freeze() else replace(known, job=job)
-
-
-@lru_cache(maxsize=PATTERNS)
-def _pattern(pattern: bytes, settings: ServerSettings) -> PreparedJob | None:
-    """The placeholder job of this pattern, if it is valid and can represent all jobs of the pattern."""
-    prepared = prepare_anew(nobodys(pattern), settings)
-    return prepared if prepared.is_accepted and stands_alone(prepared.job, prepared.warnings) else None
-
-
-def prepare_anew(document: Any, settings: ServerSettings) -> PreparedJob:
-    """As `prepare`, without the cache of patterns."""
     unread = Faults()
     written = read_job(document, into=unread)
     job = to_job(canonicalize(written))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import binascii
 from base64 import b64decode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from sys import float_info
 from typing import Any, Final
 
@@ -16,7 +16,7 @@ from orch.lang.hcl.limits import MAX_NESTING
 from orch.spec.durations import parse_duration
 from orch.spec.faults import Faults
 from orch.spec.read_value import real_number
-from orch.spec.schema import INTEGERS, SCHEMA, BlockType, Field
+from orch.spec.schema import INTEGERS, MAX_INT, SCHEMA, BlockType, Field
 
 Json = dict[str, Any]
 
@@ -33,9 +33,13 @@ def read_job(document: Any, *, into: Faults) -> Json:
 
 def read_block(block: BlockType, value: Mapping[str, Any], *, into: Faults) -> Json:
     """One block with all its fields; of two spellings of a key the later one wins."""
-    result = dict(block.absent)
-    by_json, by_folded = block.by_json, block.by_folded_json
+    result = {**block.absent}
+    by_json, by_folded, plain_types = block.by_json, block.by_folded_json, block.plain_types
     for key, item in value.items():
+        kind = type(item)
+        if kind is plain_types.get(key) and (kind is not int or 0 <= item <= MAX_INT):
+            result[key] = item
+            continue
         field = by_json.get(key) or by_folded.get(key.lower())
         if field is not None and item is not None:
             result[field.json] = _read_field(field, item, into=into)
@@ -47,6 +51,8 @@ def read_block(block: BlockType, value: Mapping[str, Any], *, into: Faults) -> J
 def _read_field(field: Field, value: Any, *, into: Faults) -> Any:
     if field.shape == "one":
         return _read_item(field, value, field.json, into=into)
+    if field.item == "text" and type(value) is dict and field.shape == "map" and _are_strings(value, value.values()):
+        return value.copy()
     wanted = list if field.shape == "list" else Mapping
     if not isinstance(value, wanted):
         into.add(f"{'a list' if wanted is list else 'an object'} is expected, not {_kind(value)}", field.json)
@@ -60,11 +66,15 @@ def _read_field(field: Field, value: Any, *, into: Faults) -> Any:
     }
 
 
+def _are_strings(keys: Iterable[Any], values: Iterable[Any]) -> bool:
+    return {*map(type, keys), *map(type, values)} <= {str}
+
+
 def _read_item(field: Field, value: Any, at: str, *, into: Faults) -> Any:
     """One value of a field, or one element of its list or map."""
     if field.is_block:
         block = SCHEMA[field.item]
-        if isinstance(value, Mapping):
+        if isinstance(value, (dict, Mapping)):  # the test for dict is faster
             inner = into.inside(at)
             result = read_block(block, value, into=inner)
             into.join(inner)
@@ -134,6 +144,8 @@ def _plain(value: Any, depth: int = 1) -> Any:
     """Free-form JSON. Integers beyond 64 bits become floats, as in every other reader of the job."""
     if depth > MAX_NESTING:
         raise ValueError(f"values may be nested up to {MAX_NESTING} levels deep")
+    if type(value) is str:
+        return value
     if isinstance(value, Mapping):
         return {str(key): _plain(item, depth + 1) for key, item in value.items()}
     if isinstance(value, list):

@@ -30,6 +30,8 @@ INTEGERS: Final[Mapping[str, tuple[int, int]]] = {
     "uint16": (0, 2**16 - 1),
     "uint32": (0, 2**32 - 1),
 }
+MAX_INT: Final = 2**63 - 1
+_PLAIN: Final[Mapping[str, type]] = {"text": str, "bool": bool, "int": int, "duration": int}
 
 
 class Field(NamedTuple):
@@ -50,10 +52,7 @@ class Field(NamedTuple):
     """Whether a job file may say `name = value`."""
     is_body: bool
     """Whether a job file may say `name { ... }`."""
-
-    @property
-    def is_block(self) -> bool:
-        return self.item not in SCALARS
+    is_block: bool
 
     @property
     def absent(self) -> Any:
@@ -83,6 +82,11 @@ class BlockType:
     def by_folded_json(self) -> Mapping[str, Field]:
         """Fields by JSON name in lower case: key case is forgiven."""
         return {one.json.lower(): one for one in self.fields}
+
+    @cached_property
+    def plain_types(self) -> Mapping[str, type]:
+        """The Python type of each string, boolean and 64-bit integer, by JSON name: a shortcut for readers."""
+        return {one.json: _PLAIN[one.item] for one in self.fields if one.shape == "one" and one.item in _PLAIN}
 
     @cached_property
     def by_hcl(self) -> Mapping[str, Field]:
@@ -129,6 +133,7 @@ def _read_line(line: str) -> Field:
         is_required="!" in flags,
         is_attribute="=" in flags or "+" in flags or not (is_map or item not in SCALARS),
         is_body="=" not in flags and (is_map or item not in SCALARS),
+        is_block=item not in SCALARS,
     )
 
 

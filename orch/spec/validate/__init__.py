@@ -6,7 +6,7 @@ Nomad's, because scripts depend on them. `job.py` is the entry point; errors rej
 A driver's `config` is checked on the node, and the token's permissions are checked by `acl`.
 """
 
-from orch.spec.validate.job import check_names, validate
+from orch.spec.validate.job import validate
 from orch.spec.validate.warnings import warn
 
-__all__ = ["check_names", "validate", "warn"]
+__all__ = ["validate", "warn"]

@@ -49,7 +49,7 @@ def validate(job: Job, settings: ServerSettings, *, into: Faults) -> None:
 
 def _check_job(job: Job, *, into: Faults) -> None:
     check_regions(job, into=into)
-    check_names(job, into=into)
+    _check_names(job, into=into)
     if not job.datacenters:
         into.add("Missing job datacenters", "Datacenters")
     for at, datacenter in enumerate(job.datacenters):
@@ -78,7 +78,7 @@ def _check_job(job: Job, *, into: Faults) -> None:
         into.join(inner)
 
 
-def check_names(job: Job, *, into: Faults) -> None:
+def _check_names(job: Job, *, into: Faults) -> None:
     """Check the job's region, ID, name, namespace and type."""
     if not job.region:
         into.add("Missing job region", "Region")

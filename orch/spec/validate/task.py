@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
 from typing import Final
 
 from orch.lang.quoting import quoted
@@ -82,9 +81,11 @@ def _check_basics(task: Task, group: TaskGroup, job_type: str, *, into: Faults) 
 
 
 def _has_null(value: object) -> bool:
-    if isinstance(value, Mapping):
-        return any(_has_null(name) or _has_null(one) for name, one in value.items())
-    return any(map(_has_null, value)) if isinstance(value, tuple) else isinstance(value, str) and "\0" in value
+    if isinstance(value, str):
+        return "\0" in value
+    if isinstance(value, dict):
+        return any(map(_has_null, value)) or any(map(_has_null, value.values()))
+    return isinstance(value, tuple) and any(map(_has_null, value))
 
 
 def _check_nested(task: Task, group: TaskGroup, *, into: Faults) -> None:

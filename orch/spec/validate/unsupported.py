@@ -43,6 +43,8 @@ def warn_unsupported(block: Mapping[str, Any], kind: str = "Job", *, into: Fault
         _warn_only_consul(block, into=into)
     for field in _relevant(kind):
         value: Any = block.get(field.json)
+        if value is None:
+            continue
         if (not value and (kind, field.hcl, value) != ("LogConfig", "enabled", False)) or value == "default":
             continue
         if advice := UNSUPPORTED.get(f"{kind}.{field.hcl}"):
