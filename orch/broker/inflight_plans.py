@@ -37,7 +37,8 @@ class InflightPlans:
 
     def on(self, node_id: str) -> tuple[PlanResult, ...]:
         """The in-flight results that affect this node, oldest first."""
-        return tuple(self._by_node.get(node_id, {}).values())
+        results = self._by_node.get(node_id)
+        return tuple(results.values()) if results else ()
 
 
 def _nodes(result: PlanResult) -> Iterable[str]:

@@ -13,7 +13,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, final
+from operator import attrgetter
+from typing import Final, final
+
+from msgspec import Struct
 
 from orch.model.alloc import Allocation
 from orch.model.command import Event
@@ -28,7 +31,7 @@ Port = tuple[str, int]
 """An address of the node, and a port on it."""
 
 
-class _Footprint(NamedTuple):
+class _Footprint(Struct, frozen=True, gc=False):
     """The resources of one allocation. `is_plain`: the allocation holds nothing else."""
 
     cpu: int
@@ -39,29 +42,25 @@ class _Footprint(NamedTuple):
 
 
 NO_ROOM: Final = Usage()
+NO_PORTS: Final = PortsInUse(Node())
+_resources_of: Final = attrgetter("node_resources", "reserved_resources")
 NOTHING: Final = _Footprint(0, 0, 0, (), True)
 
 
 def _footprint(resources: AllocatedResources | None) -> _Footprint:
     if resources is None:
         return NOTHING
-    shared = resources.shared
-    is_plain = not shared.networks or bool(shared.ports)
-    if len(resources.tasks) == 1:
-        (task,) = resources.tasks.values()
-        is_plain = is_plain and not (task.devices or task.networks or task.cpu.reserved_cores)
-        cpu, memory = task.cpu.cpu_shares, task.memory.memory_mb
-    else:
-        usage = usage_of(resources)
-        cpu, memory = usage.cpu, usage.memory
-        is_plain = is_plain and not (
-            usage.cores or any(task.devices or task.networks for task in resources.tasks.values())
-        )
-    if not shared.ports:
-        return _Footprint(cpu, memory, shared.disk_mb, (), is_plain)
-    ports = tuple([(port.host_ip, port.value) for port in shared.ports])
-    is_plain = is_plain and all(0 <= port.value < PORT_LIMIT and not port.ignore_collision for port in shared.ports)
-    return _Footprint(cpu, memory, shared.disk_mb, ports, is_plain)
+    shared, usage = resources.shared, usage_of(resources)
+    is_plain = not usage.cores and (not shared.networks or bool(shared.ports))
+    for task in resources.tasks.values():
+        if task.devices or task.networks:
+            is_plain = False
+    ports: tuple[Port, ...] = ()
+    for port in shared.ports:
+        ports += ((port.host_ip, port.value),)
+        if port.ignore_collision or not 0 <= port.value < PORT_LIMIT:
+            is_plain = False
+    return _Footprint(usage.cpu, usage.memory, usage.disk, ports, is_plain)
 
 
 @dataclass(slots=True)
@@ -93,13 +92,23 @@ class _Load:
                 del self.ports[port]
 
     def look_at(self, node: Node) -> None:
-        """Work out what the node has, when it has changed."""
-        self.node = node
+        """Compute the node's capacity and reserved ports, unless only its status has changed."""
+        before, self.node = self.node, node
+        if before is not None and _resources_of(before) == _resources_of(node):
+            return
         self.capacity = capacity_of(node)
         try:
-            self.reserved = PortsInUse(node)
+            self.reserved = PortsInUse(node) if _reserves_ports(node) else NO_PORTS
         except BadPorts:
             self.reserved = None
+
+
+def _reserves_ports(node: Node) -> bool:
+    for network in node.node_resources.node_networks:
+        for address in network.addresses:
+            if address.reserved_ports:
+                return True
+    return bool(node.reserved_resources.networks.reserved_host_ports)
 
 
 @final
@@ -150,20 +159,22 @@ class NodeLoads:
     def observe(self, events: Iterable[Event], snapshot: Snapshot) -> None:
         """Follow a command that was applied; `snapshot` is the state after it."""
         for event in events:
-            if isinstance(event.payload, Allocation) and event.payload.node_id in self._loads:
-                expected = self._expected.pop(event.payload.id, None) if self._expected else None
-                if expected is not None:
-                    if event.previous is None and not event.payload.is_terminal:
-                        continue  # already counted by `expect`
-                    self._leave(expected)
-                after = None if event.deleted or event.payload.is_terminal else event.payload
-                before = None if event.previous is None or event.previous.is_terminal else event.previous
-                if before is not None and after is not None and _holds_same(before, after):
-                    continue
-                if before is not None:
-                    self._leave(before)
-                if after is not None:
-                    self._enter(after, snapshot)
+            if event.topic != "Allocation" or event.payload.node_id not in self._loads:
+                continue
+            alloc, previous = event.payload, event.previous
+            expected = self._expected.pop(alloc.id, None) if self._expected else None
+            if expected is not None:
+                if previous is None and not alloc.is_terminal:
+                    continue  # already counted by `expect`
+                self._leave(expected)
+            after = None if event.deleted or alloc.is_terminal else alloc
+            before = None if previous is None or previous.is_terminal else previous
+            if before is not None and after is not None and _holds_same(before, after):
+                continue
+            if before is not None:
+                self._leave(before)
+            if after is not None:
+                self._enter(after, snapshot)
 
     def _enter(self, alloc: Allocation, snapshot: Snapshot) -> None:
         load = self._loads[alloc.node_id]

@@ -114,8 +114,18 @@ def _is_plain(
         accepted = result.node_allocation.get(node_id, ())
         if accepted and loads.expects(accepted[0]):
             break  # the sums include in-flight plans
-        wanted = (*accepted, *wanted)
+        wanted = (*[alloc for alloc in accepted if not _is_applied(snapshot, alloc)], *wanted)
     return loads.surely_fits(node, wanted, group_of, snapshot)
+
+
+def _is_applied(snapshot: Snapshot, alloc: Allocation) -> bool:
+    """Whether the state already counts an in-flight allocation: a plan stays in flight for a moment after its write."""
+    stored = snapshot.alloc(alloc.id)
+    return (
+        stored is not None
+        and not stored.is_terminal
+        and (stored.node_id, stored.allocated_resources) == (alloc.node_id, alloc.allocated_resources)
+    )
 
 
 def _accept(snapshot: Snapshot, plan: Plan, node_ids: Iterable[str], *, ahead: InflightPlans) -> PlanResult:

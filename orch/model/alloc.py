@@ -29,6 +29,8 @@ TASK_PENDING: Final = "pending"
 TASK_RUNNING: Final = "running"
 TASK_DEAD: Final = "dead"
 
+_SERVER_TERMINAL: Final = frozenset({STOP, EVICT})
+
 
 class TaskEvent(Record):
     """A task event, with Nomad's event types."""
@@ -208,7 +210,7 @@ class Allocation(Record, gc=False):
     @property
     def is_server_terminal(self) -> bool:
         """Whether the desired status is stop or evict."""
-        return self.desired_status in (STOP, EVICT)
+        return self.desired_status in _SERVER_TERMINAL
 
     @property
     def is_client_terminal(self) -> bool:
@@ -218,7 +220,7 @@ class Allocation(Record, gc=False):
     @property
     def is_terminal(self) -> bool:
         """Whether the desired status or the client status is terminal (R-130)."""
-        return self.is_server_terminal or self.is_client_terminal
+        return self.desired_status in _SERVER_TERMINAL or self.client_status in CLIENT_TERMINAL
 
 
 def alloc_name(job_id: str, group: str, index: int) -> str:

@@ -6,7 +6,7 @@ decode, and the common fields share one object in memory.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
 from sys import intern
@@ -98,22 +98,47 @@ def from_blocks(blocks: Iterable[AllocBlock]) -> Iterator[Allocation]:
     for block in blocks:
         first = block.first
         yield first
-        shared, metrics = first.allocated_resources, first.metrics
-        columns = zip(block.ids, block.names, map(intern, block.node_ids), map(intern, block.node_names), strict=True)
-        for number, (alloc_id, name, node_id, node_name) in enumerate(columns):
-            yield replace(
-                first,
-                id=alloc_id,
-                name=name,
-                node_id=node_id,
-                node_name=node_name,
-                allocated_resources=block.resources[number] if block.resources else shared,
-                metrics=None if metrics is None else _metrics_of(block, number, node_id, metrics),
-            )
+        if block.ids:
+            nodes = list(map(intern, block.node_ids))
+            columns = block.ids, block.names, nodes, map(intern, block.node_names)
+            for alloc_id, name, node_id, node_name, held, metrics in zip(
+                *columns, _resources_of(block), _metrics_of(block, nodes), strict=True
+            ):
+                yield replace(
+                    first,
+                    id=alloc_id,
+                    name=name,
+                    node_id=node_id,
+                    node_name=node_name,
+                    allocated_resources=held,
+                    metrics=metrics,
+                )
 
 
-def _metrics_of(block: AllocBlock, number: int, node_id: str, model: AllocMetric) -> AllocMetric:
+def _resources_of(block: AllocBlock) -> list[AllocatedResources | None]:
+    """Allocations that differ only in their ports share their task resources, which saves memory and later sums."""
+    model = block.first.allocated_resources
+    if not block.resources:
+        return [model] * len(block.ids)
+    if model is None:
+        return list(block.resources)
+    tasks, lifecycles = model.tasks, model.task_lifecycles
+    return [
+        replace(model, shared=held.shared)
+        if held is not None and held.tasks == tasks and held.task_lifecycles == lifecycles
+        else held
+        for held in block.resources
+    ]
+
+
+def _metrics_of(block: AllocBlock, node_ids: list[str]) -> Sequence[AllocMetric | None]:
+    model = block.first.metrics
+    if model is None:
+        return [None] * len(node_ids)
     if not block.norm_scores:
-        return replace(model, score_meta_data=block.scores[number])
-    score = NodeScore(node_id=node_id, scores=model.score_meta_data[0].scores, norm_score=block.norm_scores[number])
-    return replace(model, score_meta_data=(score,))
+        return [replace(model, score_meta_data=scores) for scores in block.scores]
+    parts = model.score_meta_data[0].scores
+    return [
+        replace(model, score_meta_data=(NodeScore(node_id=node_id, scores=parts, norm_score=score),))
+        for node_id, score in zip(node_ids, block.norm_scores, strict=True)
+    ]

@@ -476,7 +476,7 @@ CODES: Final[Mapping[int, type[Command]]] = {
 }
 
 
-class Event(msgspec.Struct, frozen=True, kw_only=True):
+class Event(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A change made by a command, for the event stream, watchers, the broker and blocking queries.
 
     `payload` is the changed record, or the last state of a deleted record. `previous` is the record before the change

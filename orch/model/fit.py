@@ -73,9 +73,10 @@ def usage_of(resources: AllocatedResources | None) -> Usage:
     if resources is None:
         return NOTHING
     disk = resources.shared.disk_mb
-    if len(resources.tasks) == 1:
-        ((_, task),) = resources.tasks.items()
-        return replace(_task_usage(task), disk=disk)
+    if len(resources.tasks) == 1 or not any(resources.task_lifecycles.values()):
+        total = _sum_of_tasks(resources.tasks.values(), disk)
+        if total.memory_max >= 0 or len(resources.tasks) == 1:
+            return total
     before = main = after = held = NOTHING
     for name, task in resources.tasks.items():
         usage = _task_usage(task)
@@ -93,6 +94,19 @@ def usage_of(resources: AllocatedResources | None) -> Usage:
     return replace(main.highest(before).highest(after) + held, disk=disk)
 
 
+def _sum_of_tasks(tasks: Iterable[TaskResources], disk: int) -> Usage:
+    """The usage of tasks that all run at the same time."""
+    cpu = memory = memory_max = 0
+    cores = NOTHING.cores
+    for task in tasks:
+        cpu += task.cpu.cpu_shares
+        memory += task.memory.memory_mb
+        memory_max += task.memory.memory_max_mb or task.memory.memory_mb
+        if task.cpu.reserved_cores:
+            cores = cores.union(task.cpu.reserved_cores)
+    return Usage(cpu=cpu, memory=memory, memory_max=memory_max, disk=disk, cores=cores)
+
+
 def amounts_of(resources: AllocatedResources | None) -> tuple[int, int, int]:
     """CPU, memory and disk of `usage_of`, faster for the usual allocation of one task."""
     if resources is not None and len(resources.tasks) == 1:
@@ -108,10 +122,10 @@ def is_plain(resources: AllocatedResources | None) -> bool:
         return True
     if resources.shared.ports or resources.shared.networks:
         return False
-    if len(resources.tasks) == 1:  # the common case; this runs for every added or removed allocation
-        (task,) = resources.tasks.values()
-        return not (task.networks or task.devices or task.cpu.reserved_cores)
-    return not any(task.networks or task.devices or task.cpu.reserved_cores for task in resources.tasks.values())
+    for task in resources.tasks.values():  # noqa: SIM110  # twice as fast as `any`, and this runs for every allocation
+        if task.networks or task.devices or task.cpu.reserved_cores:
+            return False
+    return True
 
 
 def holds_ports_only(resources: AllocatedResources | None) -> bool:

@@ -120,11 +120,15 @@ class PortsInUse:
 
     def take_mapped(self, ports: Iterable[PortMapping]) -> str:
         """Take a group's ports, each on its own address; return the clashes, or nothing."""
-        clashes = []
+        clashes: list[str] = []
         for port in ports:
             if not 0 <= port.value < PORT_LIMIT:
                 return f"invalid port {port.value}"
-            clashes += self._take(port.host_ip, port)
+            taken = self._taken.get(port.host_ip)
+            if taken is None or port.value in taken or port.value in self._everywhere:
+                clashes += self._take(port.host_ip, port)
+            else:
+                taken.add(port.value)
         return " ".join(clashes)
 
     def take_network(self, network: AllocatedNetwork) -> str:

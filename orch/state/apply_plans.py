@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import groupby
+from operator import attrgetter
 from typing import Final
 
 from msgspec.structs import replace
@@ -27,6 +28,7 @@ from orch.state.status import count_changes, refresh_job
 from orch.state.tables import Tables
 
 REJECTED_TOO_OFTEN: Final = "Node marked as ineligible for scheduling due to multiple plan rejections"
+_JOB_VERSION: Final = attrgetter("namespace", "job_id", "job_version")
 
 
 def apply_plan(command: ApplyPlanResults, view: Snapshot, *, into: Tables) -> None:
@@ -51,7 +53,7 @@ def apply_plan(command: ApplyPlanResults, view: Snapshot, *, into: Tables) -> No
         if command.eval is None:
             # The next evaluation of the job waits for this index, and so sees what this plan placed (R-711).
             into.evals.put(replace(evaluation, modify_index=view.index))
-    placed = [_attach_job(alloc, command.job, view) for alloc in command.allocs_updated]
+    placed = [one if one.job_create_index else _attach_job(one, command.job, view) for one in command.allocs_updated]
     _keep_version(placed, command.job, view, into=into)
     write_allocs([*stopped, *placed, *evicted], view, into=into)
     if command.preemption_evals:
@@ -107,12 +109,10 @@ def _planned(change: Allocation, view: Snapshot) -> Allocation:
 
 
 def _attach_job(alloc: Allocation, job: Job | None, view: Snapshot) -> Allocation:
-    """Set an allocation's job version from its plan or its stored record, if the allocation omits it.
+    """Set an allocation's job version from its plan or its stored record, for an allocation that omits it.
 
     Raises: Conflict for a new allocation whose job was garbage-collected during planning (R-111).
     """
-    if alloc.job_create_index:
-        return alloc
     if job is not None:
         return replace(alloc, job_version=job.version, job_create_index=job.create_index)
     existing = view.alloc(alloc.id)
@@ -126,7 +126,7 @@ def _keep_version(placed: Iterable[Allocation], job: Job | None, view: Snapshot,
 
     Raises: Conflict if an allocation's version is unknown.
     """
-    for alloc in placed:
+    for _, (alloc, *_) in groupby(placed, key=_JOB_VERSION):
         if view.job_of(alloc) is not None or view.job(alloc.namespace, alloc.job_id) is None:
             continue
         if job is None or (job.id, job.version) != (alloc.job_id, alloc.job_version):
@@ -139,7 +139,8 @@ def _keep_version(placed: Iterable[Allocation], job: Job | None, view: Snapshot,
 def write_allocs(allocs: Iterable[Allocation], view: Snapshot, *, into: Tables) -> None:
     """Store new and changed allocations, and update their deployments, summaries and jobs."""
     jobs: dict[tuple[str, str], str] = {}
-    for is_new, run in groupby(allocs, key=lambda alloc: view.alloc(alloc.id) is None):
+    stored = into.allocs.rows
+    for is_new, run in groupby(allocs, key=lambda alloc: alloc.id not in stored):
         if is_new:
             written = place_allocs(tuple(run), view, into=into)
         else:

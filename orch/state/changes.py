@@ -47,13 +47,13 @@ class ChangeLog:
         """Remember the rows that a command changed."""
         for table, key, before, after in changes:
             recent = self._recent.get(table.name)
-            if recent is None or not _is_news(before, after):
+            if recent is None or (before is not None and after is not None and not _is_news(before, after)):
                 continue
             recent.append((index, key))
             if len(recent) > self._limit:
                 self._since = max(self._since, recent.popleft()[0])
             if table.name in COUNTED:
-                self._marks += mark_of(after) - mark_of(before)
+                self._marks += mark_of(after) if before is None else mark_of(after) - mark_of(before)
 
     def covers(self, index: int) -> bool:
         """Whether all changes after that index are remembered."""
@@ -72,11 +72,9 @@ class ChangeLog:
 
 def _is_news(before: Any, after: Any) -> bool:
     """Whether schedulers need a change. Heartbeat times and non-terminal client updates are left out."""
-    if before is None or after is None:
-        return True
     if isinstance(after, Allocation):
-        was = (before.alloc_modify_index, before.is_client_terminal)
-        return was != (after.alloc_modify_index, after.is_client_terminal)
+        is_planned = before.alloc_modify_index != after.alloc_modify_index
+        return bool(is_planned or before.is_client_terminal != after.is_client_terminal)
     return bool(before.modify_index != after.modify_index)
 
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from operator import attrgetter
+from collections.abc import Callable, Iterable, Mapping
+from itertools import groupby
+from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple
 
 from orch.model import command as commands
 from orch.model.alloc import Allocation
 from orch.model.command import Command, Event
 from orch.model.evaluation import Evaluation
-from orch.state.tables import Change
+from orch.state.tables import Change, Table
 
 TYPES: Final[Mapping[type[Command], str]] = {
     commands.NodeRegister: "NodeRegistration",
@@ -93,41 +94,45 @@ PAIRED: Final[Mapping[str, tuple[str, str]]] = {
 
 def events_of(command: Command, index: int, changes: list[Change]) -> tuple[Event, ...]:
     """One event for each row that changed, with its last form; rows without a topic have none."""
-    latest: dict[tuple[str, Any], Change] = {}
+    latest: dict[tuple[Table[Any, Any], Any], Change] = {}
     for change in changes:
-        table = change.table.name
-        if table in TOPICS:
-            place = (table, change.key)
+        if change[0].name in TOPICS:
+            place = change[:2]
             first = latest.pop(place, None)
             latest[place] = change if first is None else change._replace(before=first.before)
-    kind = TYPES.get(type(command), "")
-    return tuple(
-        [
-            _event(kind or type(command).__name__, not kind, index, change)
-            for change in latest.values()
-            if change.before is not change.after
-        ]
-    )
+    public = TYPES.get(type(command))
+    events: list[Event] = []
+    for table, run in groupby(latest.values(), key=itemgetter(0)):
+        events += _events(table.name, run, public or type(command).__name__, public is None, index)
+    return tuple(events)
 
 
-def _event(kind: str, is_internal: bool, index: int, change: Change) -> Event:
-    table, _, before, after = change
-    topic = TOPICS[table.name]
-    deleted = after is None
-    row = before if deleted else after
-    if table.name in PAIRED:
-        kind, is_internal = PAIRED[table.name][deleted], False
-    elif kind == PLANNED and isinstance(after, Evaluation) and before is not None and after.status != before.status:
-        kind = TYPES[commands.EvalUpdate]  # a plan can complete its evaluation
-    return Event(
-        index=index,
-        topic=topic.name,
-        type=kind,
-        key=topic.key(row),
-        namespace=row.namespace if topic.has_namespace else "",
-        filter_keys=topic.filter_keys(row),
-        payload=row,
-        previous=before,
-        deleted=deleted,
-        internal=is_internal or (deleted and not topic.announces_deletion),
-    )
+def _events(table: str, changes: Iterable[Change], kind: str, is_internal: bool, index: int) -> list[Event]:
+    """The events of changes to one table."""
+    topic, key_of, filter_keys, announces_deletion, has_namespace = TOPICS[table]
+    paired, is_planned_eval = PAIRED.get(table), kind == PLANNED and table == "evals"
+    events = []
+    for _, _, before, after in changes:
+        if before is after:
+            continue
+        deleted = after is None
+        row, name = before if deleted else after, kind
+        if paired is not None:
+            name = paired[deleted]
+        elif is_planned_eval and before is not None and row.status != before.status:
+            name = TYPES[commands.EvalUpdate]  # a plan can complete its evaluation
+        events.append(
+            Event(
+                index=index,
+                topic=topic,
+                type=name,
+                key=key_of(row),
+                namespace=row.namespace if has_namespace else "",
+                filter_keys=filter_keys(row),
+                payload=row,
+                previous=before,
+                deleted=deleted,
+                internal=(is_internal and paired is None) or (deleted and not announces_deletion),
+            )
+        )
+    return events

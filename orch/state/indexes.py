@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from itertools import repeat
 from typing import Any, Generic, Protocol, TypeVar, final
 
 K = TypeVar("K", bound=Hashable)
@@ -97,8 +98,12 @@ class Index(Generic[V, K, R]):
             self._modified[new] = index
 
     def add(self, keys: Sequence[K], records: Sequence[R], index: int) -> None:
-        of, known = self._of, self._keys
-        values = [of(record) for record in records]
+        known, values = self._keys, list(map(self._of, records))
+        if values and values.count(values[0]) == len(values):  # as in most indexes of one plan's allocations
+            if value := values[0]:
+                known.setdefault(value, {}).update(dict.fromkeys(keys))
+                self._modified[value] = index
+            return
         for key, value in zip(keys, values, strict=True):
             if value:
                 under = known.get(value)
@@ -106,12 +111,12 @@ class Index(Generic[V, K, R]):
                     known[value] = {key: None}
                 else:
                     under[key] = None
-        self._modified.update([(value, index) for value in values if value])
+        self._modified.update(zip(filter(None, values), repeat(index)))
 
     def exchange(self, keys: Sequence[K], before: Sequence[R], after: Sequence[R], index: int) -> None:
         values = list(map(self._of, after))
         if values == list(map(self._of, before)):
-            self._modified.update([(value, index) for value in values if value])
+            self._modified.update(zip(filter(None, values), repeat(index)))
             return
         for key, old, new in zip(keys, before, after, strict=True):
             self.follow(key, old, new, index)
@@ -164,12 +169,18 @@ class Tally(Generic[V, K, R]):
                 self._move(new, 1)
 
     def add(self, keys: Sequence[K], records: Sequence[R], index: int) -> None:
-        for value, count in Counter(self._of(record) for record in records if self._counts_in(record)).items():
+        for value, count in Counter(map(self._of, filter(self._counts_in, records))).items():
             self._move(value, count)
 
     def exchange(self, keys: Sequence[K], before: Sequence[R], after: Sequence[R], index: int) -> None:
-        for old, new in zip(before, after, strict=True):
-            self.follow(None, old, new, index)
+        of, counts_in = self._of, self._counts_in
+        old, new = (list(map(of, filter(counts_in, records))) for records in (before, after))
+        if old != new:
+            changes = Counter(new)
+            changes.subtract(old)
+            for value, count in changes.items():
+                if count:
+                    self._move(value, count)
 
     def _move(self, value: V, by: int) -> None:
         count = self._counts.get(value, 0) + by

@@ -41,10 +41,17 @@ class Reservations:
         return changed
 
     def _count(self, allocs: Iterable[Allocation], sign: int) -> None:
-        """Allocations of one plan share their resources, so each distinct kind is converted once."""
+        """Allocations of one plan share their task resources, so each distinct kind is converted once."""
         scales = self._scales
         live = [alloc for alloc in allocs if not alloc.is_terminal]
-        kinds = [(one.namespace, id(one.allocated_resources), scales.get(one.node_id, UNKNOWN_NODE)) for one in live]
+        kinds = [
+            (
+                one.namespace,
+                (held := one.allocated_resources) and (id(held.tasks), id(held.task_lifecycles)),
+                scales.get(one.node_id, UNKNOWN_NODE),
+            )
+            for one in live
+        ]
         examples = dict(zip(kinds, live, strict=True))
         counts = Counter(kinds) if len(examples) > 1 else dict.fromkeys(examples, len(live))
         for kind, alloc in examples.items():
@@ -113,7 +120,8 @@ class NodeScales:
 
     def exchange(self, keys: Sequence[str], before: Sequence[Node], after: Sequence[Node], index: int) -> None:
         for key, old, new in zip(keys, before, after, strict=True):
-            self.follow(key, old, new, index)
+            if old.node_resources is not new.node_resources:
+                self._reservations.rescale(key, new)
 
     def fill(self, modified: int) -> None:
         self._reservations.fill(modified)

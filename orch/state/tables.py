@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
+from itertools import repeat
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar, final
 
@@ -64,6 +65,11 @@ class Change(NamedTuple):
     key: Any
     before: Any
     after: Any
+
+
+def _changes(table: Table[Any, Any], *columns: Iterable[Any]) -> Iterable[Change]:
+    """Changes from their keys, old rows and new rows. This skips the slow constructor of a named tuple."""
+    return map(tuple.__new__, repeat(Change), zip(repeat(table), *columns))
 
 
 class Journal:
@@ -132,26 +138,25 @@ class Table(Rows[K, R]):
     def put_new(self, records: Sequence[R]) -> None:
         """Insert records of which the table has none yet: faster than one after the other."""
         journal = self._journal
-        keys = [self.key_of(record) for record in records]
+        keys = list(map(self.key_of, records))
         self._keys.before_new(keys)
         self.rows.update(zip(keys, records, strict=True))
         self.modified = journal.index
-        journal.changes.extend([Change(self, key, None, record) for key, record in zip(keys, records, strict=True)])
+        journal.changes.extend(_changes(self, keys, repeat(None), records))
         for follower in self._followers:
             follower.add(keys, records, journal.index)
 
     def put_changed(self, records: Sequence[R]) -> None:
         """Replace records that the table has, each once: faster than one after the other."""
         journal, rows = self._journal, self.rows
-        keys = [self.key_of(record) for record in records]
+        keys = list(map(self.key_of, records))
         earlier = [rows[key] for key in keys]
         for key, before in zip(keys, earlier, strict=True):
             self._keys.before(key, before)
         rows.update(zip(keys, records, strict=True))
         self.modified = journal.index
-        triples = zip(keys, earlier, records, strict=True)
-        journal.changes.extend([Change(self, key, before, after) for key, before, after in triples])
-        for follower in self._followers:
+        journal.changes.extend(_changes(self, keys, earlier, records))
+        for follower in self._followers if keys else ():
             follower.exchange(keys, earlier, records, journal.index)
 
     def delete(self, key: K) -> None:

@@ -59,13 +59,16 @@ class DeploymentWatcher:
 
     def observe(self, events: Iterable[Event], *, now: int) -> None:
         """Schedule a check of each deployment that changed, or whose allocations changed."""
+        changed: dict[str, None] = {}
         for event in events:
-            match event.payload:
-                case Deployment(id=deployment_id):
-                    self._next_check.put(deployment_id, now)
-                case Allocation(deployment_id=deployment_id) as alloc if deployment_id:
-                    if not _is_alike(event.previous, alloc):
-                        self._next_check.put(deployment_id, now)
+            if event.topic == "Deployment":
+                changed[event.key] = None
+            elif event.topic == "Allocation":
+                alloc: Allocation = event.payload
+                if alloc.deployment_id and alloc.deployment_id not in changed and not _is_alike(event.previous, alloc):
+                    changed[alloc.deployment_id] = None
+        for deployment_id in changed:
+            self._next_check.put(deployment_id, now)
 
     def next_wake(self) -> int | None:
         """When the next check is due."""

@@ -65,17 +65,17 @@ class Drainer:
     def observe(self, events: Iterable[Event], *, now: int) -> None:
         """Record changes to draining nodes and their jobs."""
         for event in events:
-            match event.payload:
-                case Node() as node:
-                    self._sent.pop(node.id, None)
-                    self._follow_node(node, is_gone=event.deleted)
-                case Allocation() as alloc:
-                    self._sent.pop(alloc.id, None)
-                    if alloc.node_id in self._nodes:
-                        self._changed_nodes[alloc.node_id] = None
-                        self._jobs[alloc.namespace, alloc.job_id] = None
-                    if (alloc.namespace, alloc.job_id) in self._jobs:
-                        self._changed_jobs[alloc.namespace, alloc.job_id] = None
+            if event.topic == "Node":
+                self._sent.pop(event.key, None)
+                self._follow_node(event.payload, is_gone=event.deleted)
+            elif event.topic == "Allocation" and (self._nodes or self._jobs or self._sent):
+                alloc: Allocation = event.payload
+                self._sent.pop(alloc.id, None)
+                if alloc.node_id in self._nodes:
+                    self._changed_nodes[alloc.node_id] = None
+                    self._jobs[alloc.namespace, alloc.job_id] = None
+                if (alloc.namespace, alloc.job_id) in self._jobs:
+                    self._changed_jobs[alloc.namespace, alloc.job_id] = None
 
     def _follow_node(self, node: Node, *, is_gone: bool = False) -> None:
         if node.drain_strategy is None or is_gone:

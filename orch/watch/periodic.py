@@ -55,7 +55,7 @@ class PeriodicLauncher:
     def observe(self, events: Iterable[Event], *, now: int) -> None:
         """Follow the registration, update and deregistration of jobs."""
         for event in events:
-            if not isinstance(event.payload, Job):
+            if event.topic != "Job":
                 continue
             job, before = event.payload, event.previous
             if event.deleted or not is_scheduled(job):

@@ -38,9 +38,9 @@ class LockKeeper:
     def observe(self, events: Iterable[Event], *, now: int) -> None:
         """Follow locks that are acquired and released."""
         for event in events:
-            variable = event.payload
-            if not isinstance(variable, StoredVariable):
+            if event.topic != "Variable":
                 continue
+            variable: StoredVariable = event.payload
             place = (variable.namespace, variable.path)
             if event.deleted or variable.lock is None:
                 self._locks.pop(place, None)
