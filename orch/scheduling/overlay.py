@@ -173,11 +173,20 @@ class Overlay:
     def add_new(self, allocs: Sequence[Allocation], rows: Sequence[int]) -> None:
         """Plan new allocations, each on its row. All belong to one group and have the same size."""
         self._unsorted.append((allocs, rows))
+        if self._use:
+            for alloc, row in zip(allocs, rows, strict=True):
+                if row in self._use:
+                    self._use[row].add((alloc,))
         if allocs:
-            self._count(rows, allocs[0], 1)
+            self._add_up(rows, allocs[0], 1)
 
     def _count(self, rows: Sequence[int], alloc: Allocation, sign: int) -> None:
         """Record that such allocations are added (1) or removed (-1)."""
+        for row in rows:
+            self._use.pop(row, None)
+        self._add_up(rows, alloc, sign)
+
+    def _add_up(self, rows: Sequence[int], alloc: Allocation, sign: int) -> None:
         cpu, memory, disk = amounts_of(alloc.allocated_resources)
         is_special = not is_plain(alloc.allocated_resources)
         change = (sign * cpu, sign * memory, sign * disk, sign, sign * is_special)
@@ -189,9 +198,6 @@ class Overlay:
             for row in rows:
                 before = changes.get(row)
                 changes[row] = change if before is None else _sum(before, change)
-        if self._use:
-            for row in rows:
-                self._use.pop(row, None)
         for follower in self.followers:
             follower(alloc, rows, sign)
 

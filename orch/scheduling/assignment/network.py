@@ -40,7 +40,7 @@ def assign_ports(in_use: PortsInUse, ask: NetworkResource, draw: Draw) -> tuple[
     for port in ask.dynamic_ports:
         problem = ""
         for address in in_use.addresses.get(port.host_network, ()):
-            value = pick_dynamic(in_use, address.address, {item.value for item in offer} if offer else (), draw)
+            value = pick_dynamic(in_use, address.address, [item.value for item in offer] if offer else (), draw)
             if value is not None:
                 offer.append(_mapping(port, value, address.address))
                 break
@@ -59,6 +59,8 @@ def pick_dynamic(in_use: PortsInUse, address: str, avoid: Collection[int], draw:
     """A free port of the node's dynamic range: the first from a random starting point."""
     ports = in_use.dynamic
     start = draw(len(ports))
+    if (first := ports[start]) not in avoid and not in_use.is_taken(address, first):
+        return first
     for some in (ports[start:], ports[:start]):
         for port in some:
             if port not in avoid and not in_use.is_taken(address, port):

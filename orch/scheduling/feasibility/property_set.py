@@ -52,6 +52,6 @@ class PropertySet:
             return
         if alloc.job_create_index != job.create_index:
             return
-        for code in self.codes[list(rows)].tolist():
+        for code in map(self.codes.item, rows):
             if code >= 0:
                 self.use[code] += sign

@@ -19,7 +19,7 @@ import numpy as np
 from orch.scheduling.arrays import Ints
 from orch.scheduling.feasibility.property_set import PropertySet
 from orch.scheduling.ranking.greedy import Candidates
-from orch.scheduling.ranking.score import SpreadRule, even_boost
+from orch.scheduling.ranking.score import WORST_SPREAD, SpreadRule, even_boost
 
 MAX_TABLE: Final = 1 << 16
 """Up to so many combinations of values are numbered by a table, which is much faster than sorting."""
@@ -60,13 +60,13 @@ class _Boosts:
 
     def __init__(self, rule: SpreadRule) -> None:
         self._rule = rule
-        self.use = rule.uses.use.copy()
-        self.scores: list[float] = rule.boosts(self.use).tolist()
-        self._levels = Counter(self.use[self.use > 0].tolist())
+        self.use: list[int] = rule.uses.use.tolist()
+        self.scores: list[float] = rule.boosts().tolist()
+        self._levels = Counter(filter(None, self.use))
 
     def add(self, value: int) -> bool:
         """Count one more use. Returns whether the scores of other values changed too."""
-        before = int(self.use[value])
+        before = self.use[value]
         self.use[value] += 1
         if self._rule.desired:
             self.scores[value] = self._rule.boost_of(value, before + 1)
@@ -78,10 +78,10 @@ class _Boosts:
             if not levels[before]:
                 del levels[before]
         levels[before + 1] += 1
-        if span != (min(levels), max(levels)):
-            self.scores = self._rule.boosts(self.use).tolist()
+        low, high = min(levels), max(levels)
+        if span != (low, high):
+            self.scores = [even_boost(use, low, high) for use in self.use] + [WORST_SPREAD]
             return True
-        low, high = span
         self.scores[value] = even_boost(before + 1, low, high)
         return False
 

@@ -1,7 +1,7 @@
 """The bin packing score of one allocation size on every node, cached across evaluations.
 
-Few nodes change between two evaluations, and most jobs request one of a few sizes. So scores are cached by size, and
-only changed rows are scored again.
+Few nodes change between two evaluations, and the children of a parameterized job all have one size. So scores are
+cached by size, and only changed rows are scored again.
 """
 
 from __future__ import annotations
@@ -34,20 +34,31 @@ class Size(Record):
     number: int = 1
 
 
-def score_fit(capacity: Ints, used: Ints, *, spread: bool) -> Floats:
+def score_fit(capacity: Ints, used: Ints | Sequence[Ints], *, spread: bool) -> Floats:
     """How full nodes would be with `used`, 0 to 1: fuller is better, or emptier with `spread` (R-614)."""
-    shape = np.exp((1.0 - used[:2] / np.maximum(capacity[:2], 1)) * LN_10)
-    total = shape[0] + shape[1]
-    score: Floats = total - 2.0 if spread else 20.0 - total
+    score, memory = _emptiness(capacity[0], used[0]), _emptiness(capacity[1], used[1])
+    score += memory
+    if spread:
+        score -= 2.0
+    else:
+        np.subtract(20.0, score, out=score)
     np.minimum(np.maximum(score, 0.0, out=score), BEST_FIT, out=score)
     score /= BEST_FIT
     return score
 
 
+def _emptiness(capacity: Ints, used: Ints) -> Floats:
+    """10 to the power of the free share. One resource at a time and in place, so that the arrays stay in the cache."""
+    share: Floats = used / np.maximum(capacity, 1)
+    np.subtract(1.0, share, out=share)
+    share *= LN_10
+    return np.exp(share, out=share)
+
+
 def score_one(capacity: Sequence[int], used: Sequence[int], *, spread: bool) -> float:
     """`score_fit` of a single row, to the last bit."""
-    free = [(1.0 - use / max(room, 1)) * LN_10 for use, room in zip(used[:2], capacity[:2], strict=True)]
-    cpu, memory = np.exp(free).tolist()
+    free_cpu, free_memory = 1.0 - used[0] / max(capacity[0], 1), 1.0 - used[1] / max(capacity[1], 1)
+    cpu, memory = np.exp((free_cpu * LN_10, free_memory * LN_10)).tolist()
     total = cpu + memory
     return float(min(max(total - 2.0 if spread else 20.0 - total, 0.0), BEST_FIT) / BEST_FIT)
 
@@ -57,9 +68,15 @@ def score_room(capacity: Ints, used: Ints, free: Ints, size: Size) -> Floats:
 
     `free`: how many allocations each row may still take.
     """
-    after = used + size.number * np.array([[size.cpu], [size.memory], [size.disk]])
-    fits = np.all(after <= capacity, axis=0) & (free >= size.number)
-    return np.where(fits, score_fit(capacity, after, spread=size.prefer_empty), NO_ROOM)
+    number = size.number
+    after = (used[0] + number * size.cpu, used[1] + number * size.memory)
+    is_full = free < number
+    is_full |= after[0] > capacity[0]
+    is_full |= after[1] > capacity[1]
+    is_full |= used[2] + number * size.disk > capacity[2]
+    scores = score_fit(capacity, after, spread=size.prefer_empty)
+    np.putmask(scores, is_full, NO_ROOM)
+    return scores
 
 
 class NodeRows(Protocol):

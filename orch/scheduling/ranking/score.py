@@ -55,13 +55,9 @@ class SpreadRule:
     desired: dict[str, float]
     weight: float
 
-    def boosts(self, use: Ints | None = None) -> Floats:
-        """Score for one more allocation by value of the attribute, and last for nodes that lack it.
-
-        `use`: as if the values were used so often.
-        """
-        use = self.uses.use if use is None else use
-        return self._even(use) if not self.desired else self._targeted(use)
+    def boosts(self) -> Floats:
+        """Score for one more allocation by value of the attribute, and last for nodes that lack it."""
+        return self._targeted(self.uses.use) if self.desired else self._even(self.uses.use)
 
     def _targeted(self, use: Ints) -> Floats:
         """R-641: the further below its desired count, the better. A value without a target scores worst."""
@@ -163,7 +159,9 @@ class Neighbours:
         if not self._any_namespace and alloc.namespace != job.namespace:
             return
         if sign > 0:
-            self.counts.update(rows)
+            counts = self.counts
+            for row in rows:
+                counts[row] = counts.get(row, 0) + 1
             return
         self.counts.subtract(rows)
         for row in rows:
