@@ -116,7 +116,8 @@ def _alike(placer: Placer, rows: Ints) -> list[tuple[int, int]]:
     looks = view.kind_of[rows] * 8 + codes + 2
     for verdict in placer.verdicts:
         if verdict.by_row:
-            looks = looks * (len(verdict.memo.values) + 1) + verdict.memo.codes[rows]
+            memo = verdict.memo(view)
+            looks = looks * (len(memo.values) + 1) + memo.codes[rows]
     looks = np.where(codes == -1, -1 - rows, looks)  # these rows are checked individually
     _, first, numbers = np.unique(looks, return_index=True, return_counts=True)
     order = np.argsort(first)

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final
+from functools import partial
+from typing import Final, final
 
 import numpy as np
 
@@ -25,23 +26,30 @@ from orch.scheduling.ask import Ask
 from orch.scheduling.assignment.devices import SHARE_TOO_LARGE, device_problem, has_devices
 from orch.scheduling.feasibility.attribute import parse_bool
 from orch.scheduling.feasibility.constraint import check
-from orch.scheduling.feasibility.targets import resolve
+from orch.scheduling.feasibility.targets import escapes_class, resolve
 from orch.scheduling.memo import Memo
 from orch.scheduling.view import ClusterView
 
 NO_DEVICES: Final = "missing devices"
 
 
-@dataclass(frozen=True, slots=True)
+@final
 class Verdict:
-    """Cached filter reasons, by node kind or, with unique targets, by row."""
+    """Cached filter reasons, by node kind or, with unique targets, by row. They are computed on first use."""
 
-    memo: Memo
-    by_row: bool
+    def __init__(self, key: Hashable, by_row: bool, question: Callable[[Node], str]) -> None:
+        self._key, self.by_row, self._question = key, by_row, question
+        self._memo: Memo | None = None
+
+    def memo(self, view: ClusterView) -> Memo:
+        """The reasons of all kinds or rows."""
+        if self._memo is None:
+            self._memo = (view.ask_rows if self.by_row else view.ask_kinds)(self._key, self._question)
+        return self._memo
 
     def reason(self, view: ClusterView, row: int) -> str:
         """The filter reason of one row; empty if the row is feasible."""
-        text: str = self.memo.answer(row if self.by_row else int(view.kind_of[row]))
+        text: str = self.memo(view).answer(row if self.by_row else int(view.kind_of[row]))
         return text
 
 
@@ -68,11 +76,33 @@ def feasibility_for(view: ClusterView, ask: Ask) -> FeasibilityCache:
 def _ground_for(view: ClusterView, ask: Ask, needs: Hashable) -> FeasibilityCache:
     wanted = ask.job.constraints
     found = (
-        _verdict(view, ("job", wanted), ask.job_escapes, lambda node: next(unmet_constraints(node, wanted), "")),
-        _verdict(view, ("group", needs), ask.has_unique_constraints, lambda node: next(group_problems(node, ask), "")),
+        Verdict(("job", wanted), ask.job_escapes, lambda node: next(unmet_constraints(node, wanted), "")),
+        Verdict(("group", needs), ask.has_unique_constraints, lambda node: next(group_problems(node, ask), "")),
     )
     ports = view.ask_kinds("ports", _port_problem)
-    return FeasibilityCache(found, _fine_rows(view, found), ports, bool(ports.fine.all()))
+    return FeasibilityCache(found, _fine_rows(view, _single_checks(ask)), ports, bool(ports.fine.all()))
+
+
+def _single_checks(ask: Ask) -> Iterator[Verdict]:
+    """One check for each requirement, since different jobs share single requirements more often than all of them."""
+    for item in (*ask.job.constraints, *ask.constraints):
+        key = ("constraint", item.left_target, item.operand, item.right_target)
+        yield Verdict(key, escapes_class(item), partial(_constraint_problem, item))
+    yield Verdict(("drivers", ask.drivers, ask.proxy_drivers), False, lambda node: _driver_problem(node, ask))
+    network = ask.network
+    ports = (*network.dynamic_ports, *network.reserved_ports) if network else ()
+    networks = (network and network.mode, frozenset(port.host_network for port in ports))
+    is_unique = ask.has_unique_constraints and (ask.has_host_templates or bool(ask.devices))
+    parts = ("parts", ask.devices, networks, ask.secret_providers)
+    yield Verdict(parts, is_unique, lambda node: next(missing_parts(node, ask), ""))
+
+
+def _constraint_problem(constraint: Constraint, node: Node) -> str:
+    return next(unmet_constraints(node, (constraint,)), "")
+
+
+def _driver_problem(node: Node, ask: Ask) -> str:
+    return "" if all(has_driver(node, driver) for driver in drivers_on(node, ask)) else "missing drivers"
 
 
 def _port_problem(node: Node) -> str:
@@ -83,18 +113,15 @@ def _port_problem(node: Node) -> str:
     return ""
 
 
-def _verdict(view: ClusterView, key: Hashable, unique: bool, question: Callable[[Node], str]) -> Verdict:
-    return Verdict((view.ask_rows if unique else view.ask_kinds)(key, question), unique)
-
-
-def _fine_rows(view: ClusterView, found: tuple[Verdict, ...]) -> Bools:
+def _fine_rows(view: ClusterView, found: Iterable[Verdict]) -> Bools:
     by_kind = np.ones(len(view.kinds), np.bool_)
     by_row: Bools | None = None
     for verdict in found:
+        fine = verdict.memo(view).fine
         if verdict.by_row:
-            by_row = verdict.memo.fine if by_row is None else by_row & verdict.memo.fine
+            by_row = fine if by_row is None else by_row & fine
         else:
-            by_kind = by_kind & verdict.memo.fine
+            by_kind &= fine
     rows: Bools = by_kind[view.kind_of[: view.size]] if len(by_kind) else np.zeros(view.size, np.bool_)
     return rows if by_row is None else rows & by_row
 
@@ -113,8 +140,8 @@ def describe(constraint: Constraint) -> str:
 
 def group_problems(node: Node, ask: Ask) -> Iterator[str]:
     """What the node lacks for this group, independent of its allocations, in reporting order."""
-    if not all(has_driver(node, driver) for driver in drivers_on(node, ask)):
-        yield "missing drivers"
+    if problem := _driver_problem(node, ask):
+        yield problem
     yield from unmet_constraints(node, ask.constraints)
     yield from missing_parts(node, ask)
 
@@ -177,7 +204,7 @@ def in_reach(view: ClusterView, pool: str, datacenters: Iterable[str]) -> Bools:
             return "another node pool"
         return "" if any(fits(item, node.datacenter) for item in patterns) else "another datacenter"
 
-    return _fine_rows(view, (_verdict(view, ("reach", pool, patterns), False, problem),)) & view.exists[: view.size]
+    return _fine_rows(view, (Verdict(("reach", pool, patterns), False, problem),)) & view.exists[: view.size]
 
 
 @dataclass(frozen=True, slots=True)
