@@ -183,7 +183,11 @@ async def prepare_orch(load: Load, process: subprocess.Popen[bytes], log: Path) 
     while "ready after" not in log.read_text():
         assert process.poll() is None, f"`orch dev` exited with status {process.returncode}"
         await asyncio.sleep(0.2)
-    for node in await load.get("/v1/nodes"):
+    nodes = await load.get("/v1/nodes")
+    while any(node["Status"] != "ready" for node in nodes):
+        await asyncio.sleep(0.5)
+        nodes = await load.get("/v1/nodes")
+    for node in nodes:
         if not node["Name"].startswith("fake-"):
             await load.put(f"/v1/node/{node['ID']}/eligibility", b'{"Eligibility": "ineligible"}')
 
