@@ -90,7 +90,10 @@ def view_delta(view: Snapshot, log: ChangeLog, from_index: int) -> ViewDelta:
         return _joined(view_parts(view, {name: (view.rows(name).values(),) for name in IN_VIEWS}, log.checksum))
     nodes = {key: view.node(key) for key in log.after("nodes", from_index)}
     allocs = {key: view.alloc(key) for key in log.after("allocs", from_index)}
-    changed = [job for key in log.after("jobs", from_index) if (job := view.job(*key)) is not None]
+    jobs = {key: view.job(*key) for key in log.after("jobs", from_index)}
+    changed = [job for job in jobs.values() if job is not None]
+    ended = ((one.namespace, one.job_id) for one in allocs.values() if one is not None and one.is_client_terminal)
+    jobs |= {key: view.job(*key) for key in ended if key not in jobs}
     live = [alloc for alloc in allocs.values() if alloc is not None and not alloc.is_client_terminal]
     pools = [view.node_pool(key) for key in log.after("node_pools", from_index)]
     return ViewDelta(
@@ -104,6 +107,7 @@ def view_delta(view: Snapshot, log: ChangeLog, from_index: int) -> ViewDelta:
         pools=tuple(pool for pool in pools if pool is not None),
         config=view.scheduler_config() if log.after("scheduler_config", from_index) else None,
         checksum=log.checksum,
+        jobs_deleted=tuple(key for key, job in jobs.items() if job is None),
     )
 
 
