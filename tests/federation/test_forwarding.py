@@ -13,6 +13,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from orch.actors.regions.transport import GrpcStream
+from orch.actors.regions.wire import Frame, Open
 from orch.api.server.connection_limits import ORIGIN_HEADER
 from orch.model.codec import pack
 from orch.model.errors import Timeout
@@ -106,6 +108,38 @@ async def _idempotency_and_errors(world: World) -> None:
     assert (unknown.status, unknown.text) == (500, 'No path to region "mars": the known regions are eu, us')
     with pytest.raises(UnknownRegion):
         await world["eu"].server.regions.request("mars", "GET", "/v1/jobs")
+
+
+async def test_requests_reuse_streams_and_each_gets_its_own_response(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    streams, send = [], GrpcStream.send
+
+    async def record(stream: GrpcStream, message: Frame | Open) -> None:
+        if isinstance(message, Open) and b"/v1/var/" in message.payload:
+            streams.append(stream._call)
+        await send(stream, message)
+
+    async def read(number: int) -> str:
+        return (await ok(world, "eu", "GET", f"/v1/var/v{number}?region=us"))["Items"]["n"]
+
+    monkeypatch.setattr(GrpcStream, "send", record)
+    async with local_regions(tmp_path) as world:
+        await asyncio.gather(world.start("eu"), world.start("us"))
+        await world.join("eu", "us")
+        for number in range(5):
+            await ok(world, "eu", "PUT", f"/v1/var/v{number}?region=us", {"Items": {"n": str(number)}})
+            assert (await world.http("eu", "GET", "/v1/var/missing?region=us")).status == 404
+        assert len({id(one) for one in streams}) < len(streams) == 10
+        for _ in range(2):
+            assert await asyncio.gather(*(read(n % 5) for n in range(40))) == [str(n % 5) for n in range(40)]
+        await world.restart("us")
+        await eventually(lambda: _is_served(world, "/v1/var/v3?region=us"))
+        assert await asyncio.gather(*map(read, range(5))) == list("01234")
+
+
+async def _is_served(world: World, target: str) -> bool:
+    return (await world.http("eu", "GET", target)).status == 200
 
 
 async def test_only_a_region_gets_the_privileges_of_a_server(tmp_path: Path) -> None:

@@ -24,6 +24,8 @@ log: Final = logging.getLogger("orch.regions")
 
 SERVICE, METHOD = "orch.Federation", "Exchange"
 MAX_MESSAGE: Final = 256 << 20
+MAX_IDLE_STREAMS: Final = 16
+"""Finished streams that a channel keeps for later requests. Opening a stream costs more than a small request does."""
 PING_MS, PING_TIMEOUT_MS = 2000, 5000
 """Keepalive pings detect a partition that drops packets, and fail the streams on that connection."""
 _COMMON: Final = (
@@ -70,13 +72,18 @@ def _as_broken() -> Iterator[None]:
 class GrpcStream:
     """A `Stream` over a client's call or a server's context."""
 
-    def __init__(self, call: Any) -> None:
+    def __init__(self, call: Any, release: Callable[[Any], None] | None = None) -> None:
+        """`release` receives a client's call if the call can carry another exchange."""
+        self.is_finished = False
         self._call = call
+        self._release = release
+        self._is_closed = False
 
     async def send(self, frame: Frame | Open) -> None:
         """Send a message. Raises: Broken."""
         with _as_broken():
             await self._call.write(pack(frame))
+        self.is_finished |= isinstance(frame, Frame) and frame.is_last
 
     async def receive(self) -> Frame:
         """The next frame. Raises: Broken, or the error that the other end reports."""
@@ -87,11 +94,17 @@ class GrpcStream:
         frame = unpack(data, Frame)
         if frame.kind == ERROR:
             raise error_named(frame.name, frame.data.decode())
+        self.is_finished |= frame.is_last
         return frame
 
     def close(self) -> None:
-        """Cancel a client's call. A server's stream ends with its handler."""
-        if isinstance(self._call, grpc.aio.Call):
+        """Release or cancel a client's call. A server's stream ends with its handler."""
+        if self._is_closed or not isinstance(self._call, grpc.aio.Call):
+            return
+        self._is_closed = True
+        if self.is_finished and self._release is not None:
+            self._release(self._call)
+        else:
             self._call.cancel()
 
 
@@ -107,6 +120,8 @@ class Channel:
             options = (*_CLIENT, ("grpc.ssl_target_name_override", credentials.name_of(region)))
             self._channel = grpc.aio.secure_channel(f"dns:///{address}", tls, options)
         self._method = self._channel.stream_stream(f"/{SERVICE}/{METHOD}")
+        self._idle: list[Any] = []
+        self._is_closing = False
 
     @property
     def is_ready(self) -> bool:
@@ -114,9 +129,13 @@ class Channel:
         return self._channel.get_state(try_to_connect=True) is grpc.ChannelConnectivity.READY
 
     async def open(self, first: Open, timeout: float | None) -> Stream:
-        """Start a stream. The target cancels its work after `timeout` seconds. Raises: Broken."""
+        """Start an exchange. The target cancels its work after `timeout` seconds. Raises: Broken."""
         with _as_broken():
-            stream = GrpcStream(self._method(timeout=timeout))
+            if timeout is None:
+                self._idle = [call for call in self._idle if not call.done()]
+                stream = GrpcStream(self._idle.pop() if self._idle else self._method(), self._release)
+            else:  # a gRPC deadline covers the whole stream, so this stream serves one exchange
+                stream = GrpcStream(self._method(timeout=timeout))
         try:
             await stream.send(first)
         except BaseException:
@@ -124,8 +143,17 @@ class Channel:
             raise
         return stream
 
+    def _release(self, call: Any) -> None:
+        if self._is_closing or len(self._idle) >= MAX_IDLE_STREAMS:
+            call.cancel()
+        else:
+            self._idle.append(call)
+
     async def close(self, grace: float | None = None) -> None:
-        """Close the channel, after up to `grace` seconds for its streams to finish."""
+        """Close the channel, after up to `grace` seconds for its exchanges to finish."""
+        self._is_closing = True
+        while self._idle:
+            self._idle.pop().cancel()
         try:
             await self._channel.close(grace)
         finally:
@@ -162,16 +190,22 @@ class Listener:
         await self._server.stop(None)
 
     async def _serve(self, requests: Any, context: Any) -> None:
-        stream = GrpcStream(context)
+        certificates = context.auth_context().get("x509_pem_cert", ())
+        names = [name for one in certificates for name in dns_names(x509.load_pem_x509_certificate(one))]
         with suppress(Broken):
-            with _as_broken():
-                data = await context.read()
-            if data is grpc.aio.EOF:
-                return
-            certificates = context.auth_context().get("x509_pem_cert", ())
-            names = [name for one in certificates for name in dns_names(x509.load_pem_x509_certificate(one))]
-            if (error := await self._handle(data, names, stream)) is not None:
-                await stream.send(Frame(kind=ERROR, name=type(error).__name__, data=str(error).encode()))
+            while await self._exchange(context, names):
+                pass
+
+    async def _exchange(self, context: Any, names: list[str]) -> bool:
+        """Serve one exchange. Returns whether the stream can carry another."""
+        with _as_broken():
+            data = await context.read()
+        if data is grpc.aio.EOF:
+            return False
+        stream = GrpcStream(context)
+        if (error := await self._handle(data, names, stream)) is not None and not stream.is_finished:
+            await stream.send(Frame(kind=ERROR, name=type(error).__name__, data=str(error).encode()))
+        return stream.is_finished
 
     async def _handle(self, data: bytes, names: list[str], stream: Stream) -> OrchError | None:
         try:

@@ -30,7 +30,7 @@ class Hello(Record):
 
 
 class Open(Record):
-    """The first message of a stream. `region` and `key` identify the caller."""
+    """The first message of an exchange. `region` and `key` identify the caller."""
 
     protocol: int
     region: str
@@ -47,6 +47,8 @@ class Frame(Record):
     data: bytes = b""
     name: str = ""
     code: int = 0
+    is_last: bool = False
+    """Ends the exchange in both directions, so the caller may send another `Open` on this stream."""
 
 
 class HTTPRequest(Record):
@@ -105,4 +107,4 @@ class Stream(Protocol):
         """The next frame. Raises: Broken, or the error that the other end reports."""
 
     def close(self) -> None:
-        """Abort the stream, which cancels the work at the other end."""
+        """End the exchange. Work that is still in progress at the other end is cancelled."""

@@ -114,7 +114,7 @@ async def _exchange(
         first = b"" if has_more else await response.read()
         kept = end_to_end(response.headers) | ({"Content-Length": str(size)} if size and has_more else {})
         head = Reply(status=response.status, headers=kept, body=first, has_more=has_more)
-        await stream.send(Frame(kind=HEAD, data=pack(head)))
+        await stream.send(Frame(kind=HEAD, data=pack(head), is_last=not (has_more or request.has_more)))
         if has_more:
             async for data in response.content.iter_chunked(CHUNK):
                 await stream.send(Frame(kind=DATA, data=data))
