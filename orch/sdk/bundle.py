@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 import io
 import json
+import marshal
 import os
 import sys
 import sysconfig
@@ -11,6 +13,7 @@ import threading
 import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
 from typing import Any, Final
 
@@ -117,10 +120,22 @@ def _pickled_call(call: Call, number: int) -> bytes:
         raise
 
 
+@functools.cache
+def _library() -> Mapping[str, bytes]:
+    """This cloudpickle, since an image may have none. Its bytecode (PEP 552) saves each task the compilation."""
+    entries = {}
+    for path in Path(cloudpickle.__file__).parent.glob("*.py"):
+        name, source = f"lib/cloudpickle/{path.name}", path.read_bytes()
+        header = MAGIC_NUMBER + (0b11).to_bytes(4, "little") + source_hash(source)
+        code = marshal.dumps(compile(source, name, "exec", dont_inherit=True, optimize=0))
+        entries[name] = source
+        entries[f"lib/cloudpickle/__pycache__/{path.stem}.{sys.implementation.cache_tag}.pyc"] = header + code
+    return entries
+
+
 def pickle_calls(function: Callable[..., Any], calls: Sequence[Call]) -> dict[str, bytes]:
-    """The archive entries of a function run. The task gets this cloudpickle, since an image may have none."""
-    library = Path(cloudpickle.__file__).parent
-    entries = {f"lib/cloudpickle/{path.name}": path.read_bytes() for path in library.glob("*.py")}
+    """The archive entries of a function run."""
+    entries = dict(_library())
     with _own_modules_by_value():
         entries["function"] = _pickled(function, "the function, or a global variable that it uses,")
         size = len(entries["function"])

@@ -7,8 +7,8 @@ Large data is stored as content-addressed parts; a head blob lists them, or hold
 from __future__ import annotations
 
 import contextlib
+import gc
 import hashlib
-import http.client
 import io
 import json
 import os
@@ -59,25 +59,50 @@ def join(head: bytes, get: Callable[[str], bytes]) -> bytes:
     return data
 
 
-def request(method: str, path: str, body: bytes | None = None) -> bytes:
+def connect(connection: socket.socket) -> None:
+    """Connect to the task API through a short path, because the full path may be too long for a socket."""
+    previous = os.open(".", os.O_RDONLY)
+    try:
+        os.chdir(os.environ["NOMAD_SECRETS_DIR"])
+        connection.connect("api.sock")
+    finally:
+        os.fchdir(previous)
+        os.close(previous)
+
+
+def exchange(method: str, target: str, body: bytes) -> tuple[int, bytes]:
+    """One HTTP/1.0 exchange, without the slow import of `http.client`. Raises: OSError, ValueError."""
+    headers = f"Host: localhost\r\nX-Nomad-Token: {os.environ['NOMAD_TOKEN']}\r\nContent-Length: {len(body)}\r\n"
+    with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
+        connection.settimeout(60)
+        connect(connection)
+        connection.sendall(f"{method} {target} HTTP/1.0\r\n{headers}\r\n".encode() + body)
+        return read_response(response)
+
+
+def read_response(response: io.BufferedIOBase) -> tuple[int, bytes]:
+    """The status and the body. Raises: ValueError for a response that is cut off or malformed."""
+    lines = []
+    while (line := response.readline()) != b"\r\n":
+        if not line:
+            raise ValueError("the connection was closed before the response")
+        lines.append(line.lower())
+    sizes = [int(one.partition(b":")[2]) for one in lines if one.startswith(b"content-length:")]
+    data = response.read(min(max(sizes[0], 0), MAX_BYTES) if sizes else None)
+    if sizes and len(data) != sizes[0]:
+        raise ValueError("the connection was closed during the response")
+    return int(b"".join(lines[:1])[9:12]), data
+
+
+def request(method: str, path: str, body: bytes = b"") -> bytes:
     """Call the task API, and retry while the servers are unreachable."""
     query = urlencode({"job": os.environ["NOMAD_JOB_ID"], "namespace": os.environ["NOMAD_NAMESPACE"]})
     deadline = time.monotonic() + RETRY_SECONDS
     while True:
-        connection = http.client.HTTPConnection("localhost")
-        directory = os.open(os.environ["NOMAD_SECRETS_DIR"], os.O_RDONLY)  # the full path may be too long for a socket
         try:
-            connection.sock = socket.socket(socket.AF_UNIX)
-            connection.sock.settimeout(60)
-            connection.sock.connect(f"/proc/self/fd/{directory}/api.sock")
-            connection.request(method, f"{path}?{query}", body, {"X-Nomad-Token": os.environ["NOMAD_TOKEN"]})
-            response = connection.getresponse()
-            status, data = response.status, response.read()
-        except (OSError, http.client.HTTPException) as error:
+            status, data = exchange(method, f"{path}?{query}", body)
+        except (OSError, ValueError) as error:
             status, data = 503, str(error).encode()
-        finally:
-            connection.close()
-            os.close(directory)
         if status < 300:
             return data
         if (
@@ -196,9 +221,12 @@ def call(function: Callable[..., Any], arguments: bytes, outcome: Path) -> bytes
 
 def run_calls(plan: dict[str, Any], bundle: zipfile.ZipFile, local: Path) -> int:
     """Make this worker's share of the calls that have no outcome yet."""
+    gc.disable()  # imports make little garbage, and neither the forked calls nor the exit need to scan their objects
     import cloudpickle
 
     function = cloudpickle.loads(bundle.read("function"))
+    gc.freeze()
+    gc.enable()
     done = set(json.loads(request("GET", "/v1/blobs")))
     own = range(int(os.environ["NOMAD_ALLOC_INDEX"]), plan["calls"], plan["workers"])
     for number in own:

@@ -1,6 +1,9 @@
 """Which files of a working directory are uploaded."""
 
+import io
 import subprocess
+import sys
+import zipfile
 
 import pytest
 from hypothesis import given
@@ -39,3 +42,27 @@ def test_data_comes_back_whole_or_not_at_all(data):
     assert runner.join(runner.split(data, {}.__setitem__), {}.__getitem__) == data
     with pytest.raises(ValueError):
         runner.join(data, lambda name: b"")
+
+
+@given(st.binary(max_size=40), st.integers(200, 599), st.data())
+def test_a_response_is_read_whole_or_rejected(body, status, data):
+    response = b"HTTP/1.0 %d Reason\r\nServer: x\r\ncontent-LENGTH: %d\r\n\r\n%s" % (status, len(body), body)
+    assert runner.read_response(io.BytesIO(response)) == (status, body)
+    with pytest.raises(ValueError):
+        runner.read_response(io.BytesIO(response[: data.draw(st.integers(0, len(response) - 1))]))
+
+
+@given(st.lists(st.sampled_from([b"HTTP/1.0 200 OK", b"\r\n", b"Content-Length:", b"-", b"9" * 20]) | st.binary()))
+def test_a_malformed_response_raises_only_value_error(pieces):
+    try:
+        status, body = runner.read_response(io.BytesIO(b"".join(pieces)))
+    except ValueError:
+        return
+    assert status < 1000 and body in b"".join(pieces)
+
+
+def test_a_task_imports_cloudpickle_from_the_bytecode_in_its_input(tmp_path):
+    zipfile.ZipFile(io.BytesIO(bundle.archive({}, bundle.pickle_calls(abs, []), None))).extractall(tmp_path)
+    command = [sys.executable, "-S", "-v", "-c", "import cloudpickle"]
+    trace = subprocess.run(command, cwd=tmp_path / "lib", capture_output=True, text=True, check=True).stderr
+    assert f"code object from '{tmp_path}/lib/cloudpickle/__pycache__/cloudpickle." in trace
