@@ -27,7 +27,6 @@ ATTENTION: Final = (CRASH_LOOP, FAILED, "degraded", DEPLOYMENT_FAILED, WAITING, 
 MAX_PROBLEMS: Final = 20
 """Jobs that the overview lists for each of these statuses."""
 MAX_GRAPH: Final = 60
-MAX_CACHED: Final = 200_000
 
 
 class Tally(NamedTuple):
@@ -82,7 +81,7 @@ def _tally(state: Snapshot, job: Job, now: int) -> Steps[Tally]:
             elif status == COMPLETE and is_batch:
                 counts[status] += 1
     tally = Tally(counts, max(broken, key=lambda one: one.modify_time, default=None))
-    if len(_tallies) >= MAX_CACHED:
+    if len(_tallies) > 2 * len(Snapshot.rows(state, "jobs")):  # most entries are of garbage-collected jobs
         _tallies.clear()
     _tallies[key] = (job, index, now + MINUTE if counts[CRASH_LOOP] else 2**63, tally)  # only crash loops expire
     return tally

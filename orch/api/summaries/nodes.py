@@ -20,7 +20,6 @@ from orch.state.steps import Steps
 
 ACCELERATORS: Final = ("gpu", "tpu")
 MAX_PROBLEMS: Final = 20
-MAX_CACHED: Final = 200_000
 
 
 class NodeLoad(NamedTuple):
@@ -97,7 +96,7 @@ def load_of(state: Snapshot, node: Node) -> NodeLoad:
         capacity.cpu + ray_cpu, cpu, capacity.memory + ray_memory, memory,
         len(cards), sum(card.id in held for card in cards), sum(not card.healthy for card in cards),
     )  # fmt: skip
-    if len(_loads) >= MAX_CACHED:
+    if len(_loads) > 2 * len(Snapshot.rows(state, "nodes")):  # most entries are of garbage-collected nodes
         _loads.clear()
     _loads[node.id] = (node, index, load)
     return load
