@@ -10,6 +10,7 @@ validation:
 nav:
   - index.md
   - install.md
+  - platforms.md
   - quickstart.md
   - concepts.md
   - python.md

@@ -92,10 +92,12 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=10_000)
     parser.add_argument("--allocations", type=int, default=100_000, help="at most 16 for each node")
     parser.add_argument("--loads", type=int, default=3, help="loads of each page after the first")
-    parser.add_argument("--screenshots", type=Path, help="an existing directory for a screenshot of each page")
+    parser.add_argument("--screenshots", type=Path, help="a directory for a screenshot of each page")
     wanted = parser.parse_args()
     if not 0 < wanted.allocations <= 16 * wanted.nodes or wanted.loads < 1:
         parser.error("--allocations must be from 1 to 16 times --nodes, and --loads at least 1")
+    if wanted.screenshots:
+        wanted.screenshots.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as directory:
         asyncio.run(measure(Path(directory), wanted))
 
