@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from orch.acl.principals import is_on
 from orch.actors.blobs import Blobs
+from orch.actors.broker import broker_name
 from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk, read_batch
 from orch.actors.consensus.replica import Replica
@@ -139,7 +140,7 @@ class Server:
             "fleet.sync": (FleetCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
             "ask": (Ask, self._carry_out),
-            "tell": (Tell, lambda m: _done(self._leader_state.told(m))),
+            "tell": (Tell, lambda m: self._leader_state.told(m)),
             "group.change": (Regroup, lambda m: self._leading.membership.change(m)),
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
         }
@@ -163,11 +164,12 @@ class Server:
         self._tasks.append(asyncio.create_task(self._find_place()))
 
     async def _find_place(self) -> None:
-        """Connect to the other servers early, and detect that this server was removed from the peer set
-        while offline.
+        """Connect to the broker and the other servers early, and detect that this server was removed from the peer
+        set while offline.
         """
         while True:
             self._peers.meet(name for name in self.names() if name != f"server-{self.id}")
+            self._peers.meet((broker_name(self.id),))
             await asyncio.sleep(PLACE_SECONDS)
             if self.replica.leader:
                 continue
@@ -241,7 +243,11 @@ class Server:
 
     def deliveries(self) -> tuple[Delivery, ...]:
         """Evaluations that schedulers hold; for the simulator. Raises: NoLeader."""
-        return self._leader_state.queues.broker.census().unacked
+        return self._leader_state.queues.broker.unacked()
+
+    def active_broker(self) -> str:
+        """The broker actor that this leader uses; empty while it runs the broker itself. Raises: NoLeader."""
+        return self._leader_state.link.active
 
     # --- messages ------------------------------------------------------------------------------------------------
 

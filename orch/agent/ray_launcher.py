@@ -1,4 +1,4 @@
-"""Starts servers, schedulers and node agents as actors on the hosts of the Ray cluster."""
+"""Starts servers, brokers, schedulers and node agents as actors on the hosts of the Ray cluster."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from orch.actors import supervisor
+from orch.actors.broker import broker_name
 from orch.actors.rpc.transport import RAY_NAMESPACE, open_envelope
 from orch.actors.server_options import is_tls_on
 from orch.actors.supervisor import Host
@@ -101,6 +102,11 @@ def start_server(settings: ClusterSettings, identity: Identity, host: Host) -> N
     """Start the server whose directory is prepared on a host, unless it is running."""
     server = server_settings(settings, identity, host)
     supervisor.ensure_actor(f"server-{identity.server_id}", host, "orch.entry:make_server", pack(server))
+
+
+def start_broker(server_id: int, host: Host) -> None:
+    """Start the eval broker on a server's host, unless it is running."""
+    supervisor.ensure_actor(broker_name(server_id), host, "orch.entry:make_broker", b"")
 
 
 def start_schedulers(
@@ -213,7 +219,7 @@ class RayLauncher:
         await asyncio.to_thread(self._check, host, members)
 
     async def start(self, server_id: int, host: str, members: tuple[int, ...], *, is_reader: bool) -> None:
-        """Start a server with an empty log, and its schedulers."""
+        """Start a server with an empty log, and its broker and schedulers."""
         await asyncio.to_thread(self._start, server_id, host, members, is_reader)
 
     async def end(self, server_id: int, host: str) -> None:
@@ -246,6 +252,7 @@ class RayLauncher:
             if self._directory and (stored := read_settings(self._directory)):
                 on_hosts([(host, write_settings, (directory, stored))])
             on_hosts([(host, remember_data_dir, (host.label, settings.data_dir))])
+            start_broker(server_id, host)
             start_server(settings, identity, host)
             names = tuple(f"server-{member}" for member in members)
             start_schedulers(settings, server_id, host, names, members.index(server_id))
@@ -280,7 +287,7 @@ def host_named(label: str) -> Host:
 
 
 def _end_actors(server_id: int) -> None:
-    """Stop a server and its schedulers."""
+    """Stop a server, its broker and its schedulers."""
     for name in supervisor.actor_names():
-        if name == f"server-{server_id}" or name.startswith(f"scheduler-{server_id}-"):
+        if name in (f"server-{server_id}", broker_name(server_id)) or name.startswith(f"scheduler-{server_id}-"):
             supervisor.end_actor(name)

@@ -16,91 +16,45 @@ FAILED, where the leader fails it (`queues.py`). Each evaluation of a crashed sc
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from heapq import heappop, heappush
-from typing import Final, final
+from typing import final
 
+from orch.broker.deliveries import FAILED_QUEUE, Deliveries, DeliveryPolicy, Redelivery
 from orch.broker.ready import ReadyQueues
-from orch.broker.stats import BrokerCounters, Delivery
-from orch.model.errors import Conflict, NotFound
-from orch.model.evaluation import Evaluation
+from orch.broker.stats import BrokerCounters, Delivery, QueueSizes
+from orch.broker.ticket import E
 from orch.model.timer_heap import TimerHeap
-from orch.model.values import SECOND
 
-FAILED_QUEUE: Final = "_failed"
+__all__ = ["FAILED_QUEUE", "DeliveryPolicy", "EvalBroker"]
 
 JobKey = tuple[str, str]
 
 
-@dataclass(frozen=True, slots=True)
-class DeliveryPolicy:
-    """The nack timeout, the delivery limit and the redelivery backoff (R-706, R-707)."""
-
-    nack_timeout: int = 60 * SECOND
-    delivery_limit: int = 3
-    first_delay: int = 1 * SECOND
-    later_delay: int = 20 * SECOND
-
-    def delay_after(self, deliveries: int) -> int:
-        """The backoff before the next delivery: short the first time, then growing."""
-        return self.first_delay if deliveries <= 1 else (deliveries - 1) * self.later_delay
-
-
 @final
-class EvalBroker:
-    """Holds the evaluations that wait for a scheduler. Only the leader's actor calls it."""
+class EvalBroker(Deliveries[E]):
+    """Holds the evaluations that wait for a scheduler."""
 
     def __init__(self, *, ids: Callable[[], str], policy: DeliveryPolicy | None = None) -> None:
         self._ids = ids
-        self._policy = policy or DeliveryPolicy()
-        self._enabled = True
-        self.on_timing: Callable[[str, Evaluation, int], None] = lambda name, evaluation, duration: None
-        """Receives `wait_time` at a dequeue, and `process_time` and `response_time` at an ack, in nanoseconds."""
         self._now = 0  # the latest time that a caller passed
-        self._flush()
+        super().__init__(policy)
 
     def _flush(self) -> None:
+        super()._flush()
         self._order = 0
         self._ready_at: dict[str, int] = {}
-        self._dequeued_at: dict[str, int] = {}
         self._deliveries: dict[str, int] = {}  # delivery count of every tracked evaluation
         self._owners: dict[JobKey, str] = {}
-        self._ready = ReadyQueues()
-        self._held: dict[JobKey, list[tuple[int, int, int, Evaluation]]] = {}
-        self._waiting: dict[str, Evaluation] = {}
+        self._ready: ReadyQueues[E] = ReadyQueues()
+        self._held: dict[JobKey, list[tuple[int, int, int, E]]] = {}
+        self._waiting: dict[str, E] = {}
         self._timers: TimerHeap[str] = TimerHeap()  # when waiting evaluations become ready
-        self._out: dict[str, Delivery] = {}
-        # Nack deadlines. The timeout is constant, so insertion order is deadline order.
-        self._deadlines: dict[str, int] = {}
         self._suspects: set[str] = set()  # their scheduler died or timed out, possibly because of them
-        self._requeue: dict[str, Evaluation] = {}
-        self._cancelable: list[Evaluation] = []
-        self._superseded: set[str] = set()  # cancelable evaluations, until the cancellation is applied
 
-    # --- in -------------------------------------------------------------------------------------------------
+    # --- enqueuing ------------------------------------------------------------------------------------------
 
-    @property
-    def is_enabled(self) -> bool:
-        """Whether the broker enqueues and dequeues evaluations."""
-        return self._enabled
-
-    def set_enabled(self, enabled: bool) -> None:
-        """Pause or resume. Pausing flushes the broker; `LeaderQueues.restore` refills it from the state store."""
-        self._enabled = enabled
-        if not enabled:
-            self._flush()
-
-    def enqueue(self, evaluation: Evaluation, *, now: int, token: str = "") -> None:
-        """Add an evaluation, unless it is already tracked.
-
-        With `token`, a scheduler re-enqueues an evaluation that it still holds; it becomes ready after the ack.
-        """
-        if not self._enabled or evaluation.id in self._superseded:
-            return
+    def _add(self, evaluation: E, now: int) -> None:
         if evaluation.id in self._deliveries:
-            held = self._out.get(evaluation.id)
-            if token and held is not None and held.token == token:
-                self._requeue[token] = evaluation
             return
         self._deliveries[evaluation.id] = 0
         self._now = now
@@ -111,17 +65,29 @@ class EvalBroker:
         else:
             self._make_ready(evaluation, evaluation.type)
 
-    def drop_waiting(self, eval_id: str) -> None:
-        """Drop a delayed evaluation whose cause no longer exists (R-710)."""
-        if self._waiting.pop(eval_id, None) is not None:
-            self._timers.drop(eval_id)
-            del self._deliveries[eval_id]
+    def adopt(self, evaluation: E, token: str, *, now: int) -> None:
+        """Track a delivery that an earlier broker made. Must precede the enqueuing of the job's other evaluations."""
+        self._deliveries[evaluation.id] = 1
+        self._owners[evaluation.namespace, evaluation.job_id] = evaluation.id
+        self._open(Delivery(evaluation, token, evaluation.type, "", now, now))
 
-    def _wait(self, evaluation: Evaluation, *, until: int) -> None:
+    def drop_waiting(self, eval_id: str) -> bool:
+        """Drop a delayed evaluation whose cause no longer exists (R-710). Returns whether it was waiting."""
+        evaluation = self._waiting.pop(eval_id, None)
+        if evaluation is None:
+            return False
+        self._timers.drop(eval_id)
+        if self._owners.get((evaluation.namespace, evaluation.job_id)) == eval_id:  # it waited after a nack
+            self._finish(evaluation)
+        else:
+            del self._deliveries[eval_id]
+        return True
+
+    def _wait(self, evaluation: E, *, until: int) -> None:
         self._waiting[evaluation.id] = evaluation
         self._timers.put(evaluation.id, until)
 
-    def _make_ready(self, evaluation: Evaluation, queue: str) -> None:
+    def _make_ready(self, evaluation: E, queue: str) -> None:
         """Queue an evaluation for schedulers, or hold it back while another evaluation owns the job (R-703)."""
         job = (evaluation.namespace, evaluation.job_id)
         if self._owners.setdefault(job, evaluation.id) == evaluation.id:
@@ -132,221 +98,109 @@ class EvalBroker:
         entry = (-evaluation.priority, -evaluation.modify_index, self._order, evaluation)
         heappush(self._held.setdefault(job, []), entry)
 
-    # --- out ------------------------------------------------------------------------------------------------
+    # --- dequeuing ------------------------------------------------------------------------------------------
 
-    def dequeue(
-        self, schedulers: Iterable[str], limit: int = 1, *, now: int, holder: str = ""
-    ) -> list[tuple[Evaluation, str]]:
-        """Up to `limit` evaluations of these types with their tokens, by priority and then age.
+    def dequeue(self, schedulers: Iterable[str], limit: int = 1, *, now: int, holder: str = "") -> list[tuple[E, str]]:
+        """Up to `limit` evaluations of these types with their tokens, by priority and then age."""
+        return [(one.evaluation, one.token) for one in self.deliver(schedulers, limit, now=now, holder=holder)]
+
+    def deliver(self, schedulers: Iterable[str], limit: int, *, now: int, holder: str = "") -> list[Delivery[E]]:
+        """Like `dequeue`, but returns the whole deliveries.
 
         An evaluation that may have crashed a scheduler is delivered alone, so that it cannot affect others.
         """
         self.tick(now)
         queues = tuple(dict.fromkeys(schedulers))
-        given: list[tuple[Evaluation, str]] = []
+        given: list[Delivery[E]] = []
         while len(given) < limit and (first := self._ready.first(queues)) is not None:
             evaluation, queue = first
             is_suspect = evaluation.id in self._suspects
             if is_suspect and given:
                 break
             self._ready.take(queue)
-            given.append((evaluation, self._deliver(evaluation, queue, holder, now)))
+            self._deliveries[evaluation.id] += 1
+            given.append(Delivery(evaluation, self._ids(), queue, holder, self._ready_at.pop(evaluation.id), now))
+            self._open(given[-1])
             if is_suspect:
                 break
         return given
-
-    def _deliver(self, evaluation: Evaluation, queue: str, holder: str, now: int) -> str:
-        token = self._ids()
-        self._deliveries[evaluation.id] += 1
-        self._out[evaluation.id] = Delivery(evaluation, token, queue, holder)
-        self._dequeued_at[evaluation.id] = now
-        self.on_timing("wait_time", evaluation, now - self._ready_at[evaluation.id])
-        self._deadlines[evaluation.id] = now + self._policy.nack_timeout
-        return token
-
-    def outstanding(self, eval_id: str) -> str | None:
-        """The token of the current delivery, if a scheduler holds the evaluation."""
-        delivery = self._out.get(eval_id)
-        return None if delivery is None else delivery.token
-
-    # --- back -----------------------------------------------------------------------------------------------
-
-    def ack(self, eval_id: str, token: str, *, now: int) -> None:
-        """Acknowledge an evaluation, which releases the job's next evaluation (R-706).
-
-        Raises: NotFound; Conflict if the token is stale or the nack timer is paused.
-        """
-        requeued = self._requeue.pop(token, None)
-        delivery = self._current(eval_id, token)
-        if eval_id not in self._deadlines:
-            raise Conflict("Evaluation ID Ack'd after Nack timer expiration")
-        evaluation = delivery.evaluation
-        del self._out[eval_id], self._deadlines[eval_id], self._deliveries[eval_id]
-        self._suspects.discard(eval_id)
-        self._now = now
-        self.on_timing("process_time", evaluation, now - self._dequeued_at.pop(eval_id))
-        self.on_timing("response_time", evaluation, now - self._ready_at.pop(eval_id))
-        job = (evaluation.namespace, evaluation.job_id)
-        del self._owners[job]
-        held = self._held.pop(job, None)
-        if held:
-            best = heappop(held)[3]
-            self._supersede(entry[3] for entry in held)
-            self._make_ready(best, best.type)
-        if requeued is not None:
-            self.enqueue(requeued, now=now)
-
-    def _supersede(self, evaluations: Iterable[Evaluation]) -> None:
-        for evaluation in evaluations:
-            del self._deliveries[evaluation.id]
-            self._superseded.add(evaluation.id)
-            self._cancelable.append(evaluation)
-
-    def take_back(self, holder: str, *, now: int) -> int:
-        """Requeue a dead scheduler's evaluations immediately, subject to the delivery limit. Returns how many.
-
-        If the scheduler held several, the delivery is not counted: at most one is to blame, and each is next delivered
-        alone. An evaluation whose plan is in the plan queue is left until the plan is decided (`is_holder`).
-        """
-        silent, held = self._unplanned(holder), sum(one.holder == holder for one in self._out.values())
-        for delivery in silent:
-            self._suspects.add(delivery.evaluation.id)
-            if held > 1:
-                self._deliveries[delivery.evaluation.id] -= 1
-            self.nack(delivery.evaluation.id, delivery.token, now=now, at_once=True)
-        return len(silent)
-
-    def give_again(self, holder: str, known: Iterable[str], *, now: int) -> int:
-        """Requeue a live scheduler's deliveries whose tokens are not in `known`. Returns how many were lost.
-
-        Lost deliveries are not counted. They wait briefly, because after a leader pause more dequeue requests may be
-        queued whose responses will also be lost.
-        """
-        known = frozenset(known)
-        lost = [delivery for delivery in self._unplanned(holder) if delivery.token not in known]
-        for delivery in lost:
-            self._deliveries[delivery.evaluation.id] -= 1
-            self.nack(delivery.evaluation.id, delivery.token, now=now)
-        return len(lost)
-
-    def _unplanned(self, holder: str) -> list[Delivery]:
-        """A scheduler's evaluations, except those whose plans are in the plan queue."""
-        return [one for one in self._out.values() if one.holder == holder and one.evaluation.id in self._deadlines]
-
-    def is_holder(self, scheduler: str) -> bool:
-        """Whether the scheduler with this name holds any evaluation."""
-        return any(delivery.holder == scheduler for delivery in self._out.values())
-
-    def nack(self, eval_id: str, token: str, *, now: int, at_once: bool = False) -> None:
-        """Redeliver an evaluation after a backoff, or fail it at the delivery limit (R-707).
-
-        Raises: NotFound; Conflict if the token is stale.
-        """
-        self._requeue.pop(token, None)
-        evaluation = self._current(eval_id, token).evaluation
-        del self._out[eval_id], self._dequeued_at[eval_id], self._ready_at[eval_id]
-        self._now = now
-        self._deadlines.pop(eval_id, None)
-        deliveries = self._deliveries[eval_id]
-        if deliveries >= self._policy.delivery_limit:
-            self._suspects.discard(eval_id)
-            self._make_ready(evaluation, FAILED_QUEUE)
-            return
-        delay = 0 if at_once else self._policy.delay_after(deliveries)
-        if delay > 0:
-            self._wait(evaluation, until=now + delay)
-        else:
-            self._make_ready(evaluation, evaluation.type)
-
-    def _current(self, eval_id: str, token: str) -> Delivery:
-        delivery = self._out.get(eval_id)
-        if delivery is None:
-            raise NotFound("Evaluation ID not found")
-        if delivery.token != token:
-            raise Conflict("Token does not match for Evaluation ID")
-        return delivery
-
-    # --- the time that a scheduler has ----------------------------------------------------------------------
-
-    def reset_timer(self, eval_id: str, token: str, *, now: int) -> None:
-        """Restart the nack timer.
-
-        Raises: NotFound; Conflict if the token is stale or the timer is paused.
-        """
-        self.pause_timer(eval_id, token)
-        self._deadlines[eval_id] = now + self._policy.nack_timeout
-
-    def pause_timer(self, eval_id: str, token: str) -> None:
-        """Pause the nack timer while the scheduler's plan is queued.
-
-        Raises: NotFound; Conflict if the token is stale or the timer is already paused.
-        """
-        self._check_timed(eval_id, token)
-        if self._deadlines.pop(eval_id, None) is None:
-            raise Conflict("evaluation nack timeout reached")
-
-    def resume_timer(self, eval_id: str, token: str, *, now: int) -> None:
-        """Restart the nack timer after the plan result.
-
-        Raises: NotFound; Conflict if the token is stale.
-        """
-        self._check_timed(eval_id, token)
-        self._deadlines.pop(eval_id, None)
-        self._deadlines[eval_id] = now + self._policy.nack_timeout
-
-    def _check_timed(self, eval_id: str, token: str) -> None:
-        delivery = self._out.get(eval_id)
-        if delivery is None:
-            raise NotFound("evaluation is not outstanding")
-        if delivery.token != token:
-            raise Conflict("evaluation token does not match")
-
-    # --- time -----------------------------------------------------------------------------------------------
-
-    def tick(self, now: int) -> None:
-        """Make delayed evaluations ready when due, and nack deliveries that have timed out."""
-        while (due := self.next_wake()) is not None and due <= now:
-            self._now = due
-            ready = self._timers.take(due)
-            if ready is not None:
-                evaluation = self._waiting.pop(ready)
-                self._make_ready(evaluation, evaluation.type)
-            else:
-                silent = next(iter(self._deadlines))
-                self._suspects.add(silent)
-                self.nack(silent, self._out[silent].token, now=due)
-
-    def next_wake(self) -> int | None:
-        """When `tick` next has work; None if no timer is set."""
-        times = (self._timers.next_time(), next(iter(self._deadlines.values()), None))
-        return min((time for time in times if time is not None), default=None)
-
-    # --- the leader's housekeeping --------------------------------------------------------------------------
-
-    @property
-    def has_cancelable(self) -> bool:
-        """Whether `take_cancelable` would return something."""
-        return bool(self._cancelable)
 
     def has_ready(self, queue: str) -> bool:
         """Whether this queue has an evaluation to dequeue."""
         return self._ready.size(queue) > 0
 
-    def take_cancelable(self, limit: int) -> tuple[Evaluation, ...]:
-        """Up to `limit` superseded evaluations, which the caller must cancel in the state."""
-        taken, self._cancelable = self._cancelable[:limit], self._cancelable[limit:]
-        return tuple(taken)
+    @property
+    def has_failed(self) -> bool:
+        return self.has_ready(FAILED_QUEUE)
 
-    def forget(self, eval_id: str) -> None:
-        """Stop tracking a superseded evaluation once its cancellation is applied."""
-        self._superseded.discard(eval_id)
+    def take_failed(self, limit: int, *, now: int) -> list[tuple[E, str]]:
+        return self.dequeue((FAILED_QUEUE,), limit, now=now)
 
-    def census(self) -> BrokerCounters:
+    # --- acks and nacks -------------------------------------------------------------------------------------
+
+    def _acked(self, delivery: Delivery[E], now: int) -> None:
+        self._now = now
+        self._finish(delivery.evaluation)
+
+    def _finish(self, evaluation: E) -> None:
+        """Stop tracking the evaluation that owns a job, and pass the job to its best pending evaluation."""
+        job = (evaluation.namespace, evaluation.job_id)
+        del self._deliveries[evaluation.id], self._owners[job]
+        self._suspects.discard(evaluation.id)
+        if held := self._held.pop(job, None):
+            best = heappop(held)[3]
+            for *_, superseded in held:
+                del self._deliveries[superseded.id]
+                self._superseded.add(superseded.id)
+                self._cancelable.append(superseded)
+            self._make_ready(best, best.type)
+
+    def _nacked(self, delivery: Delivery[E], how: Redelivery, now: int) -> None:
+        evaluation, self._now = delivery.evaluation, now
+        if not how.is_counted:
+            self._deliveries[evaluation.id] -= 1
+        deliveries = self._deliveries[evaluation.id]
+        if deliveries >= self._policy.delivery_limit:
+            self._suspects.discard(evaluation.id)
+            self._make_ready(evaluation, FAILED_QUEUE)
+            return
+        if how.is_suspect:
+            self._suspects.add(evaluation.id)
+        delay = 0 if how.at_once else self._policy.delay_after(deliveries)
+        if delay > 0:
+            self._wait(evaluation, until=now + delay)
+        else:
+            self._make_ready(evaluation, evaluation.type)
+
+    # --- time -----------------------------------------------------------------------------------------------
+
+    def _fire(self, due: int) -> None:
+        """Make the first delayed evaluation ready, or nack the delivery that has timed out."""
+        self._now = due
+        ready = self._timers.take(due)
+        if ready is None:
+            super()._fire(due)
+        else:
+            evaluation = self._waiting.pop(ready)
+            self._make_ready(evaluation, evaluation.type)
+
+    def next_wake(self) -> int | None:
+        times = (self._timers.next_time(), super().next_wake())
+        return min((time for time in times if time is not None), default=None)
+
+    # --- statistics -----------------------------------------------------------------------------------------
+
+    def sizes(self) -> QueueSizes:
+        """How many evaluations wait for delivery. Unlike `census`, this takes constant time."""
+        ready, waiting = self._ready.sizes(), len(self._waiting)
+        return QueueSizes(ready, len(self._deliveries) - sum(ready.values()) - len(self._out) - waiting, waiting)
+
+    def census(self) -> BrokerCounters[E]:
         """Broker statistics: the location of every evaluation."""
         waiting = tuple(self._waiting.values())
         return BrokerCounters(
             ready={name: tuple(queue) for name, queue in self._ready.listing().items()},
-            unacked=tuple(self._out.values()),
+            unacked=self.unacked(),
             pending=tuple(entry[3] for queue in self._held.values() for entry in sorted(queue)),
             waiting=waiting,
             delayed=sum(self._timers.time_of(item.id) == item.wait_until for item in waiting),

@@ -11,12 +11,13 @@ are invalid.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, final
+from typing import Any, Final, Generic, TypeVar, final, overload
 
 from msgspec.structs import replace
 
 from orch.broker.blocked_evals import BlockedEvals, Woken
-from orch.broker.eval_broker import FAILED_QUEUE, DeliveryPolicy, EvalBroker
+from orch.broker.deliveries import Deliveries, DeliveryPolicy
+from orch.broker.eval_broker import EvalBroker
 from orch.broker.job_queue import JobQueue
 from orch.broker.order import queued_job
 from orch.broker.wake_conditions import ANY_VOLUME, NODES, RETRY
@@ -44,13 +45,30 @@ RETRY_FAILED_INTERVAL: Final = 1 * MINUTE
 FOLLOW_UP_MIN_WAIT: Final = 1 * MINUTE
 FOLLOW_UP_SPREAD: Final = 5 * MINUTE
 
+B = TypeVar("B", bound=Deliveries)
+
 
 @final
-class LeaderQueues:
+class LeaderQueues(Generic[B]):
     """The leader's eval broker and blocked evaluations."""
 
-    def __init__(self, *, ids: Callable[[], str], rng: Rng, policy: DeliveryPolicy | None = None) -> None:
-        self.broker = EvalBroker(ids=ids, policy=policy)
+    broker: B
+
+    @overload
+    def __init__(
+        self: LeaderQueues[EvalBroker], *, ids: Callable[[], str], rng: Rng, policy: DeliveryPolicy | None = None
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self, *, ids: Callable[[], str], rng: Rng, policy: DeliveryPolicy | None = None, broker: B
+    ) -> None: ...
+
+    def __init__(
+        self, *, ids: Callable[[], str], rng: Rng, policy: DeliveryPolicy | None = None, broker: Any = None
+    ) -> None:
+        """`broker` is the proxy of a broker actor. By default the queues have an eval broker of their own."""
+        self.broker = broker or EvalBroker(ids=ids, policy=policy)
         self.blocked = BlockedEvals()
         self.waiting = JobQueue(share_of)
         self._ids = ids
@@ -203,7 +221,7 @@ class LeaderQueues:
         return min((due for due in times if due is not None), default=None)
 
     def _clean_up_at(self) -> int | None:
-        waiting = self.broker.has_cancelable or self.blocked.has_duplicates or self.broker.has_ready(FAILED_QUEUE)
+        waiting = self.broker.has_cancelable or self.blocked.has_duplicates or self.broker.has_failed
         return self._next_clean_up if waiting else None
 
     def tick(self, snapshot: Snapshot, *, now: int) -> EvalUpdate | None:
@@ -231,7 +249,7 @@ class LeaderQueues:
 
     def _give_up(self, snapshot: Snapshot, now: int) -> Iterator[Evaluation]:
         """Fail an evaluation at the delivery limit, and create a delayed follow-up (R-709)."""
-        for evaluation, token in self.broker.dequeue((FAILED_QUEUE,), MAX_CANCELED, now=now):
+        for evaluation, token in self.broker.take_failed(MAX_CANCELED, now=now):
             if evaluation.type == CORE:
                 self.broker.ack(evaluation.id, token, now=now)
                 continue

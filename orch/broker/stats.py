@@ -3,20 +3,31 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import Generic, NamedTuple
 
-from orch.model.evaluation import Evaluation
+from orch.broker.ticket import E
 
 
 @dataclass(frozen=True, slots=True)
-class Delivery:
+class Delivery(Generic[E]):
     """An evaluation that a scheduler holds, with its delivery token. `holder` names the scheduler, if known."""
 
-    evaluation: Evaluation
+    evaluation: E
     token: str
     queue: str
     holder: str = ""
+    ready_at: int = 0
+    dequeued_at: int = 0
+
+
+class QueueSizes(NamedTuple):
+    """Numbers of undelivered evaluations: ready by queue, pending behind their job's evaluation, and waiting."""
+
+    ready: dict[str, int]
+    pending: int
+    waiting: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,15 +43,15 @@ class Counts:
 
 
 @dataclass(frozen=True, slots=True)
-class BrokerCounters:
+class BrokerCounters(Generic[E]):
     """All evaluations of a broker: ready by queue, unacked, pending behind their job's evaluation, and waiting."""
 
-    ready: Mapping[str, tuple[Evaluation, ...]]
-    unacked: tuple[Delivery, ...]
-    pending: tuple[Evaluation, ...]
-    waiting: tuple[Evaluation, ...]
+    ready: Mapping[str, tuple[E, ...]]
+    unacked: tuple[Delivery[E], ...]
+    pending: tuple[E, ...]
+    waiting: tuple[E, ...]
     delayed: int
-    requeue_after_ack: tuple[Evaluation, ...]
+    requeue_after_ack: tuple[E, ...]
     cancelable: int
 
     def counts(self) -> Counts:
@@ -56,8 +67,7 @@ class BrokerCounters:
 
     def by_queue(self) -> dict[str, tuple[int, int]]:
         """For each queue in use, the numbers of ready and unacked evaluations."""
-        unacked = Counter(delivery.queue for delivery in self.unacked)
-        return {name: (len(self.ready.get(name, ())), unacked[name]) for name in sorted({*self.ready, *unacked})}
+        return by_queue({name: len(queue) for name, queue in self.ready.items()}, self.unacked)
 
     def validate(self) -> None:
         """Assert that no job has two active evaluations, and none is in two places."""
@@ -67,3 +77,9 @@ class BrokerCounters:
         assert all(count == 1 for count in active.values()), "two evaluations of one job are active"
         everywhere = Counter(item.id for item in (*ready, *unacked, *self.pending, *self.waiting))
         assert all(count == 1 for count in everywhere.values()), "an evaluation is in two places"
+
+
+def by_queue(ready: Mapping[str, int], deliveries: Iterable[Delivery[E]]) -> dict[str, tuple[int, int]]:
+    """For each queue in use, the numbers of ready and unacked evaluations."""
+    unacked = Counter(delivery.queue for delivery in deliveries)
+    return {name: (ready.get(name, 0), unacked[name]) for name in sorted({*ready, *unacked})}

@@ -12,9 +12,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from orch.actors.messages import Regroup
+from orch.actors.messages import Dequeue, Regroup
 from orch.actors.server import Server
-from orch.api.endpoints.metrics import metrics_json, server_metrics
 from orch.model.command import EvalUpdate, NodeUpdateEligibility
 from orch.model.errors import OrchError
 from orch.model.values import HOUR, SECOND
@@ -133,7 +132,7 @@ class TestFullDisk:
     "nomad.broker.total_{ready,unacked,pending,waiting,cancelable}", "nomad.broker.{wait,process,response}_time",
     "nomad.broker.{service,batch,system,sysbatch}.{ready,unacked}", "nomad.job_status.pending",
 )  # fmt: skip
-async def test_the_eval_broker(probe: Probe) -> None:
+async def test_the_eval_broker(probe: Probe, monkeypatch: pytest.MonkeyPatch) -> None:
     """The test dequeues in a scheduler's place, so that evaluations stay where they are."""
     server = probe.cluster.server
     for job in (sleeper("web"), sleeper("once", Type="batch"), system_job("a", "system"), system_job("b", "sysbatch")):
@@ -144,15 +143,26 @@ async def test_the_eval_broker(probe: Probe) -> None:
     await probe.sees({f"{queues}.ready": 1, "nomad.broker.total_ready": 4, "nomad.broker.total_pending": 3})
     await probe.sees({"nomad.job_status.pending": positive})
 
-    broker, now = server._leader_state.queues.broker, server.clock.now()
-    given = {one.type: (one.id, token) for one, token in broker.dequeue(TYPES, 4, now=now + HOUR)}
+    leader, now = server._leader_state, server.clock.now()
+    monkeypatch.setattr(server.clock, "now", lambda: now + 10 * SECOND)
+    work = await leader.dequeue(Dequeue(scheduler="test", types=TYPES, view_index=1, limit=4, wait_ms=60_000))
+    given = {bundle.eval.type: (bundle.eval.id, bundle.token) for bundle in work.bundles}
     await probe.sees({f"{queues}.unacked": 1, "nomad.broker.total_unacked": 4, "nomad.broker.total_ready": 0})
-    await probe.sees({"nomad.broker.wait_time": above(3_599_999)}, eval_type="batch")
-    broker.nack(*given["batch"], now=now + HOUR)
-    broker.ack(*given["service"], now=now + HOUR + 2 * SECOND)
-    probe.record(metrics_json(await server_metrics(server)))  # without yielding to the leader, which cancels at once
-    assert not probe.unmet({"nomad.broker.total_waiting": 1, "nomad.broker.total_cancelable": 2})
-    assert not probe.unmet({"nomad.broker.process_time": 2000, "nomad.broker.response_time": above(3_601_999)})
+    await probe.sees({"nomad.broker.wait_time": above(9_999)}, eval_type="batch")
+    monkeypatch.setattr(leader.queues, "_next_clean_up", now + HOUR)  # or the leader would cancel at once
+    leader.queues.broker.nack(*given["batch"], now=now + 10 * SECOND)
+    leader.queues.broker.ack(*given["service"], now=now + 12 * SECOND)
+    await probe.sees({"nomad.broker.total_waiting": 1, "nomad.broker.total_cancelable": 2})
+    await probe.sees({"nomad.broker.process_time": 2000, "nomad.broker.response_time": above(11_999)})
+
+
+@moves("orch.broker.{actor_up,failures}")
+async def test_the_broker_actor(probe: Probe) -> None:
+    await probe.sees({"orch.broker.actor_up": 1, "orch.broker.failures": 0})
+    probe.cluster.peers.cut.add(("broker-1", "server-1"))
+    await probe.sees({"orch.broker.actor_up": 0, "orch.broker.failures": 1})
+    probe.cluster.peers.cut.clear()
+    await probe.sees({"orch.broker.actor_up": 1})
 
 
 @moves("nomad.plan.{queue_depth,evaluate,apply,submit,node_rejected}")

@@ -11,6 +11,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+from orch.actors.broker import Broker, broker_name
 from orch.actors.node import NodeAgent
 from orch.actors.rpc.transport import LocalPeers
 from orch.actors.scheduler import Scheduler
@@ -47,10 +48,17 @@ class LocalCluster:
         """Start a server, or start it again on the disk that it had. `voters`: create its directory if needed."""
         settings_.setdefault("host", f"h{server_id}")
         settings = ServerSettings(id=server_id, voters=voters, data_dir=self.server_dir(server_id), **settings_)
+        self.start_broker(server_id)
         server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalFleet(self))
         self.peers.add(f"server-{server_id}", server)
         self.servers[server_id] = server
         return server
+
+    def start_broker(self, server_id: int) -> Broker:
+        """Start a server's broker, in place of the one that runs."""
+        broker = Broker()
+        self.peers.add(broker_name(server_id), broker)
+        return broker
 
     def server_dir(self, server_id: int) -> str:
         """A server's data directory."""

@@ -1,4 +1,4 @@
-"""Schedulers and the leader die while they work, on real Ray: each job gets what it asked for, once.
+"""Schedulers, the broker and the leader die while they work, on real Ray: each job gets what it asked for, once.
 
 The nodes are pretended. The simulator tries the same in thousands of ways (`orch sim`).
 """
@@ -58,6 +58,36 @@ def test_schedulers_die_and_sleep_and_every_job_is_placed_once(place: Place) -> 
     assert max(Counter(one["NodeID"] for one in found).values()) <= ROOM
     for number in range(jobs):
         place.client.delete(f"/v1/job/crowd-{number}", purge=True)
+
+
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["dies", "hangs"])
+def test_the_broker_fails_and_is_replaced_and_every_job_is_placed_once(place: Place, fault: signal.Signals) -> None:
+    names = [f"brokered-{fault}-{number}" for number in range(60)]
+    first = wait_until(_active_broker, "the leader to use its broker", PATIENCE)
+    with ThreadPoolExecutor(8) as users:
+        submitted = users.map(lambda name: place.submit(name, count=3), names)
+        evals = {next(submitted) for _ in range(10)}
+        os.kill(first["pid"], fault)
+        evals |= set(submitted)
+    wait_until(lambda: evals <= _completed(place), "all evaluations to complete", PATIENCE)
+    assert [len(place.ask(f"/v1/job/{name}/allocations")) for name in names] == [3] * len(names)
+
+    def delivers() -> bool:
+        place.client.put(f"/v1/job/{names[0]}/evaluate", {"JobID": names[0]})
+        status = _active_broker()
+        return bool(status and status["pid"] != first["pid"] and status["deliveries"])
+
+    wait_until(delivers, "a new broker to deliver evaluations", PATIENCE)
+    for name in names:
+        place.client.delete(f"/v1/job/{name}", purge=True)
+
+
+def _active_broker() -> dict[str, Any] | None:
+    try:
+        status = cluster.ask_actor("broker-1", "ping", timeout=1.0)
+    except Exception:  # Ray has an error for each way in which an actor can be away
+        return None
+    return status if status.get("is_active") else None
 
 
 def wait_for_more(found: Callable[[], Collection[Any]], *, upto: int) -> None:

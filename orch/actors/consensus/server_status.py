@@ -96,6 +96,9 @@ class LeaderFacts(Record):
     heartbeats: int = 0
     queues: Mapping[str, tuple[int, int]] = {}
     schedulers: tuple[SchedulerFacts, ...] = ()
+    broker: str = ""
+    """The broker actor in use; empty while the eval broker runs in the leader's process."""
+    broker_failures: int = 0
 
 
 def tick_seconds(settings: Mapping[str, Any]) -> float:

@@ -1,4 +1,4 @@
-"""The leader's duties: the evaluation broker, the plan applier, and the watchers.
+"""The leader's duties: the evaluation queues, the plan applier, and the watchers.
 
 A `Leader` lives for one term. It is built from the state alone, so the next leader loses nothing. The decisions are in
 `broker/` and `watch/`; this module is the loop that calls them.
@@ -9,16 +9,17 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import partial
 from random import Random
 from typing import Any, Final, final
 
 from msgspec.structs import replace
 
+from orch.actors.broker import broker_name
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Applied, Replica
 from orch.actors.consensus.server_status import LeaderFacts, SchedulerFacts
+from orch.actors.leadership.broker_link import BrokerLink
 from orch.actors.leadership.csi_endpoint import CSIEndpoint
 from orch.actors.leadership.leader_metrics import leader_measures, time_evaluation
 from orch.actors.leadership.lost_hosts import LostHosts
@@ -31,11 +32,14 @@ from orch.actors.node import AGENT_ATTRIBUTE
 from orch.actors.rpc.transport import Peers
 from orch.actors.server_options import gc_interval, heartbeat_policy, rejection_policy, thresholds
 from orch.actors.telemetry import Measure
+from orch.broker.protocol import Credit
+from orch.broker.proxy import BrokerProxy, Given
 from orch.broker.queues import LeaderQueues
+from orch.broker.stats import by_queue
 from orch.model.blocks import to_blocks
 from orch.model.bundle import EvalBundle, ViewDelta
 from orch.model.command import Command, EvalUpdate, Event
-from orch.model.errors import NoLeader, NotFound, NotHeld, OrchError
+from orch.model.errors import NotFound, NotHeld, OrchError
 from orch.model.evaluation import Evaluation
 from orch.watch import nodes
 from orch.watch.deployments import DeploymentWatcher
@@ -67,7 +71,7 @@ class Leader:
         self._ids = ids
         self.epoch = ids()
         self.refusals = Refusals(replica.telemetry)
-        self.queues = LeaderQueues(ids=ids, rng=rng)
+        self.queues = LeaderQueues(ids=ids, rng=rng, broker=BrokerProxy(replica.core.status().term))
         self.queues.broker.on_timing = partial(time_evaluation, replica.telemetry)
         self.plans = PlanApplier(
             replica,
@@ -107,7 +111,15 @@ class Leader:
         )
         self._is_over = False
         self._news = asyncio.Event()
-        self._work = asyncio.Event()
+        self.link = BrokerLink(
+            self.queues.broker,
+            peers,
+            broker_name(replica.core.config.id),
+            hangs=self.hangs,
+            now=clock.now,
+            ids=ids,
+            on_clean_up=self._news.set,
+        )
         self._task = asyncio.create_task(self._run())
         self._write(nodes.after_election(snapshot, now=now, ids=ids))
 
@@ -120,7 +132,7 @@ class Leader:
         self.hangs.close()
         self.lost_hosts.close()
         self.plans.close()
-        self._work.set()
+        self.link.close()
 
     # --- events -------------------------------------------------------------------------------------------------------
 
@@ -132,7 +144,7 @@ class Leader:
         self.queues.observe(events, self._replica.store.snapshot(), now=now)
         for watcher in self._watchers:
             watcher.observe(events, now=now)
-        self._work.set()  # first, because placement latency matters most
+        self.link.wake()  # first, because placement latency matters most
         self._news.set()
 
     async def _run(self) -> None:
@@ -161,8 +173,7 @@ class Leader:
         ended = self.queues.tick(snapshot, now=now)
         if ended is not None:
             yield ended
-        if self.queues.broker.is_enabled:
-            self._work.set()
+        self.link.wake()
         self.heartbeats.look(now=now)
         if silent := self.heartbeats.silent(now=now):
             for agent in {node.attributes[AGENT_ATTRIBUTE] for node in map(snapshot.node, silent) if node is not None}:
@@ -178,12 +189,14 @@ class Leader:
 
     # --- operators -------------------------------------------------------------------------------------------------
 
-    def told(self, request: Tell) -> LeaderFacts | tuple[Measure, ...] | None:
+    async def told(self, request: Tell) -> LeaderFacts | tuple[Measure, ...] | None:
         """Execute an operator's action or query. Raises: NotFound."""
         match request.what:
             case "facts":
+                await self.link.flush()
                 return self._facts()
             case "metrics":
+                await self.link.flush()
                 return leader_measures(self._facts(), self.queues, self._locks, now=self._clock.now())
             case "gc":
                 self._collector.force(self._replica.store.snapshot(), now=self._clock.now())
@@ -196,27 +209,27 @@ class Leader:
         return None
 
     def _facts(self) -> LeaderFacts:
-        census = self.queues.broker.census()
-        counts, blocked = census.counts(), self.queues.blocked_evals()
+        broker, blocked = self.queues.broker, self.queues.blocked_evals()
         return LeaderFacts(
-            ready=counts.ready,
-            unacked=counts.unacked,
-            pending=counts.pending,
-            waiting=counts.waiting,
-            cancelable=counts.cancelable,
+            ready=sum(broker.sizes.ready.values()),
+            unacked=len(broker.unacked()),
+            pending=broker.sizes.pending,
+            waiting=broker.sizes.waiting,
+            cancelable=broker.cancelable,
+            broker=self.link.active,
+            broker_failures=self.link.failures,
             blocked=len(blocked),
             escaped=sum(one.escaped_computed_class for one in blocked),
             plans=self.plans.waiting,
             heartbeats=len(self.heartbeats),
-            queues=census.by_queue(),
+            queues=by_queue(broker.sizes.ready, broker.unacked()),
             schedulers=tuple(one for one in self._schedulers.values() if not self._lifelines.is_dead(one.name)),
         )
 
     # --- schedulers ------------------------------------------------------------------------------------------------
 
     async def dequeue(self, request: Dequeue) -> Work:
-        """Dequeue evaluations for a scheduler, with the state that they need. Blocks while there are none."""
-        deadline = asyncio.get_running_loop().time() + request.wait_ms / 1000
+        """The evaluations that the broker grants to a scheduler, with the state that they need. Blocks until then."""
         earlier = self._schedulers.get(request.scheduler)
         since = self._clock.now() if earlier is None else earlier.since
         seen = SchedulerFacts(name=request.scheduler, types=request.types, since=since)
@@ -228,19 +241,10 @@ class Leader:
             await self._replica.changed(LONGEST_SLEEP)
         if not self._replica.store.covers(request.view_index):
             return Work()
-        given: list[tuple[Evaluation, str]] = []
-        # otherwise the response would be lost
-        while not has_ended.is_set() and self._schedulers[request.scheduler] is seen:
-            if self._is_over:
-                raise NoLeader
-            given = self.queues.broker.dequeue(request.types, request.limit, now=self._clock.now(), holder=request.run)
-            remaining = deadline - asyncio.get_running_loop().time()
-            if given or remaining <= 0:
-                break
-            self._work.clear()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(remaining, LONGEST_SLEEP)):
-                    await self._work.wait()
+        given: Given = []
+        if not has_ended.is_set() and self._schedulers[request.scheduler] is seen:  # else the response would be lost
+            credit = Credit(request.run or request.scheduler, request.types, request.limit, request.view_index)
+            given = await self.link.dequeue(request.scheduler, credit, request.wait_ms / 1000)
         if self._schedulers[request.scheduler] is seen:
             self._schedulers[request.scheduler] = replace(seen, is_busy=bool(given))
         bundles = tuple(self._bundle(evaluation, token) for evaluation, token in given)
@@ -290,13 +294,14 @@ class Leader:
     def _take_back(self, run: str) -> bool:
         """Release a dead scheduler's evaluations. Returns whether any of its plans are still in flight."""
         self._views.pop(run, None)
+        self.link.withdraw(run)
         if self.queues.broker.take_back(run, now=self._clock.now()):
             self._wake()
         return self.queues.broker.is_holder(run)
 
     def _wake(self) -> None:
         """An evaluation may be ready, or have to be cleaned up."""
-        self._work.set()
+        self.link.wake()
         self._news.set()
 
     def _check_holder(self, eval_id: str, token: str) -> None:

@@ -8,6 +8,7 @@ from typing import Final
 
 from orch.actors.consensus.server_status import LeaderFacts
 from orch.actors.telemetry import Labels, Measure, Telemetry
+from orch.broker.proxy import BrokerProxy
 from orch.broker.queues import LeaderQueues
 from orch.model.evaluation import Evaluation
 from orch.model.quota import waits_only_for_quota
@@ -23,7 +24,9 @@ def time_evaluation(telemetry: Telemetry, what: str, evaluation: Evaluation, nan
     telemetry.sample(f"nomad.nomad.broker.{what}", nanoseconds / SECOND, labels)
 
 
-def leader_measures(facts: LeaderFacts, queues: LeaderQueues, locks: LockKeeper, *, now: int) -> tuple[Measure, ...]:
+def leader_measures(
+    facts: LeaderFacts, queues: LeaderQueues[BrokerProxy], locks: LockKeeper, *, now: int
+) -> tuple[Measure, ...]:
     """All gauges of the leader, without the `host` label."""
     blocked = queues.blocked_evals()
     held, expired = locks.timers(now=now)
@@ -36,6 +39,8 @@ def leader_measures(facts: LeaderFacts, queues: LeaderQueues, locks: LockKeeper,
         "nomad.broker.total_pending": facts.pending,
         "nomad.broker.total_waiting": facts.waiting,
         "nomad.broker.total_cancelable": facts.cancelable,
+        "orch.broker.actor_up": int(bool(facts.broker)),
+        "orch.broker.failures": facts.broker_failures,
         "nomad.heartbeat.active": facts.heartbeats,
         "nomad.plan.queue_depth": facts.plans,
         "variables.locks.ttl_timer.num": held,

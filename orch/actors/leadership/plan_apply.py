@@ -18,7 +18,7 @@ from orch.actors.consensus.replica import Applied, Replica
 from orch.actors.leadership.rejections import Refusals
 from orch.actors.messages import PlanAnswer, Proposal, SubmitPlans
 from orch.broker.apply import plan_command
-from orch.broker.eval_broker import EvalBroker
+from orch.broker.deliveries import Deliveries
 from orch.broker.inflight_plans import InflightPlans
 from orch.broker.loads import NodeLoads
 from orch.broker.plan_queue import PlanQueue
@@ -47,7 +47,7 @@ class PlanApplier:
     def __init__(
         self,
         replica: Replica,
-        broker: EvalBroker,
+        broker: Deliveries,
         *,
         now: Callable[[], int],
         ids: Callable[[], str],

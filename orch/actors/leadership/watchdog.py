@@ -15,12 +15,12 @@ PATIENCE: Final = 10.0
 """Seconds that a suspected process has to respond."""
 
 
-async def has_pulse(peers: Peers, actor: str, within: float) -> bool:
+async def has_pulse(peers: Peers, actor: str, within: float, method: str = PULSE) -> bool:
     """False if the actor's process hangs. A busy process responds, and an exited process does not count as hung."""
     clock = asyncio.get_running_loop().time
     asked = clock()
     try:
-        await peers.call(actor, PULSE, timeout=within)
+        await peers.call(actor, method, timeout=within)
     except Timeout:
         return clock() < asked + within
     except Exception:
@@ -37,10 +37,10 @@ class Watchdog:
         self._patience = patience
         self._suspects: dict[str, asyncio.Task[None]] = {}
 
-    def suspect(self, actor: str) -> None:
-        """An actor is unreachable: restart it if its process fails the liveness check."""
+    def suspect(self, actor: str, method: str = PULSE) -> None:
+        """An actor is unreachable: restart it if it does not respond to `method`, by default the liveness check."""
         if actor not in self._suspects:
-            self._suspects[actor] = task = asyncio.create_task(self._look(actor))
+            self._suspects[actor] = task = asyncio.create_task(self._look(actor, method))
             task.add_done_callback(lambda _: self._suspects.pop(actor))
 
     def close(self) -> None:
@@ -48,17 +48,17 @@ class Watchdog:
         for task in self._suspects.values():
             task.cancel()
 
-    async def _look(self, actor: str) -> None:
-        if await self._hangs(actor):
+    async def _look(self, actor: str, method: str) -> None:
+        if await self._hangs(actor, method):
             log.warning("%s is unresponsive; restarting it", actor)
             await self._peers.restart(actor)
 
-    async def _hangs(self, actor: str) -> bool:
+    async def _hangs(self, actor: str, method: str) -> bool:
         """Whether the process fails to respond although its host is reachable before and after. Behind a partition the
         process may be healthy, and a restart would hurt the peers that still reach it.
         """
         return (
             await self._peers.is_reachable(actor)
-            and not await has_pulse(self._peers, actor, self._patience)
+            and not await has_pulse(self._peers, actor, self._patience, method)
             and await self._peers.is_reachable(actor)
         )

@@ -48,6 +48,8 @@ LEADER: Final = {
     "nomad.nomad.heartbeat.active": "nodes with a heartbeat timer",
     "nomad.nomad.broker.total_{ready,unacked,pending,waiting,cancelable}": "evaluations in the eval broker, by state",
     "nomad.nomad.broker.{service,batch,system,sysbatch}.{ready,unacked}": "evaluations in the broker, by scheduler",
+    "nomad.orch.broker.actor_up": "1 if the eval broker runs in its actor, 0 while it runs in the leader's process",
+    "nomad.orch.broker.failures": "times that the eval broker failed and was rebuilt, since the last election",
     "nomad.nomad.plan.queue_depth": "plans that wait for the plan applier",
     "nomad.nomad.blocked_evals.total_blocked": "blocked evaluations",
     "nomad.nomad.blocked_evals.total_escaped": "blocked evaluations that any node change unblocks",

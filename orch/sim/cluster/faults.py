@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import final
 
+from orch.actors.broker import broker_name
 from orch.sim.cluster.world import Cluster
 from orch.sim.loop import Process
 
@@ -90,6 +91,16 @@ class ClusterNemesis:
         if running := self._cluster.running("scheduler"):
             self._crash(self._rng.choice(running), 20.0)
 
+    def _crash_broker(self) -> None:
+        if leader := self._cluster.leader():
+            self._crash(broker_name(leader.id), self._rng.choice((0.5, 20.0)))
+
+    def _hang_broker(self) -> None:
+        """The leader's broker stops until the leader has it restarted."""
+        leader = self._cluster.leader()
+        if leader is not None and (name := broker_name(leader.id)) in self._cluster.running("broker"):
+            self._stop(self._cluster.process(name))
+
     def _crash_agent(self) -> None:
         if running := self._cluster.running("node"):
             self._crash(self._rng.choice(running), self._rng.choice((2.0, 60.0)))
@@ -97,10 +108,14 @@ class ClusterNemesis:
     def _pause(self) -> None:
         process = self._cluster.process(self._rng.choice(self._cluster.running("")))
         if process.held is None:
+            self._stop(process)
+            self._later(self._rng.choice((2.0, 15.0)), "_resume", process)
+
+    def _stop(self, process: Process) -> None:
+        if process.held is None:
             process.held = []
             self._cluster.tell(f"{process.name} is stopped")
             self._cluster.mark(process.name, "stopped")
-            self._later(self._rng.choice((2.0, 15.0)), "_resume", process)
 
     def _resume(self, process: Process) -> None:
         if process.held is not None:

@@ -14,10 +14,13 @@ from orch.actors import server
 from orch.actors.consensus.replica import Applied, Replica
 from orch.actors.leadership import plan_apply
 from orch.broker import verify
+from orch.broker.deliveries import Deliveries
 from orch.broker.eval_broker import EvalBroker
 from orch.broker.inflight_plans import InflightPlans
 from orch.broker.job_queue import JobQueue
 from orch.broker.loads import NodeLoads
+from orch.broker.protocol import Adopt, Enqueue
+from orch.broker.proxy import BrokerProxy
 from orch.broker.queues import LeaderQueues
 from orch.broker.wake_conditions import WakeConditions
 from orch.model.alloc import RUN, Allocation
@@ -46,12 +49,13 @@ def _accept_all(snapshot: Snapshot, plan: Plan, **_: object) -> PlanResult:
 def _share_jobs(self: EvalBroker, evaluation: Any, queue: str) -> None:
     self._owners.setdefault((evaluation.namespace, evaluation.job_id), evaluation.id)
     self._ready.put(evaluation, queue)
+    self._ready_at[evaluation.id] = self._now
 
 
 def _take_none(original: Callable[..., None]) -> Callable[..., None]:
     """Only what is new since the election counts."""
 
-    def mutated(self: LeaderQueues, snapshot: Any, *, now: int) -> None:
+    def mutated(self: LeaderQueues[BrokerProxy], snapshot: Any, *, now: int) -> None:
         taken, self._take = self._take, lambda *_: None  # type: ignore[method-assign]
         try:
             original(self, snapshot, now=now)
@@ -61,9 +65,17 @@ def _take_none(original: Callable[..., None]) -> Callable[..., None]:
     return mutated
 
 
-def _lose(self: EvalBroker, eval_id: str, token: str, *, now: int, at_once: bool = False) -> None:
-    del self._out[eval_id]
-    self._deadlines.pop(eval_id, None)
+def _rebuild_without(kind: type) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """A rebuilt broker is not told the changes of this kind."""
+
+    def mutate(original: Callable[..., None]) -> Callable[..., None]:
+        def mutated(self: BrokerProxy) -> None:
+            original(self)
+            self._changes = [change for change in self._changes if not isinstance(change, kind)]
+
+        return mutated
+
+    return mutate
 
 
 class _Anything(str):
@@ -122,8 +134,10 @@ CLUSTER_MUTANTS: Final[tuple[Mutant, ...]] = (
     Mutant("plans under way do not count", plan_apply, "verify_plan", called_with(ahead=())),
     Mutant("sums of nodes forget who comes", NodeLoads, "_enter", always(None)),
     Mutant("schedulers work on one job at a time together", EvalBroker, "_make_ready", instead(_share_jobs)),
-    Mutant("plans with old tokens are taken", EvalBroker, "outstanding", always(_Anything())),
-    Mutant("evaluations of silent schedulers are lost", EvalBroker, "nack", instead(_lose)),
+    Mutant("plans with old tokens are taken", Deliveries, "outstanding", always(_Anything())),
+    Mutant("evaluations of silent schedulers are lost", BrokerProxy, "_nacked", always(None)),
+    Mutant("a rebuilt broker lacks the ready evaluations", BrokerProxy, "rebuild", _rebuild_without(Enqueue)),
+    Mutant("a rebuilt broker lacks the deliveries in progress", BrokerProxy, "rebuild", _rebuild_without(Adopt)),
     Mutant("blocked evaluations never wake", JobQueue, "release", always([])),
     Mutant("capacity freed during an evaluation is missed", WakeConditions, "last_change", always(0)),
     Mutant("reservations are ignored", evaluate, "attempt_behind", instead(lambda attempt, *_: attempt())),

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextvars import Context
 from dataclasses import dataclass
 from random import Random
@@ -51,6 +51,8 @@ class Network:
         self.cut: frozenset[tuple[str, str]] = frozenset()
         """Pairs of hosts, from and to, between which nothing gets through."""
         self.calls: Counter[str] = Counter()
+        self.on_restart: Callable[[str], None] = lambda name: None
+        """Called with the name of a hung actor that is to be restarted."""
 
     def add(self, name: str, receiver: Receiver, process: Process, host: str) -> None:
         """Make an actor reachable; it replaces an earlier one of that name."""
@@ -134,7 +136,7 @@ class _View:
         return True
 
     async def restart(self, target: str) -> None:
-        """Processes do not hang here."""
+        self._network.on_restart(target)
 
 
 def _answer(answer: Answer, reply: bytes) -> None:

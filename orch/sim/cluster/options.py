@@ -19,6 +19,7 @@ FAULTS: Final = (
     "isolate_node",
     "slow_disk",
 )
+BROKER_FAULTS: Final = ("crash_broker", "hang_broker")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,6 +59,8 @@ def draw_cluster_options(seed: int) -> ClusterOptions:
     """The options of run `seed`."""
     rng = Random(f"cluster/{seed}")
     faults = tuple(name for name in FAULTS if rng.random() < 0.5)
+    broker_rng = Random(f"broker/{seed}")
+    faults += tuple(name for name in BROKER_FAULTS if broker_rng.random() < 0.4)
     return ClusterOptions(
         seed=seed,
         nodes=rng.choice((4, 8, 20, 20)),

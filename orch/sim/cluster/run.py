@@ -187,6 +187,8 @@ class ClusterRun:
             return "there is no leader"
         if self._users.active:
             return "a client request is still pending"
+        if not leader.active_broker():
+            return "the leader does not use its broker actor"
         behind = [one.id for one in self.cluster.servers() if one.state().index < leader.state().index]
         problem = unsettled(leader.state(), now=leader.clock.now()) or next(stuck_jobs(leader.state()), "")
         problem = problem or next(waiting_for_ever(leader.state()), "")

@@ -11,6 +11,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final, cast, final
 
+from orch.actors.broker import Broker, broker_name
 from orch.actors.clock import Clock, Ids, Sources
 from orch.actors.node import NodeAgent
 from orch.actors.rpc.server_pool import Servers
@@ -37,7 +38,7 @@ from orch.model.values import SECOND
 from orch.runtime.client import Client
 from orch.scheduling.ranking.select import Shard
 from orch.sim.cluster.host import Host
-from orch.sim.cluster.network import Network
+from orch.sim.cluster.network import NOBODY, Network
 from orch.sim.cluster.options import ClusterOptions
 from orch.sim.loop import Process, VirtualLoop
 from orch.sim.story import Story
@@ -80,7 +81,7 @@ class Running:
 
 @final
 class Cluster:
-    """Servers, schedulers, machines and agents, with methods to start and kill them."""
+    """Servers, brokers, schedulers, machines and agents, with methods to start and kill them."""
 
     def __init__(self, options: ClusterOptions, story: Story | None = None) -> None:
         self.options = options
@@ -93,6 +94,7 @@ class Cluster:
             loss=options.loss,
             thinking=options.thinking,
         )
+        self.network.on_restart = self._restart
         self.probes: Counter[str] = Counter()
         self.clock = VirtualClock(self.loop)
         self.on_server: Callable[[Server], None] = lambda server: None
@@ -105,7 +107,8 @@ class Cluster:
 
     def begin(self) -> None:
         """Start everything."""
-        for name in self._server_names:
+        for number, name in enumerate(self._server_names, 1):
+            self.start(broker_name(number))
             self.start(name)
         for number in range(self.options.schedulers):
             self.start(f"scheduler-{number}")
@@ -143,8 +146,8 @@ class Cluster:
         return tuple(self._actors)
 
     def is_disturbed(self) -> bool:
-        """Whether something keeps servers or schedulers from their work at the moment."""
-        cores = [name for name in self._actors if not name.startswith("node")]
+        """Whether something keeps servers or schedulers from their work at the moment. A lost broker must not."""
+        cores = [name for name in self._actors if name.startswith(("server", "scheduler"))]
         processes = [self._actors[name].process for name in cores]
         return bool(self.network.cut) or any(
             not one.is_alive or one.held is not None or one.disk_seconds > self.options.disk_seconds
@@ -181,7 +184,12 @@ class Cluster:
         process = Process(name)
         process.disk_seconds = self.options.disk_seconds
         self._actors[name] = running = Running(process, None)
-        starter = {"server": self._start_server, "scheduler": self._start_scheduler, "node": self._start_agent}
+        starter = {
+            "server": self._start_server,
+            "broker": self._start_broker,
+            "scheduler": self._start_scheduler,
+            "node": self._start_agent,
+        }
         self.loop.call_soon(starter[name.partition("-")[0]], name, running, context=process.context)
 
     def kill(self, name: str) -> None:
@@ -193,6 +201,13 @@ class Cluster:
             self._end(running)
             if running.actor is not None:
                 self.network.died(name)
+
+    def _restart(self, name: str) -> None:
+        """Replace a broker at the leader's request. Other actors only pause here, and resume by themselves."""
+        if name.startswith("broker"):
+            self.probes["broker restarted by the leader"] += 1
+            self.kill(name)
+            self.loop.call_later(1.0, self.start, name, context=NOBODY)
 
     def _end(self, running: Running) -> None:
         self.loop.kill(running.process)
@@ -213,6 +228,10 @@ class Cluster:
         running.actor = server
         self.network.add(name, server, running.process, name)
         self.on_server(server)
+
+    def _start_broker(self, name: str, running: Running) -> None:
+        running.actor = broker = Broker(SeededIds(Random(f"{name}/{self.loop.time()}/{self.options.seed}")))
+        self.network.add(name, broker, running.process, name)
 
     def _start_scheduler(self, name: str, running: Running) -> None:
         number = int(name.partition("-")[2])

@@ -1,0 +1,230 @@
+"""The leader's connection to its broker actor.
+
+A scheduler's dequeue request waits here as a credit. One call at a time takes the new evaluations, the acks and all
+credits to the broker, and returns its grants, so an evaluation costs at most one extra round trip.
+
+While the actor is down, hung or missing, the leader runs the same `Broker` class in its own process. Scheduling thus
+continues even if Ray cannot restart the actor because its head is down.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final, NamedTuple, final
+
+from msgspec import msgpack
+
+from orch.actors.broker import Broker
+from orch.actors.leadership.watchdog import Watchdog
+from orch.actors.rpc.transport import NoActor, Peers
+from orch.broker.protocol import SYNC, Credit, Synced
+from orch.broker.proxy import BrokerProxy, Given
+from orch.model.errors import NoLeader, OrchError, Timeout
+from orch.model.values import SECOND
+
+log: Final = logging.getLogger("orch.leader")
+
+SYNC_SECONDS: Final = 2.0
+"""The timeout of a call to the broker."""
+HEARTBEAT_SECONDS: Final = 1.0
+"""The longest interval between two calls."""
+PROBE_SECONDS: Final = 1.0
+"""The first interval between two probes of an actor that failed. It doubles up to `LONGEST_PROBE_SECONDS`."""
+LONGEST_PROBE_SECONDS: Final = 8.0
+
+_RESPONSES: Final = msgpack.Decoder(Synced)
+
+
+class _Waiter(NamedTuple):
+    credit: Credit
+    given: asyncio.Future[Given]
+
+
+@final
+class BrokerLink:
+    """Keeps a broker in step with the leader's `BrokerProxy` for one term."""
+
+    def __init__(
+        self,
+        proxy: BrokerProxy,
+        peers: Peers,
+        actor: str,
+        *,
+        hangs: Watchdog,
+        now: Callable[[], int],
+        ids: Callable[[], str],
+        on_clean_up: Callable[[], None],
+    ) -> None:
+        """`on_clean_up` is called when there are evaluations to cancel or to fail."""
+        self._proxy = proxy
+        self._peers = peers
+        self._actor = actor
+        self._hangs = hangs
+        self._now = now
+        self._ids = ids
+        self._on_clean_up = on_clean_up
+        self.failures = 0
+        """How often a broker failed during this term."""
+        self._fallback: Broker | None = None
+        self._waiters: dict[str, _Waiter] = {}
+        self._readers: list[asyncio.Future[None]] = []
+        self._has_new_credit = self._is_calling = self._is_over = False
+        self._due = asyncio.Event()
+        self._probe: asyncio.Task[None] | None = None
+        self._task = asyncio.create_task(self._run())
+
+    def close(self) -> None:
+        """Leadership is lost: waiting schedulers must retry with the next leader."""
+        self._is_over = True
+        for task in filter(None, (self._task, self._probe)):
+            task.cancel()
+        for scheduler in tuple(self._waiters):
+            self._respond(scheduler, [])
+        _release(self._readers)
+
+    @property
+    def active(self) -> str:
+        """The name of the actor that serves as the broker; empty while the broker runs in the leader's process."""
+        return self._actor if self._fallback is None else ""
+
+    # --- schedulers -----------------------------------------------------------------------------------------------
+
+    async def dequeue(self, scheduler: str, credit: Credit, seconds: float) -> Given:
+        """Wait for the broker to grant evaluations. Replaces the scheduler's earlier request. Raises: NoLeader."""
+        if self._is_over:
+            raise NoLeader
+        loop = asyncio.get_running_loop()
+        self._respond(scheduler, [])
+        waiter = self._waiters[scheduler] = _Waiter(credit, loop.create_future())
+        self._has_new_credit = True
+        self.wake()
+
+        def withdraw() -> None:
+            if self._waiters.get(scheduler) is waiter:
+                self._respond(scheduler, [])
+
+        expiry = loop.call_later(seconds, withdraw)
+        try:
+            given = await waiter.given
+        finally:
+            expiry.cancel()
+            withdraw()
+        if self._is_over:
+            raise NoLeader
+        return given
+
+    def withdraw(self, holder: str) -> None:
+        """End the dequeue request of a dead scheduler, whose grants would be lost."""
+        for scheduler in [name for name, waiter in self._waiters.items() if waiter.credit.holder == holder]:
+            self._respond(scheduler, [])
+
+    def _respond(self, scheduler: str, given: Given) -> None:
+        waiter = self._waiters.pop(scheduler, None)
+        if waiter is not None and not waiter.given.done():
+            waiter.given.set_result(given)
+
+    # --- calls ----------------------------------------------------------------------------------------------------
+
+    def wake(self) -> None:
+        """The proxy may have changed: call the broker if a scheduler could get work."""
+        if not self._is_calling and self._is_due():
+            self._due.set()
+
+    async def flush(self) -> None:
+        """Return when the proxy's queue sizes reflect every change so far."""
+        if not self._is_over and (self._is_calling or not self._proxy.is_current):
+            self._readers.append(reader := asyncio.get_running_loop().create_future())
+            self._due.set()
+            await reader
+
+    def _is_due(self) -> bool:
+        if self._readers or self._proxy.is_behind:
+            return True
+        return bool(self._waiters) and self._proxy.may_deliver(has_new_credit=self._has_new_credit, now=self._now())
+
+    async def _run(self) -> None:
+        loop = asyncio.get_running_loop()
+        while not self._is_over:
+            if not self._is_due():
+                self._due.clear()
+                timer = loop.call_later(self._idle_seconds(), self._due.set)
+                await self._due.wait()
+                timer.cancel()
+            self._is_calling = True
+            try:
+                await self._sync()
+            except OrchError as error:
+                self._fall_back(error)
+            except Exception as error:  # a bug must not end all scheduling
+                log.exception("the eval broker failed; rebuilding it")
+                self._fall_back(error)
+                await asyncio.sleep(HEARTBEAT_SECONDS)
+            self._is_calling = False
+
+    def _idle_seconds(self) -> float:
+        due = self._proxy.next_ready
+        return HEARTBEAT_SECONDS if due is None else min(max((due - self._now()) / SECOND, 0.001), HEARTBEAT_SECONDS)
+
+    async def _sync(self) -> None:
+        readers, self._has_new_credit = len(self._readers), False
+        request = self._proxy.request(tuple(waiter.credit for waiter in self._waiters.values()), now=self._now())
+        is_complete = self._proxy.is_current
+        if self._fallback is None:
+            response = await self._peers.call(self._actor, SYNC, msgpack.encode(request), timeout=SYNC_SECONDS)
+        else:
+            response = await self._fallback.handle(SYNC, msgpack.encode(request))
+        waiting = {waiter.credit.holder: name for name, waiter in self._waiters.items() if not waiter.given.done()}
+        granted = self._proxy.receive(request.session, _RESPONSES.decode(response), waiting, now=self._now())
+        for holder, given in granted.items():
+            self._respond(waiting[holder], given)
+        if self._proxy.has_cancelable or self._proxy.has_failed:
+            self._on_clean_up()
+        if is_complete:
+            _release(self._readers[:readers])
+            del self._readers[:readers]
+        if self._fallback is not None:
+            await asyncio.sleep(0)  # a call within this process does not yield to the event loop
+
+    # --- failures -------------------------------------------------------------------------------------------------
+
+    def _fall_back(self, error: Exception) -> None:
+        """Rebuild the broker in this process, until the actor responds again."""
+        if isinstance(error, NoActor):
+            log.info("%s is not running, so the eval broker runs in the leader's process", self._actor)
+        else:
+            self.failures += 1
+            log.warning("%s failed; the leader runs the eval broker until it is back: %s", self._actor, error)
+        self._fallback = Broker(self._ids)
+        self._proxy.rebuild()
+        if self._probe is None:
+            self._probe = asyncio.create_task(self._await_actor())
+
+    async def _await_actor(self) -> None:
+        pause = PROBE_SECONDS
+        while not self._is_over:
+            await asyncio.sleep(pause)
+            if await self._is_usable():
+                log.info("the eval broker runs in %s", self._actor)
+                self._fallback = self._probe = None
+                self._proxy.rebuild()
+                self.wake()
+                return
+            pause = min(2 * pause, LONGEST_PROBE_SECONDS)
+
+    async def _is_usable(self) -> bool:
+        """Whether the actor responds and would accept this leader. An actor that hangs is restarted."""
+        try:
+            status = msgpack.decode(await self._peers.call(self._actor, "ping", timeout=SYNC_SECONDS))
+        except OrchError as error:
+            if isinstance(error, Timeout):
+                self._hangs.suspect(self._actor, method="ping")  # its event loop may hang while its process lives
+            return False
+        return bool(status.get("term", 0) <= self._proxy.session[0] and not status.get("trouble"))
+
+
+def _release(readers: list[asyncio.Future[None]]) -> None:
+    for reader in readers:
+        if not reader.done():
+            reader.set_result(None)

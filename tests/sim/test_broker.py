@@ -1,0 +1,48 @@
+"""The broker actor of a simulated cluster is killed and hung while users submit work."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from orch.sim.cluster.memory import shared_memory
+from orch.sim.cluster.mutants import CLUSTER_MUTANTS
+from orch.sim.cluster.options import BROKER_FAULTS, ClusterOptions, draw_cluster_options
+from orch.sim.cluster.world import Cluster
+from orch.sim.worlds import CLUSTER
+
+
+def broker_faults(seed: int) -> ClusterOptions:
+    options = draw_cluster_options(seed)
+    return replace(options, faults=BROKER_FAULTS, nodes=4, duration=40.0, fault_every=2.0, request_every=0.5, loss=0.0)
+
+
+@pytest.mark.slow
+def test_no_evaluation_is_lost_with_the_broker() -> None:
+    probes = CLUSTER.run(broker_faults(1), None).probes
+    assert probes["crash_broker"] and probes["hang_broker"]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("mutant", [m for m in CLUSTER_MUTANTS if "rebuilt broker" in m.name], ids=lambda m: m.name)
+def test_the_checkers_notice_an_incomplete_rebuild(mutant) -> None:
+    with mutant.planted():
+        assert any(CLUSTER.violation_of(broker_faults(seed)) for seed in range(20))
+
+
+def test_the_leader_has_a_hung_broker_restarted_and_returns_to_it() -> None:
+    cluster = Cluster(replace(draw_cluster_options(1), servers=1, nodes=1, loss=0.0))
+    with shared_memory():
+        cluster.loop.call_soon(cluster.begin)
+        cluster.loop.run_until(5.0)
+        leader, hung = cluster.leader(), cluster.process("broker-1")
+        assert leader is not None
+        seen = [leader.active_broker()]
+        hung.held = []
+        for until in (10.0, 40.0):
+            cluster.loop.run_until(until)
+            seen.append(leader.active_broker())
+        is_replaced = cluster.process("broker-1") is not hung
+        cluster.close()
+    assert seen == ["broker-1", "", "broker-1"] and is_replaced
