@@ -41,16 +41,21 @@ class Lifeline(Record):
     run: str
 
 
-class Work(Record):
-    """Evaluations to process, and the changes that update the scheduler's view.
+class ViewChanges(Record):
+    """A view delta, with its allocations as columns."""
 
-    `delta` is None when the changes are no longer known, so the view must be reloaded.
+    delta: ViewDelta
+    allocs: tuple[AllocBlock, ...] = ()
+
+
+class Work(Record):
+    """Evaluations to process, and the encoded `ViewChanges` that update the scheduler's view, in order.
+
+    `changes` is None when the changes are no longer known, so the view must be reloaded.
     """
 
     bundles: tuple[EvalBundle, ...] = ()
-    delta: ViewDelta | None = None
-    allocs: tuple[AllocBlock, ...] = ()
-    """The allocations of `delta`, as columns."""
+    changes: tuple[bytes, ...] | None = None
 
 
 class LoadView(Record):

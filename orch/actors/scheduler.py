@@ -1,4 +1,4 @@
-"""A scheduler: dequeues evaluations from the leader and submits plans.
+"""A scheduler: receives the evaluations that the broker grants it through the leader, and submits plans.
 
 The scheduler does not wait for a plan's result. It assumes that the plan is accepted and continues with the next
 evaluation. Nearly all plans are fully accepted, which also completes their evaluations. After a rejection, the
@@ -38,12 +38,13 @@ from orch.actors.messages import (
     Refresh,
     SubmitPlans,
     UpdateEvals,
+    ViewChanges,
     Work,
 )
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import drop_tasks, end_tasks
 from orch.model.blocks import from_blocks, to_blocks
-from orch.model.bundle import EvalBundle, ViewDelta
+from orch.model.bundle import EvalBundle
 from orch.model.codec import pack, unpack
 from orch.model.errors import NotHeld, OrchError, SystemFailure, UserError
 from orch.model.evaluation import Plan, PlanResult
@@ -98,7 +99,7 @@ class Scheduler:
         self._view = ClusterView()
         self._expected = InflightPlans()
         self._seeds = count()
-        self._done = self._refused = 0
+        self._done = self._plans = self._refused = 0
         self.open: set[str] = set()
         """Tokens of the evaluations in progress."""
         self._room = asyncio.Event()
@@ -122,7 +123,7 @@ class Scheduler:
         if method == "lifeline":
             return pack(await self._lives_on(unpack(payload, Lifeline).run))
         facts = {"name": self._name, "pid": os.getpid(), "view_index": self._view.index}
-        return pack({**facts, "evaluations": self._done, "refused_plans": self._refused})
+        return pack({**facts, "evaluations": self._done, "plans": self._plans, "refused_plans": self._refused})
 
     async def _lives_on(self, run: str) -> bool:
         """Whether `run` is the current run and is still alive after the liveness interval."""
@@ -139,7 +140,7 @@ class Scheduler:
                     self._room.clear()
                     await self._room.wait()
                 work = await self._dequeue()
-                if work.delta is None:
+                if work.changes is None or not self._view.index:
                     await self._load_view()
                 await self._carry_out(work.bundles)
             except (SystemFailure, NotHeld):
@@ -165,13 +166,12 @@ class Scheduler:
 
     def _learn(self, answer: bytes) -> Work:
         work = unpack(answer, Work)
-        if work.delta is not None and work.delta.index >= self._view.index:  # responses may arrive out of order
-            try:
-                self._view.apply(_whole(work))
-            except ViewDrift as error:
-                log.warning("%s", error)
-                self._view = ClusterView()
-                raise
+        try:
+            _catch_up(work, into=self._view)
+        except ViewDrift as error:
+            log.warning("%s", error)
+            self._view = ClusterView()
+            raise
         return work
 
     async def _load_view(self) -> None:
@@ -180,14 +180,14 @@ class Scheduler:
         Raises: NotHeld when the leader changed meanwhile.
         """
         view, numbers = ClusterView(), count()
-        view.apply(_whole(unpack(await self._ask_part(next(numbers)), Work)))
+        _catch_up(unpack(await self._ask_part(next(numbers)), Work), into=view)
         coming = deque(self._ask_part(next(numbers)) for _ in range(PARTS_AHEAD))
         try:
             while not view.index:
                 part = unpack(await coming.popleft(), Work)
                 coming.append(self._ask_part(next(numbers)))
                 await asyncio.sleep(0)  # send the request before this part is applied
-                view.apply(_whole(part))
+                _catch_up(part, into=view)
         finally:
             drop_tasks(coming)
         self._view = view
@@ -279,7 +279,6 @@ class Scheduler:
             for item in sent:
                 self._expected.end(item.proposal.plan, NOTHING)  # if there was no response
         refused = [(item.bundle, answer) for item, answer in zip(sent, answers, strict=True) if not answer.is_whole]
-        self._refused += len(refused)
         for bundle, answer in refused:
             if answer.is_held:
                 await self._again(bundle, answer)
@@ -288,7 +287,10 @@ class Scheduler:
         """Submit plans, with their allocations as columns."""
         request = SubmitPlans(proposals=tuple(map(_in_columns, proposals)))
         answer = await self._servers.call("plan.submit", pack(request), timeout=PLAN_SECONDS)
-        return unpack(answer, tuple[PlanAnswer, ...])
+        answers = unpack(answer, tuple[PlanAnswer, ...])
+        self._plans += len(answers)
+        self._refused += sum(bool(one.refusal or (one.result and one.result.refresh_index)) for one in answers)
+        return answers
 
     async def _again(self, bundle: EvalBundle, answer: PlanAnswer) -> None:
         """Retry an evaluation on the leader's latest state."""
@@ -307,7 +309,10 @@ class Scheduler:
             index=index,
             view_index=self._view.index,
         )
-        return self._learn(await self._servers.call("eval.refresh", pack(request))).bundles[0]
+        work = self._learn(await self._servers.call("eval.refresh", pack(request)))
+        if not self._view.index:
+            raise ViewDrift("the view of the cluster was discarded and must be reloaded")
+        return work.bundles[0]
 
     # --- step by step ---------------------------------------------------------------------------------------------
 
@@ -388,10 +393,12 @@ class Scheduler:
         return Committed(result=answer.result, bundle=await self._refresh(bundle, answer.result.refresh_index))
 
 
-def _whole(work: Work) -> ViewDelta:
-    """The view delta with its allocations decoded."""
-    assert work.delta is not None, "the response has a delta"
-    return replace(work.delta, allocs=tuple(from_blocks(work.allocs)))
+def _catch_up(work: Work, *, into: ClusterView) -> None:
+    """Apply the changes of a response, except those that a later response has already brought."""
+    for encoded in work.changes or ():
+        changes = unpack(encoded, ViewChanges)
+        if changes.delta.index >= into.index:
+            into.apply(replace(changes.delta, allocs=tuple(from_blocks(changes.allocs))))
 
 
 def _in_columns(proposal: Proposal) -> Proposal:

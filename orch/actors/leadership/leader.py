@@ -26,6 +26,7 @@ from orch.actors.leadership.lost_hosts import LostHosts
 from orch.actors.leadership.plan_apply import PlanApplier
 from orch.actors.leadership.rejections import Refusals
 from orch.actors.leadership.scheduler_liveness import SchedulerLiveness
+from orch.actors.leadership.view_feed import ViewFeed, encoded
 from orch.actors.leadership.watchdog import Watchdog
 from orch.actors.messages import Dequeue, EndDelivery, LoadView, Refresh, Tell, UpdateEvals, Work
 from orch.actors.node import AGENT_ATTRIBUTE
@@ -36,7 +37,6 @@ from orch.broker.protocol import Credit
 from orch.broker.proxy import BrokerProxy, Given
 from orch.broker.queues import LeaderQueues
 from orch.broker.stats import by_queue
-from orch.model.blocks import to_blocks
 from orch.model.bundle import EvalBundle, ViewDelta
 from orch.model.command import Command, EvalUpdate, Event
 from orch.model.errors import NotFound, NotHeld, OrchError
@@ -100,6 +100,7 @@ class Leader:
         self.hangs = Watchdog(peers)
         self.lost_hosts = LostHosts(peers, self.heartbeats, lambda: replica.store.snapshot(), now=clock.now)
         self._lifelines = SchedulerLiveness(peers, self.hangs, self._take_back)
+        self._feed = ViewFeed()
         self._views: dict[str, _Loading] = {}
         """The views that schedulers are loading, by scheduler run."""
         self.volumes = CSIEndpoint(
@@ -264,7 +265,10 @@ class Leader:
 
     def _answer(self, request: Dequeue | Refresh, bundles: tuple[EvalBundle, ...]) -> Work:
         """Evaluations, with the changes since the scheduler's last update."""
-        return _told(self._replica.store.view_delta(request.view_index), bundles)
+        store = self._replica.store
+        if not store.covers(request.view_index):
+            return Work(bundles=bundles)
+        return Work(bundles=bundles, changes=self._feed.since(request.view_index, store, now=self._clock.now()))
 
     def load_view(self, request: LoadView) -> Work:
         """One part of the cluster view, for a scheduler that has none. Raises: NotHeld when the load must restart."""
@@ -324,12 +328,8 @@ class _Loading:
         """The part with this number, returned only once; empty past the last part."""
         while number not in self._made:
             place, delta = next(self._parts, (number, None))
-            self._made[place] = Work() if delta is None else _told(delta)
+            self._made[place] = Work() if delta is None else Work(changes=(encoded(delta),))
         return self._made.pop(number)
-
-
-def _told(delta: ViewDelta, bundles: tuple[EvalBundle, ...] = ()) -> Work:
-    return Work(bundles=bundles, delta=replace(delta, allocs=()), allocs=to_blocks(delta.allocs))
 
 
 def _log_refusal(written: asyncio.Future[Applied]) -> None:
