@@ -1,10 +1,13 @@
-"""The leader's eval broker, blocked evaluations, plan queue and plan verification.
+"""The eval broker, and the leader's blocked evaluations, plan queue and plan verification.
 
 Schedulers run concurrently on their own views, without locks. Two rules make that safe. The eval broker delivers one
 evaluation per job at a time, so two schedulers never decide about the same job. The plan applier checks each node of
 a plan against the latest state, commits the nodes that fit, and tells the scheduler which index to catch up to.
 
 - `eval_broker.py`     ready, delayed and unacked evaluations; redelivery after a nack or a timeout
+- `deliveries.py`      the tokens and nack timers of unacked evaluations
+- `session.py`         the broker actor's core: fences leaders, and assigns evaluations to schedulers
+- `proxy.py`           the leader's side of the broker actor; `protocol.py` and `ticket.py` have their messages
 - `ready.py`           the priority queues of ready evaluations; `stats.py` counts them
 - `job_queue.py`       the waiting service and batch jobs: which is evaluated next, and which holds a reservation
 - `order.py`           queue order, and the queue as the API lists it; `demand.py` totals what a job asks for
@@ -18,7 +21,8 @@ a plan against the latest state, commits the nodes that fit, and tells the sched
 - `rejections.py`      the plan rejection tracker
 - `apply.py`           the accepted part of a plan as a Raft command
 
-All of this is in the leader's memory, and a new leader rebuilds it from the state store (`LeaderQueues.restore`).
-Unacked evaluations are then delivered again; a plan from an old delivery has a stale token and is rejected. Nothing
-here reads a clock: `now` is an argument, and `next_wake()` says when to call `tick(now)`. `now` must be monotonic.
+The eval broker runs in its own actor, and the rest in the leader. All of it is in memory, and a new leader rebuilds it
+from the state store (`LeaderQueues.restore`). Unacked evaluations are then delivered again; a plan from an old delivery
+has a stale token and is rejected. Nothing here reads a clock: `now` is an argument, and `next_wake()` says when to call
+`tick(now)`. `now` must be monotonic.
 """

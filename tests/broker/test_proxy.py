@@ -132,15 +132,12 @@ def test_the_actor_decides_as_a_local_broker_does(seed: int) -> None:
             broker.tick(now)
         expected = [one.id for one, _ in local.dequeue(TYPES, 2, now=now, holder="s")]
         assert list(pair.dequeue(2, now=now)) == expected
-        failed, cancelled = [], []
-        for broker in both:
-            failed.append(
-                [(one.id, broker.ack(one.id, token, now=now)) for one, token in broker.take_failed(9, now=now)]
-            )
-            cancelled.append(broker.take_cancelable(99))
-        assert failed[0] == failed[1] and cancelled[0] == cancelled[1]
+        assert pair.proxy.take_cancelable(99) == local.take_cancelable(99)
+        failed = [[one.id for one, _ in broker.take_failed(9, now=now)] for broker in both]
+        assert failed[0] == failed[1]
         held = [one.evaluation.id for one in local.unacked() if rng.random() < 0.5]
-        ends = [(eval_id, rng.choice(("ack", "nack"))) for eval_id in held]
+        ends = [(eval_id, rng.choice(("ack", "nack"))) for eval_id in held if eval_id not in failed[0]]
+        ends += [(eval_id, "ack") for eval_id in failed[0]]
         for broker in both:
             broker.enqueue(new, now=now)
             for eval_id, end in ends:

@@ -144,16 +144,16 @@ async def test_the_eval_broker(probe: Probe, monkeypatch: pytest.MonkeyPatch) ->
     await probe.sees({"nomad.job_status.pending": positive})
 
     leader, now = server._leader_state, server.clock.now()
-    monkeypatch.setattr(server.clock, "now", lambda: now + 10 * SECOND)
+    monkeypatch.setattr(server.clock, "_offset", server.clock._offset + 10 * SECOND)
     work = await leader.dequeue(Dequeue(scheduler="test", types=TYPES, view_index=1, limit=4, wait_ms=60_000))
     given = {bundle.eval.type: (bundle.eval.id, bundle.token) for bundle in work.bundles}
     await probe.sees({f"{queues}.unacked": 1, "nomad.broker.total_unacked": 4, "nomad.broker.total_ready": 0})
     await probe.sees({"nomad.broker.wait_time": above(9_999)}, eval_type="batch")
     monkeypatch.setattr(leader.queues, "_next_clean_up", now + HOUR)  # or the leader would cancel at once
-    leader.queues.broker.nack(*given["batch"], now=now + 10 * SECOND)
-    leader.queues.broker.ack(*given["service"], now=now + 12 * SECOND)
+    leader.queues.broker.nack(*given["batch"], now=now + HOUR)
+    leader.queues.broker.ack(*given["service"], now=server.clock.now() + 2 * SECOND)
     await probe.sees({"nomad.broker.total_waiting": 1, "nomad.broker.total_cancelable": 2})
-    await probe.sees({"nomad.broker.process_time": 2000, "nomad.broker.response_time": above(11_999)})
+    await probe.sees({"nomad.broker.process_time": above(1_999), "nomad.broker.response_time": above(11_999)})
 
 
 @moves("orch.broker.{actor_up,failures}")

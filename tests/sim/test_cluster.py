@@ -96,7 +96,8 @@ def test_a_server_that_hangs_costs_no_node_its_place(servers: int, leads: bool) 
 
 def test_story_tells_faults_and_draws_processes() -> None:
     story = Story()
-    CLUSTER.run(CLUSTER.skip(draw_cluster_options(3), frozenset(range(2, 64))), story)
+    options = replace(draw_cluster_options(3), faults=("isolate_node",))
+    CLUSTER.run(CLUSTER.skip(options, frozenset(range(2, 64))), story)
     told = "\n".join(story.about("fault", "starts"))
     assert "fault 0: isolate_node" in told and "fault 2" not in told
     picture = story.picture("a run", 60.0)
