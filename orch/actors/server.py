@@ -18,7 +18,7 @@ from orch.acl.principals import is_on
 from orch.actors.blobs import Blobs
 from orch.actors.broker import broker_name
 from orch.actors.clock import Sources
-from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk, read_batch
+from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_trouble, server_facts
 from orch.actors.leadership.keyed_lock import Turns
@@ -67,7 +67,6 @@ from orch.model.command import (
 from orch.model.command_base import Receipt
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout, UserError
 from orch.raft.membership import members
-from orch.raft.messages import LOCAL_KINDS
 from orch.requests import Context, carry_out, subject
 from orch.requests.bootstrap import bootstrap
 from orch.requests.jobs import check_large, server_settings
@@ -254,8 +253,7 @@ class Server:
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Serve an RPC of another actor."""
         if method == "raft":
-            self.replica.step(tuple(one for one in read_batch(payload) if one.kind not in LOCAL_KINDS))
-            return b""
+            return await self.replica.serve(payload)
         if method == "raft.snapshot":
             offset, message = self._snapshots.add(unpack(payload, SnapshotChunk))
             if message is not None:
@@ -288,7 +286,7 @@ class Server:
             return pack(await read_log(unpack(payload, ReadLog)))
         if method == "ping":
             known = {"id": self.id, "leader": self.replica.leader, "trouble": self.trouble}
-            return pack({**known, "pid": os.getpid(), "is_open": bool(self.tunnels.doors)})
+            return pack({**known, "pid": os.getpid(), "is_open": self.tunnels.is_open})
         return await self._lead_or_forward(method, payload, 0)
 
     async def _answer_encrypted(self, call: EncryptedCall) -> EncryptedReply:
