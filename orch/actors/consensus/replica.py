@@ -108,6 +108,8 @@ class Replica:
         self.telemetry = Telemetry()
         self._metrics = RaftMetrics(self.telemetry, tick_seconds)
         self.node_writes = NodeWrites()
+        self.unapplied: dict[int, Command] = {}
+        """The commands that this leader has proposed and not yet applied, by log index."""
         self._reads: dict[bytes, asyncio.Future[int]] = {}
         self._next_read = 0
         self._saver = Snapshotter(core, log, snapshots, sync=self._sync, on_fatal=on_fatal)
@@ -246,6 +248,7 @@ class Replica:
         self._pending[answer.index] = (answer.term, waiter, kept, time.perf_counter())
         self.telemetry.count("nomad.raft.apply")
         self.node_writes.offered(answer.index, command)
+        self.unapplied[answer.index] = command
         self._work.set()
         return waiter
 
@@ -379,6 +382,7 @@ class Replica:
                 refusal = UserError("the write failed because of a bug in orch; the server's log has the details")
         self.telemetry.since("nomad.raft.fsm.apply", began)
         self.node_writes.applied(entry.index, command)
+        self.unapplied.pop(entry.index, None)
         if waiter is not None and not waiter.done():
             if term != entry.term:
                 waiter.set_exception(NoLeader("the leader changed before the write was accepted"))
@@ -442,6 +446,7 @@ class Replica:
     def _fail_pending(self, error: OrchError) -> None:
         pending, self._pending = self._pending, {}
         self.node_writes.clear()
+        self.unapplied.clear()
         for _, waiter, _, _ in pending.values():
             if not waiter.done():
                 waiter.set_exception(error)
