@@ -21,7 +21,7 @@ from orch.runtime.gpu.stats import DeviceStats, device_ids
 from orch.runtime.task_counters import group_key
 from orch.runtime.usage import CoreUsage, CpuTotals, HostCpu
 
-RELEASE_PATIENCE: Final = 10.0
+RELEASE_TIMEOUT: Final = 10.0
 """Seconds that an allocation gets to clean up before its volumes are unmounted."""
 MEASURED_MEMORY: Final = ("RSS", "Cache", "Swap", "Usage", "Max Usage")
 MEASURED_CPU: Final = ("System Mode", "User Mode", "Percent", "Throttled Periods", "Throttled Time")
@@ -51,14 +51,14 @@ class Operations:
             raise OrchError("restart of an alloc that should not run")
         if task and task not in runner.tasks:
             raise OrchError(f"Could not find task runner for task: {task}")
-        runner.restart(task, everything=all_tasks)
+        runner.control.restart(task, everything=all_tasks)
 
     def signal(self, alloc_id: str, signal: str, task: str = "") -> None:
         """Send a signal to one task, or to all running tasks. Raises: NotFound, OrchError."""
         runner = self._client.runner(alloc_id)
         if task and task not in runner.tasks:
             raise OrchError("Task not found")
-        runner.signal(signal, task)
+        runner.control.signal(signal, task)
 
     def exec(self, alloc_id: str, task: str, command: Sequence[str], *, tty: bool = False) -> ExecSession:
         """Run a command in a running task. Raises: UserError, NotFound, DriverError."""
@@ -77,7 +77,7 @@ class Operations:
     def release_volume(self, alloc_id: str, namespace: str, volume_id: str) -> None:
         """Unmount a volume of a terminal allocation. Raises: SystemFailure while it still runs, OrchError."""
         with contextlib.suppress(NotFound):  # already garbage-collected
-            if not self._client.runner(alloc_id).wait_until_finished(RELEASE_PATIENCE):
+            if not self._client.runner(alloc_id).wait_until_finished(RELEASE_TIMEOUT):
                 raise SystemFailure(f"allocation {alloc_id} still runs on its node")
         self._client.storage_volumes.release(alloc_id, namespace, volume_id)
 
@@ -94,7 +94,7 @@ class Operations:
         runner = self._client.runner(alloc_id)
         usages = {}
         for task in runner.running_tasks():
-            restarts = runner.states[task].restarts
+            restarts = runner.state.tasks[task].restarts
             try:
                 driver, handle = runner.running(task)
                 usage = driver.stats(handle)
@@ -134,7 +134,7 @@ class Operations:
     def metrics(self) -> dict[str, Any]:
         """Everything that `/v1/metrics` reports of this node."""
         runners = self._client.runners()
-        unfinished = [one for one in runners if not one.has_ended]
+        unfinished = [one for one in runners if not one.state.is_terminal]
         self._cpu_totals.keep(frozenset(one.alloc.id for one in runners))
         allocs = {}
         for runner in unfinished:
@@ -146,7 +146,7 @@ class Operations:
             "allocs": allocs,
             "counters": self._client.counters.read(present, time.monotonic()),
             "blocked": sum(one.is_blocked for one in unfinished),
-            "migrating": sum(one.is_migrating for one in unfinished),
+            "migrating": sum(one.context.is_migrating for one in unfinished),
         }
 
     def host_stats(self) -> dict[str, Any]:

@@ -58,12 +58,12 @@ class ShareWatch:
             text = f"The task uses {used} MiB of GPU {device}, but its share is {share} MiB"
             if key not in before:
                 warning = f"{text}. It will be stopped if it stays over its share for {self._grace:g}s"
-                runner.task_note(task, TaskEvent(type="GPU Share Warning", display_message=warning))
+                runner.state.note(task, TaskEvent(type="GPU Share Warning", display_message=warning))
             elif now - before[key] >= self._grace:
                 details = {"fails_task": "true", "gpu_memory_mb": str(used), "gpu_share_mb": str(share)}
                 message = f"{text}. Raise gpus or gpu_memory in its orch block"
                 event = TaskEvent(type="GPU Share Exceeded", fails_task=True, display_message=message, details=details)
-                runner.fail(task, event)
+                runner.state.fail(task, event)
                 del self._over_since[key]
 
 
