@@ -4,6 +4,8 @@ A task's bundle is `<folder>/<task id>`. The OCI configuration and the runtime's
 so both are on a tmpfs at `<bundle>/memory`. A bundle without that directory keeps its state in `<folder>/.state`.
 """
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import contextlib
@@ -18,6 +20,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, final
+
+assert sys.platform == "linux"
 
 from orch.drivers.bundle import SHOWN, bundle_config
 from orch.drivers.cores import Cores
@@ -45,8 +49,6 @@ from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
-
-assert sys.platform == "linux"
 
 PROBE_TIMEOUT: Final = 10
 

@@ -1,8 +1,12 @@
 """Builds the drivers that need Linux. No other system imports this module, or the modules of these drivers."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import sys
+
+assert sys.platform == "linux"
 
 from orch.drivers.bundle import SHOWN
 from orch.drivers.cores import Cores
@@ -13,8 +17,6 @@ from orch.drivers.qemu import EMULATORS, QemuDriver
 from orch.interfaces import Driver
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
-
-assert sys.platform == "linux"
 
 
 def linux_drivers(config: ClientConfig, supervisors: Supervisors, cores: Cores) -> dict[str, Driver]:

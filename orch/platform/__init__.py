@@ -10,7 +10,7 @@
 
 Each name is a module of one backend. `posix/` runs on macOS, and its docstrings define the interface. `linux/` replaces
 the modules for which Linux has a faster or stricter way, and `windows/` replaces all of them. mypy checks every caller
-against the backend of its `--platform`.
+against the backend of its `--platform`, and skips what follows an `assert sys.platform` that fails there.
 
 Modules load on first use, and the Linux backend needs only the standard library, because supervisors import it.
 """

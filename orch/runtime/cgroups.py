@@ -187,7 +187,9 @@ def usable_cores(root: Path = ROOT) -> set[int]:
     text = _read(f"{root}/cpuset.cpus.effective") or _read(f"{root}/cpuset/cpuset.cpus")
     ranges = [[int(end) for end in part.split("-")] for part in text.split(",") if part]
     cores = {core for ends in ranges for core in range(ends[0], ends[-1] + 1)}
-    return cores or (os.sched_getaffinity(0) if sys.platform == "linux" else set(range(os.cpu_count() or 1)))
+    if sys.platform == "linux":
+        cores = cores or os.sched_getaffinity(0)
+    return cores
 
 
 def group_of(pid: int | str, controller: str, root: Path = ROOT) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import psutil
 import pytest
@@ -59,8 +60,9 @@ class Dev:
         return done.stdout if done.returncode == 0 else ""
 
     def get(self, path: str) -> Any:
-        """The API's response; None if the request fails."""
-        return json.loads(self.run("operator", "api", path) or "null")
+        """The API's response."""
+        with urlopen(self._environment["ORCH_ADDR"] + path, timeout=PATIENCE) as response:
+            return json.load(response)
 
 
 @pytest.fixture

@@ -1,5 +1,7 @@
 """Loads the driver and device plugins of a directory."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import json
@@ -10,6 +12,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+assert sys.platform == "linux"
+
 from orch.drivers.plugin import schema
 from orch.drivers.plugin.device import PluginDevice
 from orch.drivers.plugin.driver import PluginDriver
@@ -19,8 +23,6 @@ from orch.lang.hcl import Diagnostics, Scope, parse_hcl
 from orch.model.errors import OrchError
 from orch.runtime.executor import Supervisors
 from orch.spec.free_maps import read_free
-
-assert sys.platform == "linux"
 
 DRIVER_TYPE: Final = 2
 log: Final = logging.getLogger("orch.drivers")

@@ -1,5 +1,7 @@
 """Handles as O_PATH descriptors, which hold a file of any kind whatever a task renames."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import os
@@ -8,9 +10,9 @@ import stat
 import sys
 from typing import Self, final
 
-from orch.platform.posix import handles, sockets
-
 assert sys.platform == "linux"
+
+from orch.platform.posix import handles, sockets
 
 
 @final

@@ -1,7 +1,7 @@
 """Process identity, process trees and resource usage from /proc."""
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH208
+# ruff: noqa: E402, PTH208
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ import os
 import sys
 from functools import cache
 from typing import Final
+
+assert sys.platform == "linux"
 
 from orch.platform.posix.signals import (
     KILL,
@@ -22,8 +24,6 @@ from orch.platform.posix.signals import (
     stop_and_kill,
 )
 from orch.platform.types import ProcessUsage
-
-assert sys.platform == "linux"
 
 __all__ = [
     "KILL", "SIGNALS", "SYSTEM_PATH", "TASK_ENVIRONMENT", "boot_id", "clean_environment", "descendants", "kill",

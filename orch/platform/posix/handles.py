@@ -1,7 +1,7 @@
 """File access relative to an open directory, so that a symlink which a task puts in a path is never followed."""
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH208
+# ruff: noqa: E402, PTH208
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ import stat
 import sys
 from typing import Final, Self
 
+assert sys.platform != "win32"
+
 from orch.platform.posix import sockets
 from orch.platform.types import Owner
-
-assert sys.platform != "win32"
 
 DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY
 HARMLESS: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY

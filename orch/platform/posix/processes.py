@@ -1,8 +1,12 @@
 """Process identity, process trees, signals and resource usage."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import sys
+
+assert sys.platform != "win32"
 
 from orch.platform.posix.signals import (
     KILL,
@@ -15,8 +19,6 @@ from orch.platform.posix.signals import (
     stop_and_kill,
 )
 from orch.platform.process_table import descendants, start_time, usage
-
-assert sys.platform != "win32"
 
 __all__ = [
     "KILL", "SIGNALS", "SYSTEM_PATH", "TASK_ENVIRONMENT", "boot_id", "clean_environment", "descendants", "kill",

@@ -5,7 +5,7 @@ kills the remaining processes and writes the remaining output; only then does it
 """
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH106
+# ruff: noqa: E402, PTH106
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ import traceback
 from collections.abc import Callable
 from typing import Any, Final
 
+assert sys.platform != "win32"
+
 from orch.platform import LINUX, processes, sockets
 
 from .family import own_family
@@ -29,8 +31,6 @@ from .launch import SHORTAGES, LaunchError, spawn
 from .records import REQUEST_TIMEOUT, own_marks, record, reserve, tell, tell_exit
 from .rotate import RotatingFile
 from .wire import Message, receive
-
-assert sys.platform != "win32"
 
 PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18

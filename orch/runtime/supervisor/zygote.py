@@ -5,7 +5,7 @@ stays for a while after its task exits, and any client that was notified of the 
 """
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH110, PTH208
+# ruff: noqa: E402, PTH110, PTH208
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ import sys
 import traceback
 from typing import Final, NoReturn
 
+assert sys.platform != "win32"
+
 from orch.platform import LINUX, sockets
 
 from .follow import Follower
@@ -27,8 +29,6 @@ from .records import IS_REUSED
 from .supervise import Supervisor
 from .wire import PROTOCOL as PROTOCOL
 from .wire import Message, receive, send
-
-assert sys.platform != "win32"
 
 REQUEST_TIMEOUT: Final = 10.0
 LOOK_AROUND: Final = 30.0
