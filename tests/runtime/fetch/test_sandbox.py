@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from orch.runtime.fetch.sandbox import CREATE_RULESET, LIBC
+from orch.runtime.fetch.linux_sandbox import CREATE_RULESET, LIBC
 
 PROGRAM = """
 import os, signal, sys
