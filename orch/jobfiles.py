@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import os
 import stat
 from collections.abc import Iterable
@@ -44,14 +45,16 @@ def read_text(where: str | Path) -> bytes:
 
 
 def take_text(stream: SupportsRead[bytes], where: str) -> bytes:
-    """The text of a job file from any source, which `where` names in errors.
+    """The text of a job file as UTF-8, from any source, which `where` names in errors.
 
-    Raises: NoJobFile when the data is too large or not UTF-8.
+    Raises: NoJobFile when the data is too large, or neither UTF-8 nor UTF-16.
     """
     source = stream.read(MAX_SIZE + 1)
     if len(source) > MAX_SIZE:
         raise NoJobFile(where, f"not a job file: it is larger than {MAX_SIZE >> 20} MiB")
     try:
+        if source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # what `>` writes in Windows PowerShell
+            source = source.decode("utf-16").encode()
         source.decode("utf-8")
     except UnicodeDecodeError as error:
         line = source.count(b"\n", 0, error.start) + 1
@@ -63,7 +66,7 @@ def host_at(folder: Path) -> Host:
     """The I/O that the functions of a job file in this directory may use."""
     from orch.lang.hcl.scope import Host
 
-    return Host(_Files(str(folder.absolute())), os.urandom)
+    return Host(_Files(folder.absolute().as_posix()), os.urandom)
 
 
 class _Files:
@@ -71,8 +74,8 @@ class _Files:
 
     def __init__(self, base: str) -> None:
         self.base = base
-        self.working = str(Path.cwd())
-        self.home = os.environ.get("HOME") or "/"
+        self.working = Path.cwd().as_posix()
+        self.home = Path(os.environ.get("USERPROFILE" if os.name == "nt" else "HOME") or "/").as_posix()
 
     def read(self, path: str) -> bytes | None:
         try:

@@ -142,7 +142,13 @@ def _variable_files(paths: Iterable[str]) -> Iterator[tuple[str, bytes]]:
 
 
 def _with_prefix(environment: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in environment.items() if name.startswith("NOMAD_VAR_")}
+    found = {name: value for name, value in environment.items() if name.startswith("NOMAD_VAR_")}
+    if sys.platform == "win32":  # `os.environ` has the names in upper case, but input variables are case-sensitive
+        import nt
+
+        spelled = {name.upper(): "NOMAD_VAR_" + name[len("NOMAD_VAR_") :] for name in vars(nt)["environ"]}
+        return {spelled.get(name, name): value for name, value in found.items()}
+    return found
 
 
 def _with_flags(call: Call, job: dict[str, Any]) -> dict[str, Any]:

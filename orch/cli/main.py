@@ -11,6 +11,7 @@ from typing import Final
 
 from click.exceptions import Exit
 
+from orch import platform
 from orch.cli.app import node
 from orch.cli.command import load
 from orch.cli.failure import Failure
@@ -26,20 +27,22 @@ INTERRUPTED: Final = 130
 def run() -> None:
     """Entry point. Invoked as `nomad` through a symlink, the program uses that name."""
     gc.set_threshold(100_000)  # most commands exit before there is garbage to collect
+    if platform.WINDOWS:
+        platform.terminal.enable_sequences()
     if "COMP_LINE" in os.environ:
         from orch.cli.completion import complete
 
         with suppress(BrokenPipeError):
             Output(sys.stdout).write("\n".join(complete(os.environ["COMP_LINE"])) + "\n")
         _exit(0)
-    _exit(main(tuple(sys.argv[1:]), program="nomad" if PurePath(sys.argv[0]).name == "nomad" else "orch"))
+    _exit(main(tuple(sys.argv[1:]), program="nomad" if PurePath(sys.argv[0]).stem == "nomad" else "orch"))
 
 
 def _exit(code: int) -> None:
     """Exit without interpreter shutdown, which takes a fifth of a short command's time."""
     with suppress(BrokenPipeError):  # the reader, such as `head`, closed the pipe
-        sys.stdout.flush()
-        sys.stderr.flush()
+        Output(sys.stdout).flush()
+        Output(sys.stderr).flush()
     os._exit(code)
 
 

@@ -7,10 +7,15 @@ each process, and `Output` turns only marked sequences into real ones.
 
 from __future__ import annotations
 
+import codecs
+import errno
 import json
 import os
 import re
+from collections.abc import Callable
 from typing import Any, Final, TextIO
+
+from orch import platform
 
 _MARK: Final = f"\ue000{os.urandom(8).hex()}"
 _UNSAFE: Final = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
@@ -38,11 +43,22 @@ def _spelled(character: str) -> str:
     return "\\u007f" if character == "\x7f" else json.dumps(character)[1:-1]
 
 
+def is_terminal(stream: TextIO) -> bool:
+    """Whether a stream is a terminal. On Windows `isatty` is also true for NUL."""
+    return stream.isatty() and platform.terminal.is_terminal(stream)
+
+
+def _is_closed_pipe(error: OSError) -> bool:
+    """Whether a write failed because the reader, such as `head`, has exited. Windows reports that as EINVAL."""
+    return isinstance(error, BrokenPipeError) or (platform.WINDOWS and error.errno == errno.EINVAL)
+
+
 class Output:
     """Standard output or standard error. `write` escapes; `write_raw` does not."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
     def write(self, text: str) -> int:
         """Write text, escaping control characters and characters that the stream's encoding lacks."""
@@ -50,17 +66,19 @@ class Output:
         if not safe.isascii():
             encoding = self._stream.encoding or "utf-8"
             safe = safe.encode(encoding, "backslashreplace").decode(encoding)
-        self._stream.write(safe)
+        self._send(self._stream.write, safe)
         return len(text)
 
     def write_raw(self, data: bytes) -> None:
         """Write bytes unchanged: task logs, file contents and exec sessions."""
-        self._stream.flush()
-        if buffer := getattr(self._stream, "buffer", None):
-            buffer.write(data)
+        self.flush()
+        if not hasattr(self._stream, "buffer"):
+            self._stream.write(self._decoder.decode(data))
+        elif platform.WINDOWS and self.isatty():  # a console takes only whole characters
+            self._stream.buffer.write(self._decoder.decode(data).encode())
         else:
-            self._stream.write(data.decode("utf-8", "replace"))
-        self._stream.flush()
+            self._send(self._stream.buffer.write, data)
+        self.flush()
 
     def write_exact(self, text: str) -> None:
         """Write a document or a stored value: exact UTF-8 to a pipe or file, escaped to a terminal."""
@@ -71,10 +89,19 @@ class Output:
             self.write_raw(text.encode("utf-8", "backslashreplace"))
 
     def flush(self) -> None:
-        self._stream.flush()
+        self._send(self._stream.flush)
+
+    @staticmethod
+    def _send(operation: Callable[..., object], *arguments: object) -> None:
+        try:
+            operation(*arguments)
+        except OSError as error:
+            if _is_closed_pipe(error):
+                raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)) from None
+            raise
 
     def isatty(self) -> bool:
-        return self._stream.isatty()
+        return is_terminal(self._stream)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import websocket
 
+from orch.client.interruptible import wait_readable
 from orch.client.sync_client import Client, error_of
 from orch.model.errors import OrchError, SystemFailure
 
@@ -54,6 +55,7 @@ class WebSocket:
         """
         while True:
             try:
+                wait_readable(self._connection.sock)
                 frame_type, data = self._socket.recv_data()
             except (OSError, websocket.WebSocketException):
                 if self._has_hung_up:

@@ -23,6 +23,7 @@ from orch.model.errors import (
     SystemFailure,
     Timeout,
 )
+from orch.platform import WINDOWS
 
 DEFAULT_ADDRESS: Final = "http://127.0.0.1:4646"
 WAIT_SECONDS: Final = 300
@@ -135,6 +136,8 @@ class Caller:
         self.url = urllib.parse.urlsplit(self.address)
         if self.url.scheme not in ("http", "https", "unix"):
             raise BadRequest(f"{address!r} is not a server address: use the form {DEFAULT_ADDRESS}")
+        if self.url.scheme == "unix" and WINDOWS:
+            raise BadRequest(f"{address!r} is a Unix socket, which Python lacks on Windows: use an HTTP address")
 
     def target(self, path: str, params: Mapping[str, Any]) -> str:
         """The path with its parameters, as it is sent."""

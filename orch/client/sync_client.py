@@ -17,13 +17,13 @@ the async version.
 from __future__ import annotations
 
 import http.client
-import socket
 from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from orch.client.base import DEFAULT_ADDRESS, TLS, Caller, Reply, as_body, error_of, read_reply
 from orch.client.calls import Calls
+from orch.platform import WINDOWS
 
 CHUNK: Final = 64 << 10
 IDLE_CONNECTIONS: Final = 32
@@ -69,11 +69,18 @@ class Client(Caller, Calls):
     def connect(self, timeout: float | None) -> http.client.HTTPConnection:
         """A new connection to the server."""
         host, port = self.url.hostname or "", self.url.port
+        connection: http.client.HTTPConnection
         if self.url.scheme == "unix":
-            return _UnixConnection(self.address.removeprefix("unix://"), timeout)
-        if self.url.scheme == "https":
-            return _TLSConnection(host, port or 4646, timeout, self.tls)
-        return http.client.HTTPConnection(host, port or 4646, timeout=timeout)
+            connection = _UnixConnection(self.address.removeprefix("unix://"), timeout)
+        elif self.url.scheme == "https":
+            connection = _TLSConnection(host, port or 4646, timeout, self.tls)
+        else:
+            connection = http.client.HTTPConnection(host, port or 4646, timeout=timeout)
+        if WINDOWS:
+            from orch.client.interruptible import Response
+
+            connection.response_class = Response
+        return connection
 
     def _send(
         self, method: str, path: str, body: Any, params: Mapping[str, Any], timeout: float | None = 0
@@ -90,7 +97,7 @@ class Client(Caller, Calls):
                     connection.sock.settimeout(seconds)
                 connection.request(method, target, data, headers)
                 return connection.getresponse(), connection
-            except (http.client.RemoteDisconnected, BrokenPipeError, ConnectionResetError) as error:
+            except (BrokenPipeError, ConnectionResetError, ConnectionAbortedError) as error:
                 connection.close()
                 # an idle connection may have been closed long ago; otherwise the idempotency key protects a write
                 if not is_reused:
@@ -121,9 +128,9 @@ class _UnixConnection(http.client.HTTPConnection):
         self._path = path
 
     def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(self._path)
+        from orch.platform import sockets
+
+        self.sock = sockets.connect(self._path, self.timeout)
 
 
 __all__ = ["DEFAULT_ADDRESS", "TLS", "Client", "Reply", "error_of"]

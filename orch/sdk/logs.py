@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Final, TypeVar
 
+from orch.client.interruptible import take
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError
 
@@ -90,7 +91,7 @@ def follow_all(discover: Callable[[], tuple[list[Source], bool]], read: Callable
 
     threading.Thread(target=watch, daemon=True).start()
     try:
-        while (line := lines.get()) is not None:
+        while (line := take(lines)) is not None:
             if isinstance(line, Exception):
                 raise line
             yield line

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
@@ -44,7 +43,7 @@ def action(call: Call) -> int:
         where = path("job", job_id, "action")
         with (
             closing(WebSocket(call.client, where, tty=with_terminal, **named)) as socket,
-            raw_terminal(with_terminal and sys.stdin.isatty()),
+            raw_terminal(with_terminal),
         ):
             return connect(call, socket, call.on("i"), with_terminal, escape.encode())
     except OrchError as error:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import base64
 import os
-import signal
 import sys
 import threading
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, closing, nullcontext, suppress
 from typing import Any
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure, said
 from orch.cli.lookup import path
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
+from orch.cli.terminal import is_terminal
 from orch.cli.websocket import WebSocket
 from orch.model.errors import OrchError
+from orch.platform import terminal
 
 CHUNK = 32 * 1024
 """Bytes of input per message. In base64 a message must fit into a 64 KiB frame between actors."""
@@ -30,19 +31,14 @@ ESCAPE = option(
 
 def has_terminal() -> bool:
     """Whether standard input and output are both terminals."""
-    return sys.stdin.isatty() and sys.stdout.isatty()
+    return is_terminal(sys.stdin) and is_terminal(sys.stdout)
 
 
 @command(
     "[options] <allocation> <command> [<args>...]",
     switch("i", "Forward standard input to the command.", default=True),
     switch("t", "Allocate a pseudo-terminal. Default: true if standard input and output are terminals."),
-    option(
-        "e",
-        "Escape character: typed at the start of a line and followed by a dot, it disconnects. `none` disables it.",
-        "~",
-        "char",
-    ),
+    ESCAPE,
     JOB,
     GROUP,
     TASK,
@@ -74,7 +70,7 @@ def run_in(
         where = path("client", "allocation", alloc_id, "exec")
         with (
             closing(WebSocket(call.client, where, tty=with_terminal, **params)) as socket,
-            raw_terminal(with_terminal and sys.stdin.isatty()),
+            raw_terminal(with_terminal),
         ):
             return connect(call, socket, is_interactive, with_terminal, escape.encode())
     except OrchError as error:
@@ -85,9 +81,9 @@ def connect(call: Call, socket: WebSocket, is_interactive: bool, with_terminal: 
     over = threading.Event()
     if with_terminal:
         _tell_size(socket)
-        signal.signal(signal.SIGWINCH, lambda *_: _tell_size(socket))
+        terminal.on_resize(lambda: _tell_size(socket))
     if is_interactive:
-        what = (socket, escape if with_terminal else b"", over, with_terminal and sys.stdin.isatty())
+        what = (socket, escape if with_terminal else b"", over, with_terminal and is_terminal(sys.stdin))
         threading.Thread(target=_pass_on, args=what, daemon=True).start()
     else:
         socket.send({"stdin": {"close": True}})
@@ -120,7 +116,7 @@ def _pass_on(socket: WebSocket, escape: bytes, over: threading.Event, is_raw: bo
 
 def _typed() -> bytes:
     try:
-        return os.read(sys.stdin.fileno(), CHUNK)
+        return terminal.read_input(CHUNK)
     except OSError:  # a closed terminal raises EIO
         return b""
 
@@ -133,19 +129,6 @@ def _tell_size(socket: WebSocket) -> None:
     socket.send({"tty_size": {"height": size.lines, "width": size.columns}})
 
 
-@contextmanager
-def raw_terminal(is_wanted: bool) -> Iterator[None]:
-    """Put the terminal in raw mode, so that every key is forwarded, including Ctrl-C."""
-    if not is_wanted:
-        yield
-        return
-    import termios
-    import tty
-
-    descriptor = sys.stdin.fileno()
-    before = termios.tcgetattr(descriptor)
-    tty.setraw(descriptor, termios.TCSADRAIN)  # keeps type-ahead
-    try:
-        yield
-    finally:
-        termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
+def raw_terminal(is_wanted: bool) -> AbstractContextManager[None]:
+    """Put the terminal in raw mode, if standard input is one, so that every key is forwarded, including Ctrl-C."""
+    return terminal.raw_mode() if is_wanted and is_terminal(sys.stdin) else nullcontext()

@@ -13,6 +13,7 @@ from orch.cli.failure import Failure, said
 from orch.cli.lookup import path
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
 from orch.cli.terminal import Output
+from orch.client.interruptible import take
 from orch.model.errors import OrchError
 
 LINE_BYTES = 120
@@ -99,7 +100,7 @@ def _follow(call: Call, alloc_id: str, task: str, kinds: list[str]) -> int:
         threading.Thread(target=pump, args=(kind,), daemon=True).start()
     for _ in kinds:
         while True:
-            out, part = parts.get()
+            out, part = take(parts)
             if part is None:
                 break
             if isinstance(part, OrchError):

@@ -10,7 +10,7 @@ import shutil
 import sqlite3
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -38,7 +38,8 @@ def _copied(folder: Path, name: str) -> Iterator[Path]:
             if source.is_dir():
                 shutil.copytree(source, target, ignore=lambda _, names: {one for one in names if one == "spare"})
             else:
-                with sqlite3.connect(f"file:{source}?mode=ro", uri=True) as old, sqlite3.connect(target) as new:
+                address = f"{source.absolute().as_uri()}?mode=ro"
+                with closing(sqlite3.connect(address, uri=True)) as old, closing(sqlite3.connect(target)) as new:
                     old.backup(new)
             yield target
         except (OSError, sqlite3.Error, shutil.Error) as error:
@@ -65,7 +66,7 @@ def client_state(call: Call) -> None:
             database.close()
     identity = Path(call.args[0], "client-id")
     shown = {
-        "NodeID": identity.read_text().strip() if identity.exists() else "",
+        "NodeID": identity.read_text("utf-8").strip() if identity.exists() else "",
         "Allocations": {
             key: {"Alloc": to_json(alloc), "Tasks": to_json(runs.get(key, RunState()))} for key, alloc in allocs.items()
         },

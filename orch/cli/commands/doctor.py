@@ -21,6 +21,7 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.troubles import troubles
 from orch.model.errors import OrchError
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
+from orch.platform import WINDOWS, sockets
 
 GOOD, DOUBTFUL, BAD = "ok", "note", "wrong"
 COLOURS: Final = {GOOD: "32", DOUBTFUL: "33", BAD: "31"}
@@ -29,6 +30,7 @@ FREE_DISK: Final = 1 << 30
 CLOCK_SECONDS: Final = 2.0
 TASK_PORTS: Final = (MIN_DYNAMIC_PORT, MAX_DYNAMIC_PORT)
 """The range of dynamic ports."""
+DOCKER_HOST: Final = "npipe:////./pipe/docker_engine" if WINDOWS else "unix:///var/run/docker.sock"
 TIMEX_BYTES: Final = 256
 CLOCK_ALONE: Final = 5
 """The result of adjtimex(2) if no NTP client has synchronized the clock."""
@@ -77,7 +79,7 @@ def _ray(call: Call) -> Iterator[Finding]:
 
 def _ray_cluster(call: Call) -> Iterator[Finding]:
     """Joins Ray, if this host knows a Ray cluster, and asks every host for its settings."""
-    if sys.platform != "linux" or not find_spec("ray"):
+    if not find_spec("ray"):
         return
     from orch.cluster.connection import connect, known_address
 
@@ -118,7 +120,7 @@ def _ports(call: Call) -> Iterator[Finding]:
     url = call.client.url
     if url.hostname in ("127.0.0.1", "localhost"):
         with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not WINDOWS)  # there it shares the port
             try:
                 probe.bind((url.hostname, url.port or 4646))
             except OSError as error:
@@ -167,6 +169,10 @@ def _disk(call: Call) -> Iterator[Finding]:
 
 
 def _cgroups(call: Call) -> Iterator[Finding]:
+    if sys.platform != "linux":
+        yield Finding(DOUBTFUL, "this is not Linux: raw_exec and java tasks run without isolation or limits",
+                      "give jobs that need the exec driver or a bridge network a Linux node")  # fmt: skip
+        return
     is_v2 = Path("/sys/fs/cgroup/cgroup.controllers").exists()
     if not is_v2 and not Path("/sys/fs/cgroup/memory").exists():
         yield Finding(DOUBTFUL, "no cgroups are mounted: memory and CPU limits are not enforced",
@@ -180,21 +186,23 @@ def _cgroups(call: Call) -> Iterator[Finding]:
 
 
 def _docker(call: Call) -> Iterator[Finding]:
-    where = os.environ.get("DOCKER_HOST", "unix:///var/run/docker.sock")
-    if not where.startswith("unix://") or not hasattr(socket, "AF_UNIX"):
+    where = os.environ.get("DOCKER_HOST") or DOCKER_HOST
+    kind, _, path = where.partition("://")
+    if kind != DOCKER_HOST.partition("://")[0]:
         yield Finding(DOUBTFUL, f"docker is elsewhere ({where}), which this does not check")
         return
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.settimeout(2)
-        try:
-            probe.connect(where.removeprefix("unix://"))
-        except FileNotFoundError:
-            yield Finding(DOUBTFUL, "docker does not run here: tasks of driver docker go to other nodes",
-                          "install and start docker if this host should run containers")  # fmt: skip
-        except OSError as error:
-            yield Finding(DOUBTFUL, f"docker does not respond: {error.strerror}", "start it, or join the group docker")
+    try:
+        if sys.platform == "win32":
+            sockets.connect_pipe(path).close()
         else:
-            yield Finding(GOOD, "docker answers")
+            sockets.connect(path, 2).close()
+    except FileNotFoundError:
+        yield Finding(DOUBTFUL, "docker does not run here: tasks of driver docker go to other nodes",
+                      "install and start docker if this host should run containers")  # fmt: skip
+    except OSError as error:
+        yield Finding(DOUBTFUL, f"docker does not respond: {error.strerror}", "start it, or join the group docker")
+    else:
+        yield Finding(GOOD, "docker answers")
 
 
 def _cluster(call: Call) -> Iterator[Finding]:

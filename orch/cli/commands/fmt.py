@@ -50,7 +50,7 @@ def _filter(call: Call) -> int:
     if call.on("diff"):
         _show_changes(call, source, text, "<stdin>")
     elif not call.on("check"):
-        sys.stdout.buffer.write(text)
+        call.stdout.write_raw(text)
     return int(text != source and call.on("check"))
 
 

@@ -14,6 +14,7 @@ from orch.cli.failure import Failure, said
 from orch.cli.lookup import find_job, path, read_or_none
 from orch.cli.monitor import POLL
 from orch.cli.render import moment, short
+from orch.cli.terminal import is_terminal
 from orch.model.errors import OrchError
 
 Json = Mapping[str, Any]
@@ -43,7 +44,7 @@ def restart(call: Call) -> None:
         raise Failure("-reschedule replaces whole allocations, so -task and -all-tasks do not apply")
     if call.text("on-error") not in ("ask", "fail"):
         raise Failure(f'Invalid -on-error value "{call.text("on-error")}": use ask or fail')
-    if call.text("on-error") == "ask" and not call.on("yes") and not sys.stdin.isatty():
+    if call.text("on-error") == "ask" and not call.on("yes") and not is_terminal(sys.stdin):
         raise call.usage_error("-on-error=ask needs a terminal: pass -on-error=fail or -yes")
     job_id, namespace = find_job(call, call.args[0])
     if job_id != call.args[0] and not call.on("yes"):
@@ -95,7 +96,7 @@ def _restart_all(call: Call, job_id: str, namespace: str) -> list[str]:
                 _replace(call, alloc) if call.on("reschedule") else _restart_one(call, alloc)
             except OrchError as error:
                 problems.append(f'Error restarting allocation "{name}": {said(error)}')
-                if call.text("on-error") == "fail" or not sys.stdin.isatty():
+                if call.text("on-error") == "fail" or not is_terminal(sys.stdin):
                     return problems
                 confirm(call, f"{problems[-1]}. Continue with the other allocations? [y/N]")
     return problems

@@ -10,6 +10,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_job, locate_job, path
 from orch.cli.monitor import monitor
 from orch.cli.shapes import shaped
+from orch.cli.terminal import is_terminal
 
 DETACH = switch("detach", "Print the evaluation ID and exit, instead of following the evaluation.")
 
@@ -64,7 +65,7 @@ def follow(call: Call, eval_id: str) -> int:
 
 def confirm(call: Call, question: str, flag: str = "-yes") -> None:
     """Prompt for confirmation. Raises: Failure if the user declines or standard input is not a terminal."""
-    if not sys.stdin.isatty():
+    if not is_terminal(sys.stdin):
         raise Failure(f"{question}\nStandard input is not a terminal: repeat the command with {flag}")
     call.stdout.write(f"{question} ")
     call.stdout.flush()

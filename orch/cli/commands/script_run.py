@@ -10,6 +10,7 @@ from orch.cli.command import COMMON, Call, command, option
 from orch.cli.commands import job_run
 from orch.cli.failure import Failure
 from orch.cli.terminal import Output
+from orch.client.interruptible import join
 from orch.model.errors import OrchError
 
 if TYPE_CHECKING:
@@ -107,8 +108,7 @@ def _follow(call: Call, job: JobHandle) -> str:
     def copy(target: Output) -> None:
         try:
             for chunk in job.output(stderr=target is call.stderr):
-                target.buffer.write(chunk)
-                target.flush()
+                target.write_raw(chunk)
         except (OrchError, BrokenPipeError) as error:
             call.warn(f"No more output: {error}")
 
@@ -121,5 +121,5 @@ def _follow(call: Call, job: JobHandle) -> str:
     except OrchError as error:
         problem = str(error).partition("\n")[0]  # the rest is the end of stderr, which is on the screen
     for copier in copiers:
-        copier.join()
+        join(copier)
     return problem

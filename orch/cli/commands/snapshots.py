@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 from orch.cli.command import JSON, Call, command, option, switch
 from orch.cli.commands.disk_state import tables_text
 from orch.cli.failure import Failure
 from orch.cli.render import as_json, pairs
 from orch.model.errors import BadRequest, OrchError
+from orch.platform import disk
 
 if TYPE_CHECKING:
     from orch.state.backup import SavedState
@@ -35,8 +37,7 @@ def save(call: Call) -> None:
     name = call.args[0] if call.args else time.strftime("%Y%m%d%H%M%S-nomad-snapshot.tgz")
     part = Path(f"{name}.part")
     try:
-        with call.trying("Error fetching snapshot"), part.open("wb") as file:
-            part.chmod(0o600)
+        with call.trying("Error fetching snapshot"), _create_private(part) as file:
             for data in call.client.read("/v1/operator/snapshot", stale=call.text("stale") or None):
                 file.write(data)
         part.replace(name)
@@ -59,6 +60,12 @@ def redact(call: Call) -> None:
     call.say("Snapshot redacted")
 
 
+def _create_private(path: Path) -> BinaryIO:
+    """A new file that only its owner can read, from its first moment."""
+    path.unlink(missing_ok=True)
+    return open(disk.open_file(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
+
+
 def _redact(name: str) -> None:
     from orch.api.backup import pack_parts
     from orch.state.pieces import without_keys
@@ -67,8 +74,7 @@ def _redact(name: str) -> None:
     part = Path(f"{name}.part")
     try:
         backup = pack_parts(without_keys(saved.parts), index=saved.meta["Index"], term=saved.meta["Term"])
-        with backup.file, part.open("wb") as file:
-            part.chmod(0o600)
+        with backup.file, _create_private(part) as file:
             shutil.copyfileobj(backup.file, file)
         part.replace(name)
     except OSError as error:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.render import pairs
+from orch.platform import disk
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -34,7 +35,7 @@ DOMAIN = option("domain", "Domain used in certificate names and file names.", "n
 
 def _write(call: Call, name: str, data: bytes, *, is_secret: bool, is_authority: bool = False) -> None:
     try:
-        handle = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if is_secret else 0o644)
+        handle = disk.open_file(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if is_secret else 0o644)
     except FileExistsError:
         raise Failure(f"{name} already exists and was not overwritten") from None
     except OSError as error:

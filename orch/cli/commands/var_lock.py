@@ -8,6 +8,7 @@ import time
 from typing import Any, Final
 from urllib.parse import quote
 
+from orch import platform
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure, said
 from orch.model.errors import Conflict, OrchError
@@ -23,7 +24,7 @@ SECOND: Final = 1_000_000_000
     option("max-retry", "Maximum number of attempts to acquire the lock.", 5, "n"),
     option("backoff", "Pause between two attempts to acquire the lock.", "1s", "time"),
     switch("early-return", "Make one attempt, and exit if the lock is held."),
-    switch("shell", "Run the command through /bin/sh."),
+    switch("shell", "Run the command through /bin/sh, or cmd.exe on Windows."),
     switch("verbose", "Report acquiring, renewing and releasing the lock on standard error."),
     takes=(2, 1000),
     arguments="a path and a command",
@@ -89,7 +90,10 @@ def _renew(call: Call, where: str, held: dict[str, Any], over: threading.Event, 
             _tell(call, f"renewing failed: {said(error)}")
             if isinstance(error, Conflict) or time.monotonic() + ttl / 3 > sure_until:
                 call.warn("The lock was lost: terminating the program")
-                child.terminate()
+                if platform.WINDOWS:  # it has no SIGTERM, and a shell's children would outlive the shell
+                    platform.processes.kill_tree(child.pid)
+                else:
+                    child.terminate()
                 return
 
 

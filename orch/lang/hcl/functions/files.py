@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import ntpath
 import re
 from collections.abc import Callable
 from posixpath import basename, dirname, join, normpath, relpath
@@ -25,6 +26,13 @@ def _function(run: Callable[..., Value], *names: str) -> Function:
     return Function(takes(*((name, STRING) for name in names)), guarded)
 
 
+def _join(base: str, path: str) -> str:
+    """`path` from the directory `base`, normalized. If `base` has a drive, both are Windows paths."""
+    if not ntpath.splitdrive(base)[0]:
+        return normpath(join(base, path))
+    return ntpath.normpath(ntpath.join(base, path)).replace("\\", "/")
+
+
 def _expand(files: Files, path: str) -> str:
     """Expand `~` to the home directory. Another user's home cannot be resolved."""
     if not path.startswith("~"):
@@ -36,7 +44,7 @@ def _expand(files: Files, path: str) -> str:
 
 def _resolve(files: Files, path: str) -> str:
     """A path as shown in messages: absolute, or relative to the job file's directory."""
-    return normpath(join(files.base, _expand(files, path)))
+    return _join(files.base, _expand(files, path))
 
 
 def _read(files: Files, path: str) -> bytes:
@@ -66,7 +74,7 @@ def _file_exists(files: Files, path: str) -> Value:
 
 def _fileset(files: Files, path: str, pattern: str) -> Value:
     """Files below a directory that match a glob: `*` within a name, `**` across directories, `{a,b}` for either."""
-    folder = normpath(join(files.base, path))
+    folder = _join(files.base, path)
     whole = normpath(join(folder, pattern))
     matches = _glob(whole)
     root = whole[: re.search(r"[*?\[{]|$", whole).start()].rpartition("/")[0]  # type: ignore[union-attr]  # `$` matches
@@ -110,7 +118,7 @@ def _base(files: Files, path: str) -> Value:
 
 
 FILE_FUNCTIONS: Final = {
-    "abspath": _function(lambda files, path: string(normpath(join(files.working, path))), "path"),
+    "abspath": _function(lambda files, path: string(_join(files.working, path)), "path"),
     "basename": _function(_base, "path"),
     "dirname": _function(lambda files, path: string(normpath(dirname(path) or ".")), "path"),
     "file": _function(_file, "path"),

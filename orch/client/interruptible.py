@@ -1,0 +1,69 @@
+"""Waits that Ctrl-C interrupts on Windows too, where Python runs signal handlers only between two blocking calls."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import io
+import math
+import queue
+import select
+import socket
+import threading
+import time
+from typing import Any, Final, TypeVar
+
+from orch.platform import WINDOWS
+
+T = TypeVar("T")
+SLICE: Final = 0.2 if WINDOWS else None
+"""Seconds that one blocking call may take."""
+
+
+def take(items: queue.Queue[T]) -> T:
+    """The next item of a queue."""
+    while True:
+        with contextlib.suppress(queue.Empty):
+            return items.get(timeout=SLICE)
+
+
+def join(thread: threading.Thread) -> None:
+    """Wait until a thread has returned."""
+    while thread.is_alive():
+        thread.join(SLICE)
+
+
+def wait_readable(connection: socket.socket) -> None:
+    """Return when a read would not block for long. Raises: TimeoutError after the socket's timeout."""
+    if SLICE is None or threading.current_thread() is not threading.main_thread():
+        return
+    deadline = time.monotonic() + (connection.gettimeout() or math.inf)
+    has_decrypted_data = getattr(connection, "pending", bool)
+    while not has_decrypted_data() and not select.select([connection], [], [], SLICE)[0]:
+        if time.monotonic() > deadline:
+            raise TimeoutError("timed out")
+
+
+class Response(http.client.HTTPResponse):
+    """An HTTP response that waits with `wait_readable`."""
+
+    def __init__(self, sock: socket.socket, *arguments: Any, **options: Any) -> None:
+        super().__init__(sock, *arguments, **options)
+        self.fp = io.BufferedReader(_Reader(sock, self.fp.detach()))
+
+
+class _Reader(io.RawIOBase):
+    def __init__(self, connection: socket.socket, raw: io.RawIOBase) -> None:
+        self._connection = connection
+        self._raw = raw
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any, /) -> int | None:
+        wait_readable(self._connection)
+        return self._raw.readinto(buffer)
+
+    def close(self) -> None:
+        super().close()
+        self._raw.close()
