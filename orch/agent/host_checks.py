@@ -18,6 +18,7 @@ from orch.agent.host_networks import addresses_of
 from orch.agent.options import check_options
 from orch.agent.settings import ClusterSettings
 from orch.model.errors import UserError
+from orch.platform import WINDOWS
 
 MAX_PORT: Final = 65_535
 RELEASE_SECONDS: Final = 3.0
@@ -101,7 +102,7 @@ def check_port(host: str, port: int, *, patience: float = 0.0) -> None:
     while True:
         try:
             with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not WINDOWS)  # there it shares the port
                 probe.bind((host, port))
             return
         except OSError as error:

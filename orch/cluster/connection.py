@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import socket
+import sys
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -32,9 +34,9 @@ def known_address() -> str:
                 os.environ.setdefault(name, value)
     if (address := os.environ.get("RAY_ADDRESS", "auto")) not in ("auto", ""):
         return address
-    temp = os.environ.get("RAY_TMPDIR") or os.environ.get("TMPDIR") or "/tmp"
+    temp = {"linux": os.environ.get("TMPDIR") or "/tmp", "darwin": "/tmp"}.get(sys.platform) or tempfile.gettempdir()
     try:
-        return Path(temp, "ray", "ray_current_cluster").read_text().strip()
+        return Path(os.environ.get("RAY_TMPDIR") or temp, "ray", "ray_current_cluster").read_text("utf-8").strip()
     except (OSError, ValueError):
         return ""
 

@@ -28,8 +28,10 @@ from orch.agent.config.layers import (
 )
 from orch.agent.config.syntax import Block, ConfigError, Item, Number, Value, parse
 from orch.agent.options import NODE_OPTIONS
+from orch.platform import WINDOWS
 
-HOST_DIRECTORY: Final = "/etc/orch"
+HOST_DIRECTORY: Final = os.environ.get("PROGRAMFILES", "C:\\Program Files") + "\\orch" if WINDOWS else "/etc/orch"
+"""On Windows every user may create `C:\\etc`, and could then configure the agent."""
 HOST_VARIABLE: Final = "ORCH_CONFIG"
 MAX_FILE_BYTES: Final = 1 << 20
 MAX_PROBLEMS: Final = 20

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import socket
 import sys
 import traceback
@@ -242,7 +243,7 @@ async def host(server: Server, query: Query) -> Any:
     return {
         "AgentID": str(server.id),
         "HostData": {
-            "OS": " ".join(os.uname()),
+            "OS": " ".join(platform.uname()[:5]),
             "Network": [
                 {"name": name, "address": one.address}
                 for name, found in psutil.net_if_addrs().items()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import select
 import socket
 import ssl
 from collections import Counter
@@ -20,6 +21,7 @@ from typing import Any, Final, final
 from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection
 from orch.api.server.grpc_relay import Relays, is_grpc_handshake
 from orch.api.server.tls import Certificates, Files
+from orch.platform import WINDOWS
 
 log: Final = logging.getLogger("orch.api")
 
@@ -175,6 +177,12 @@ async def _protocol(connection: socket.socket) -> str:
 
 async def _readable(connection: socket.socket) -> None:
     """Wait until the socket has data or is closed."""
+    if WINDOWS:  # its event loop reports only completed reads, which would consume the data
+        pause = 0.002
+        while not select.select([connection], [], [], 0)[0]:
+            await asyncio.sleep(pause)
+            pause = min(pause * 2, 0.2)
+        return
     loop = asyncio.get_running_loop()
     event = asyncio.Event()
     loop.add_reader(connection, event.set)
