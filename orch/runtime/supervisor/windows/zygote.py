@@ -1,0 +1,118 @@
+"""The process that starts supervisors. It is outside the agent's process tree, job and console, and so are they."""
+
+# Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
+# ruff: noqa: PTH110, PTH120
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import socket
+import subprocess
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from typing import Final
+
+from orch.platform.windows.sockets import listen
+from orch.runtime.supervisor.follow import Follower
+from orch.runtime.supervisor.windows.supervise import Supervisor
+from orch.runtime.supervisor.wire import PROTOCOL, Message, receive, send
+
+assert sys.platform == "win32"
+
+REQUEST_TIMEOUT: Final = 10.0
+CHECK_INTERVAL: Final = 30.0
+"""Seconds between an idle zygote's checks that its socket still exists."""
+PROGRAM: Final = os.path.dirname(os.path.dirname(__file__))
+ROLE: Final = "ORCH_ZYGOTE_ROLE"
+DETACHED: Final = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
+
+
+def main(folder: str) -> None:
+    """Start the zygote and exit. The zygote and each supervisor run this program again, in another role."""
+    with _logging_errors(folder):
+        match os.environ.get(ROLE):
+            case "zygote":
+                _serve(folder)
+            case "supervisor":
+                message, shared = json.load(sys.stdin.buffer)
+                kind = Supervisor if message["op"] == "start" else Follower
+                kind(message, socket.fromshare(bytes.fromhex(shared))).run()
+            case _:
+                _detach(folder)
+    os._exit(0)
+
+
+def _detach(folder: str) -> None:
+    try:
+        _start(folder, "zygote", DETACHED | subprocess.CREATE_BREAKAWAY_FROM_JOB)
+    except PermissionError:
+        _start(folder, "zygote", DETACHED)
+        _log(folder, "the agent runs in a Job Object that forbids breakaway: tasks may be killed with that job\n")
+
+
+def _start(folder: str, role: str, flags: int, stdin: int = subprocess.DEVNULL) -> subprocess.Popen[bytes]:
+    """The launcher of a virtual environment would put the interpreter in a job, so start the interpreter itself."""
+    return subprocess.Popen(
+        [getattr(sys, "_base_executable", sys.executable), "-I", "-S", PROGRAM, folder],
+        env={**os.environ, ROLE: role},
+        cwd=os.environ["SYSTEMROOT"],
+        stdin=stdin,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        creationflags=flags,
+    )
+
+
+def _serve(folder: str) -> None:
+    listener = listen(f"{folder}/zygote.sock")
+    listener.settimeout(CHECK_INTERVAL)
+    while os.path.exists(f"{folder}/zygote.sock"):  # else the node's data directory was removed
+        with contextlib.suppress(TimeoutError, ConnectionError):
+            threading.Thread(target=_answer, args=(listener.accept()[0], folder), daemon=True).start()
+
+
+def _answer(connection: socket.socket, folder: str) -> None:
+    with connection, _logging_errors(folder):
+        connection.settimeout(REQUEST_TIMEOUT)
+        try:
+            received = receive(connection)
+        except OSError:  # not worth a log line: any local program can connect
+            return
+        if received is None:
+            return
+        match received[0].get("op"):
+            case "ping":
+                send(connection, {"pid": os.getpid(), "protocol": PROTOCOL})
+            case "quit":
+                send(connection, {})
+                os._exit(0)
+            case "start" | "follow":
+                _hand_over(received[0], connection, folder)
+            case other:
+                send(connection, {"error": f"unknown request {other!r}"})
+
+
+def _hand_over(message: Message, connection: socket.socket, folder: str) -> None:
+    """Start a supervisor with a hidden console of its own, and pass it the request and the connection."""
+    supervisor = _start(folder, "supervisor", subprocess.CREATE_NO_WINDOW, subprocess.PIPE)
+    assert supervisor.stdin is not None
+    with supervisor.stdin as pipe:
+        pipe.write(json.dumps([message, connection.share(supervisor.pid).hex()]).encode())
+
+
+@contextlib.contextmanager
+def _logging_errors(folder: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        _log(folder, traceback.format_exc())
+
+
+def _log(folder: str, text: str) -> None:
+    """The log is open only for each entry, because an open file would block the removal of the data directory."""
+    with contextlib.suppress(OSError), open(f"{folder}/zygote.log", "a", encoding="utf-8") as log:
+        log.write(text)
