@@ -176,12 +176,13 @@ class SchedulersRequest(Record):
 
 @call("/v1/agent/schedulers", methods=("GET",), gives=dict[str, Any])
 async def schedulers(server: Server, query: Query) -> Any:
-    """The schedulers that dequeue evaluations from the leader."""
+    """The schedulers that dequeue evaluations, and the broker actor that the leader uses."""
     own, _ = await _own(server)
     facts = await tell_leader(server, "facts")
     assert facts is not None, "the leader answers with facts"
     return {
         "server_id": full_name(own),
+        "eval_broker": {"actor": facts.broker, "failures": facts.broker_failures},
         "schedulers": [
             {
                 "id": one.name,
