@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, final
@@ -58,7 +59,7 @@ def plain_name(option: str) -> str:
 
 def open_agents(options: Mapping[str, str]) -> dict[str, ConsulAgent]:
     """A client for each Consul cluster in the node's options, by cluster name. `default` needs no option."""
-    found = {}
+    found, default = {}, os.environ.get("ORCH_CONSUL_ADDR", DEFAULT_ADDRESS)
     for name in {
         "default",
         *(key.split(".")[1] for key in options if key.startswith("consul.") and key.count(".") == 2),
@@ -67,7 +68,7 @@ def open_agents(options: Mapping[str, str]) -> dict[str, ConsulAgent]:
         given = {
             f"consul.{key.removeprefix(prefix)}": value for key, value in options.items() if key.startswith(prefix)
         }
-        if address := given.get("consul.address", DEFAULT_ADDRESS if name == "default" else ""):
+        if address := given.get("consul.address", default if name == "default" else ""):
             place = place_of(address)
             tls = TLSSettings(
                 ca_file=given.get("consul.ca_file", ""),
