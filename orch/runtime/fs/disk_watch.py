@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, final
 
 from orch.lifecycle import events
+from orch.model.job import EphemeralDisk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.repeat import repeat
@@ -34,7 +35,7 @@ class DiskWatch:
         """Measure every allocation. An allocation is warned once, until its usage falls below the limit again."""
         too_large = set()
         for runner in self._runners():
-            limit = runner.disk_mb
+            limit = (runner.context.group.ephemeral_disk or EphemeralDisk()).size_mb
             used = used_bytes(str(runner.folders.root)) // MIB if limit and runner.running_tasks() else 0
             if used <= limit:
                 continue
@@ -42,7 +43,7 @@ class DiskWatch:
             if runner.alloc.id not in self._told:
                 text = f"This allocation uses {used} MB of its node's disk, but requested {limit} MB"
                 for task in runner.running_tasks():
-                    runner.task_note(task, events.driver_message(text))
+                    runner.state.note(task, events.driver_message(text))
         self._told = too_large
 
 

@@ -97,12 +97,12 @@ class Collector:
     def collect(self) -> None:
         """Remove the oldest allocations until every threshold is met."""
         known = [runner for runner in self._runners() if runner.alloc.is_client_terminal and runner.is_finished]
-        known.sort(key=lambda runner: runner.ended_at)
+        known.sort(key=lambda runner: runner.state.finished_at)
         measured = known if len(known) > NEWEST and self._limits.max_disk_mb else []
         self._sizes = {runner.alloc.id: self._size(runner) for runner in measured}
         used = sum(self._sizes.values())
         for at, runner in enumerate(known):
-            age = time.time_ns() - runner.ended_at
+            age = time.time_ns() - runner.state.finished_at
             disk = measure_disk(self._shared.config.data_dir)
             reason = reason_to_go(self._limits, count=len(known) - at, age=age, disk=disk, used=used)
             if not reason:
