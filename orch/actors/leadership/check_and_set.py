@@ -1,0 +1,30 @@
+"""Makes a request's precondition atomic with its write: see `requests/preconditions.py`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final
+
+from orch.actors.consensus.replica import Replica
+from orch.model.errors import SystemFailure
+from orch.requests.preconditions import guarded_object, may_change
+
+SETTLE_SECONDS: Final = 10.0
+
+
+async def settle(replica: Replica, arguments: Mapping[str, Any]) -> None:
+    """Wait until the state has every proposed write to the object that a request checks.
+
+    The caller must decide and propose before its next await. Raises: SystemFailure.
+    """
+    guarded = guarded_object(arguments)
+    if guarded is None:
+        return
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + SETTLE_SECONDS
+    while any(may_change(command, guarded) for command in replica.unapplied.values()):
+        if loop.time() > deadline:
+            kind, key = guarded
+            raise SystemFailure(f'earlier writes to {kind} "{key}" are not committed yet. Nothing was written: retry')
+        await replica.changed(0.1)
