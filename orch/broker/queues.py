@@ -44,6 +44,7 @@ CLEAN_UP_INTERVAL: Final = 1 * SECOND
 RETRY_FAILED_INTERVAL: Final = 1 * MINUTE
 FOLLOW_UP_MIN_WAIT: Final = 1 * MINUTE
 FOLLOW_UP_SPREAD: Final = 5 * MINUTE
+_PLAIN_TOPICS: Final = frozenset({"Allocation", "Job", "Deployment"})
 
 B = TypeVar("B", bound=Deliveries)
 
@@ -118,6 +119,10 @@ class LeaderQueues(Generic[B]):
         keys: dict[str, None] = {}
         has_quotas, has_reservations = bool(snapshot.rows("quota_specs")), self.waiting.has_reservations
         for event in events:
+            if event.topic in _PLAIN_TOPICS and not (has_quotas or has_reservations):  # most events; `match` is slow
+                if event.topic == "Allocation" and _has_ended(event.previous, event.payload):
+                    freed[event.payload.node_id] = None
+                continue
             match event.payload:
                 case Evaluation() as evaluation:
                     if not event.deleted:
