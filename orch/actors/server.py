@@ -21,6 +21,7 @@ from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_trouble, server_facts
+from orch.actors.leadership.check_and_set import settle
 from orch.actors.leadership.keyed_lock import Turns
 from orch.actors.leadership.leader import Leader
 from orch.actors.leadership.membership import Fleet
@@ -423,6 +424,7 @@ class Server:
             if request.operation == "job.register" and len(request.arguments) > LARGE_JOB:
                 settings = server_settings(self.state(), context)
                 arguments["Job"] = await asyncio.to_thread(check_large, arguments["Job"], settings)
+            await settle(self.replica, arguments)
             decision = carry_out(request.operation, self.state(), arguments, context)
             if not decision.commands:
                 return decision.answer(self.state().index, self.state())
