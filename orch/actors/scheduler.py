@@ -99,7 +99,7 @@ class Scheduler:
         self._view = ClusterView()
         self._expected = InflightPlans()
         self._seeds = count()
-        self._done = self._plans = self._refused = 0
+        self._done = self._refused = 0
         self.open: set[str] = set()
         """Tokens of the evaluations in progress."""
         self._room = asyncio.Event()
@@ -123,7 +123,7 @@ class Scheduler:
         if method == "lifeline":
             return pack(await self._lives_on(unpack(payload, Lifeline).run))
         facts = {"name": self._name, "pid": os.getpid(), "view_index": self._view.index}
-        return pack({**facts, "evaluations": self._done, "plans": self._plans, "refused_plans": self._refused})
+        return pack({**facts, "evaluations": self._done, "refused_plans": self._refused})
 
     async def _lives_on(self, run: str) -> bool:
         """Whether `run` is the current run and is still alive after the liveness interval."""
@@ -288,7 +288,6 @@ class Scheduler:
         request = SubmitPlans(proposals=tuple(map(_in_columns, proposals)))
         answer = await self._servers.call("plan.submit", pack(request), timeout=PLAN_SECONDS)
         answers = unpack(answer, tuple[PlanAnswer, ...])
-        self._plans += len(answers)
         self._refused += sum(bool(one.refusal or (one.result and one.result.refresh_index)) for one in answers)
         return answers
 

@@ -165,7 +165,7 @@ async def test_the_broker_actor(probe: Probe) -> None:
     await probe.sees({"orch.broker.actor_up": 1})
 
 
-@moves("nomad.plan.{queue_depth,evaluate,apply,submit,node_rejected}")
+@moves("nomad.plan.{queue_depth,evaluate,apply,submit,node_rejected}", "orch.plan.conflicts")
 async def test_the_plan_applier(probe: Probe) -> None:
     """Plans queue up behind an uncommitted write that makes their node ineligible, and are then rejected."""
     server, node_id = probe.cluster.server, await probe.node("n1")
@@ -178,6 +178,7 @@ async def test_the_plan_applier(probe: Probe) -> None:
         await probe.sees({"nomad.plan.queue_depth": positive})
     await written
     await probe.sees({"nomad.plan.{node_rejected,evaluate,submit}": positive, "nomad.plan.queue_depth": 0})
+    await probe.sees({"orch.plan.conflicts": positive})
     await probe.call("PUT", f"/v1/node/{node_id}/eligibility", {"NodeID": node_id, "Eligibility": "eligible"})
     await probe.sees({"nomad.plan.apply": positive})
 

@@ -72,6 +72,7 @@ class PlanApplier:
         self._last_write: asyncio.Future[Applied] | None = None
         self._serial = 0
         replica.telemetry.count("nomad.nomad.plan.node_rejected", 0)
+        replica.telemetry.count("nomad.orch.plan.conflicts", 0)
         self._work = asyncio.Event()
         self._room = asyncio.Event()
         self._news = asyncio.Event()
@@ -168,6 +169,8 @@ class PlanApplier:
             result = verify_plan(snapshot, plan, ahead=self._ahead, loads=self._loads)
             telemetry.since("nomad.nomad.plan.evaluate", began)
             telemetry.count("nomad.nomad.plan.node_rejected", len(result.rejected_nodes))
+            if result.rejected_nodes:
+                telemetry.count("nomad.orch.plan.conflicts")
             if not self._quotas.admits(plan.namespace, result, snapshot):
                 self._reject_for_quota(answer, snapshot.index)
                 return

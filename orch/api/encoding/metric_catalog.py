@@ -39,6 +39,7 @@ SERVER: Final = {
     "nomad.nomad.plan.apply": "ms to commit and apply an accepted plan",
     "nomad.nomad.plan.submit": "ms from receiving a plan to its result, including the plan queue",
     "nomad.nomad.plan.node_rejected": "nodes for which the plan applier rejected a plan",
+    "nomad.orch.plan.conflicts": "plans that the plan applier rejected on at least one node",
 }
 LEADER: Final = {
     "nomad.nomad.autopilot.healthy": "1 if all servers are healthy",
