@@ -11,11 +11,13 @@ from base64 import urlsafe_b64decode
 from pathlib import Path
 from typing import Any
 
+import aiohttp
 import pytest
 
 from orch.client.sync_client import Client
-from orch.model.codec import pack
+from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, Conflict, OrchError
+from orch.model.security import StoredVariable
 from tests.support.cluster import local_cluster, until
 
 
@@ -48,6 +50,31 @@ def test_variables_outlive_the_key_that_sealed_them(client: Client) -> None:
     client.put("/v1/operator/keyring/rotate", full=True)
     client.delete(f"/v1/operator/keyring/key/{first['KeyID']}")
     assert client.get("/v1/var/key/one").data["Items"] == {"a": "b"}
+
+
+async def test_a_full_rotation_leaves_no_variable_with_an_old_key(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, http=True) as cluster:
+        client, server = Client(cluster.address), cluster.server
+        for number in range(3):
+            await asyncio.to_thread(client.put, f"/v1/var/v{number}", {"Items": {"n": str(number)}})
+        locked = await asyncio.to_thread(client.put, "/v1/var/v1?lock-acquire", {"Items": {"n": "1"}, "Lock": {}})
+        ask, releases = server.ask, [{"Lock": locked.data["Lock"]}]
+
+        async def release_first(operation: str, arguments: Any, **more: Any) -> Any:
+            """A released lock changes the variable's index, and keeps its key."""
+            if arguments.get("Op") == "cas" and unpack(arguments["Var"], StoredVariable).lock and releases:
+                await asyncio.to_thread(client.put, "/v1/var/v1?lock-release", releases.pop())
+            return await ask(operation, arguments, **more)
+
+        server.ask = release_first
+        async with aiohttp.ClientSession(headers={"Idempotency-Key": "same"}) as session:
+            for _ in range(2):
+                async with session.put(f"{cluster.address}/v1/operator/keyring/rotate?full=true") as response:
+                    key_id = (await response.json())["Key"]["KeyID"]
+                state = server.state()
+                stored = [(one.key_id, server.secrets.items(one, state)["n"]) for one in state.variables()]
+                assert sorted(stored) == [(key_id, "0"), (key_id, "1"), (key_id, "2")]
+        assert not releases
 
 
 async def test_a_task_gets_its_token_and_the_state_holds_no_secret_in_plain_text(tmp_path: Path) -> None:

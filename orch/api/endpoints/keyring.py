@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Set
 from contextlib import suppress
 from typing import Any, Final
 
@@ -18,7 +20,7 @@ from orch.client import objects
 from orch.model.codec import pack
 from orch.model.errors import Conflict, NotFound
 from orch.model.record import Record
-from orch.model.security import RootKey
+from orch.model.security import RootKey, StoredVariable
 from orch.model.values import DEFAULT_NODE_POOL, MINUTE
 from orch.state.snapshot import Snapshot
 
@@ -26,6 +28,8 @@ AUDIENCE: Final = "nomadproject.io"
 """The audience of node identities."""
 INTRODUCED: Final = 5 * MINUTE
 """How long a node introduction token is valid."""
+CONCURRENT_WRITES: Final = 64
+"""Variables that a full rotation writes at once, so that they share an fsync."""
 
 
 @read("/v1/operator/keyring/keys", gives=list[objects.RootKeyMeta])
@@ -44,19 +48,28 @@ async def rotate(server: Server, query: Query) -> Any:
     key = await server.secrets.make_key(server.replica)
     index = server.state().table_index("root_keys")
     if query.flag("full"):
-        await _seal_anew(server, key)
+        await _re_encrypt(server, key, {one.key_id for one in server.state().root_keys()} - {key.key_id})
     return {"Key": {**_shown_key(key), "CreateIndex": 0, "ModifyIndex": 0}, "Index": index}
 
 
-async def _seal_anew(server: Server, key: RootKey) -> None:
-    for variable in tuple(server.state().variables()):
-        if variable.key_id == key.key_id:
-            continue
+async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
+    """Re-encrypt with `key` until no variable uses one of the `older` keys."""
+
+    async def write(variable: StoredVariable) -> None:
         items = server.secrets.items(variable, server.state())
         sealed = server.secrets.seal(key, variable.namespace, variable.path, items)
         renewed = replace(variable, data=sealed.data, key_id=key.key_id)
-        with suppress(Conflict):  # changed in between: it has the new key already
-            await ask(server, "variable.apply", {"Op": "cas", "Var": pack(renewed)})
+        with suppress(Conflict):  # changed in between: the next pass reads the variable again
+            # Not under the request's idempotency key: a repeated request has a new root key to write.
+            await server.ask("variable.apply", {"Op": "cas", "Var": pack(renewed)})
+
+    while True:
+        await server.replica.read_barrier()
+        stale = [variable for variable in server.state().variables() if variable.key_id in older]
+        if not stale:
+            return
+        for start in range(0, len(stale), CONCURRENT_WRITES):
+            await asyncio.gather(*map(write, stale[start : start + CONCURRENT_WRITES]))
 
 
 @call("/v1/operator/keyring/key/{key_id}", methods=("DELETE",), gives=None)
