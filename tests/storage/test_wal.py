@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from orch.model.errors import DiskFull, StorageError
+from orch.platform import disk
 from orch.raft.messages import Entry, HardState, SnapshotMeta
 from orch.storage.segments import MAGIC, SPARE, segment_path
 from orch.storage.wal import WriteAheadLog
@@ -197,7 +198,7 @@ def test_failed_sync_is_final(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     with open_log(tmp_path) as log:
         log.append(None, entries(1, 1))
         with monkeypatch.context() as patch:
-            patch.setattr(os, "fdatasync", _fail_once)
+            patch.setattr(disk, "sync_data", _fail_once)
             with pytest.raises(StorageError, match="disk sync failed"):
                 log.sync()
         with pytest.raises(StorageError, match="disk sync failed"):
@@ -217,7 +218,7 @@ def test_full_disk_is_seen_one_segment_ahead_and_can_be_mended(tmp_path: Path, m
     with open_log(tmp_path) as log:
         (tmp_path / SPARE).unlink()
         with monkeypatch.context() as patch:
-            patch.setattr(os, "posix_fallocate", no_space)
+            patch.setattr(disk, "preallocate", no_space)
             assert not log.has_space()
             log.append(None, entries(1, 20, size=500))
             log.sync()
@@ -231,17 +232,17 @@ def test_full_disk_is_seen_one_segment_ahead_and_can_be_mended(tmp_path: Path, m
 
 
 def test_a_disk_with_little_room_takes_smaller_segments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    allocate, room = os.posix_fallocate, 0
+    allocate, room = disk.preallocate, 0
 
-    def allocate_little(file: int, offset: int, size: int) -> None:
+    def allocate_little(file: int, size: int) -> None:
         if size > room:
             raise OSError(28, "No space left on device")
-        allocate(file, offset, size)
+        allocate(file, size)
 
     with open_log(tmp_path) as log:
         usual = (tmp_path / SPARE).stat().st_size
         (tmp_path / SPARE).unlink()
-        monkeypatch.setattr(os, "posix_fallocate", allocate_little)
+        monkeypatch.setattr(disk, "preallocate", allocate_little)
         room = usual // 4 - 1
         assert not log.has_space()
         room = usual // 4
