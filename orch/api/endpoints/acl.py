@@ -16,6 +16,7 @@ from orch.api.encoding.acl_json import one_time_json, policy_json, policy_stub, 
 from orch.api.encoding.bodies import Duration
 from orch.api.encoding.wire import ZERO_TIME, full
 from orch.api.encoding.write_response import written
+from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import Order, page
 from orch.api.server.query import Query, Refused
 from orch.api.server.routes import PAGED, Answer, Found, ask, call, read
@@ -24,6 +25,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest
 from orch.model.record import Record
 from orch.model.security import ACLPolicy, ACLRole, ACLToken
+from orch.requests.preconditions import POLICY, ROLE, TOKEN
 from orch.state.prefixes import ID_LENGTH
 from orch.state.snapshot import Snapshot
 
@@ -126,13 +128,20 @@ def one_token(state: Snapshot, query: Query) -> Found:
     return one_of(token, "ACL token not found", state.table_index("acl_token"), token_json)
 
 
-@call("/v1/acl/token", "/v1/acl/token/{accessor_id}", gives=objects.ACLToken, takes=TokenRequest)
+@call(
+    "/v1/acl/token",
+    "/v1/acl/token/{accessor_id}",
+    gives=objects.ACLToken,
+    takes=TokenRequest,
+    params=if_match_param(TOKEN),
+)
 async def upsert_token(server: Server, query: Query) -> Any:
     """Create or update a token."""
     request = query.read(TokenRequest)
     check_path(query, "accessor_id", request.accessor_id, "token accessor")
     token = ACLToken(**{**asdict(request), "expiration_time": _moment(request.expiration_time)})
-    return stored(await ask(server, "acl.token.upsert", {"Token": pack(token)}), "Token", ACLToken, token_json)
+    arguments = {"Token": pack(token), **if_match(query, TOKEN, token.accessor_id)}
+    return stored(await ask(server, "acl.token.upsert", arguments), "Token", ACLToken, token_json)
 
 
 def _moment(text: str) -> int:
@@ -146,10 +155,12 @@ def _moment(text: str) -> int:
     return int(moment.timestamp()) * 1_000_000_000
 
 
-@call("/v1/acl/token/{accessor_id}", methods=("DELETE",), gives=None)
+@call("/v1/acl/token/{accessor_id}", methods=("DELETE",), gives=None, params=if_match_param(TOKEN))
 async def delete_token(server: Server, query: Query) -> Any:
     """Delete a token, which revokes it at once."""
-    return written(await ask(server, "acl.token.delete", {"AccessorID": query.path["accessor_id"]}))
+    accessor_id = query.path["accessor_id"]
+    arguments = {"AccessorID": accessor_id, **if_match(query, TOKEN, accessor_id)}
+    return written(await ask(server, "acl.token.delete", arguments))
 
 
 class ExchangeRequest(Record):
@@ -219,19 +230,21 @@ def one_policy(state: Snapshot, query: Query) -> Found:
     return one_of(found, "ACL policy not found", state.table_index("acl_policy"), policy_json)
 
 
-@call("/v1/acl/policy/{name}", gives=None, takes=PolicyRequest)
+@call("/v1/acl/policy/{name}", gives=None, takes=PolicyRequest, params=if_match_param(POLICY))
 async def upsert_policy(server: Server, query: Query) -> Any:
     """Create or update a policy."""
     request = query.read(PolicyRequest)
     check_path(query, "name", request.name, "policy name")
     policy = ACLPolicy(**asdict(request))
-    return written(await ask(server, "acl.policy.upsert", {"Policy": pack(policy)}))
+    arguments = {"Policy": pack(policy), **if_match(query, POLICY, policy.name)}
+    return written(await ask(server, "acl.policy.upsert", arguments))
 
 
-@call("/v1/acl/policy/{name}", methods=("DELETE",), gives=None)
+@call("/v1/acl/policy/{name}", methods=("DELETE",), gives=None, params=if_match_param(POLICY))
 async def delete_policy(server: Server, query: Query) -> Any:
     """Delete a policy."""
-    return written(await ask(server, "acl.policy.delete", {"Name": query.path["name"]}))
+    name = query.path["name"]
+    return written(await ask(server, "acl.policy.delete", {"Name": name, **if_match(query, POLICY, name)}))
 
 
 # --- roles -----------------------------------------------------------------------------------------------------------
@@ -268,16 +281,18 @@ def one_role(state: Snapshot, query: Query) -> Found:
     return one_of(found, "ACL role not found", state.table_index("acl_roles"), full)
 
 
-@call("/v1/acl/role", "/v1/acl/role/{id}", gives=objects.ACLRole, takes=RoleRequest)
+@call("/v1/acl/role", "/v1/acl/role/{id}", gives=objects.ACLRole, takes=RoleRequest, params=if_match_param(ROLE))
 async def upsert_role(server: Server, query: Query) -> Any:
     """Create or update a role."""
     request = query.read(RoleRequest)
     check_path(query, "id", request.id, "role ID")
     role = ACLRole(**asdict(request))
-    return stored(await ask(server, "acl.role.upsert", {"Role": pack(role)}), "Role", ACLRole, full)
+    arguments = {"Role": pack(role), **if_match(query, ROLE, role.id)}
+    return stored(await ask(server, "acl.role.upsert", arguments), "Role", ACLRole, full)
 
 
-@call("/v1/acl/role/{id}", methods=("DELETE",), gives=None)
+@call("/v1/acl/role/{id}", methods=("DELETE",), gives=None, params=if_match_param(ROLE))
 async def delete_role(server: Server, query: Query) -> Any:
     """Delete a role; tokens that hold it lose its policies."""
-    return written(await ask(server, "acl.role.delete", {"ID": query.path["id"]}))
+    role_id = query.path["id"]
+    return written(await ask(server, "acl.role.delete", {"ID": role_id, **if_match(query, ROLE, role_id)}))

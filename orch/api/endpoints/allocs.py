@@ -9,11 +9,13 @@ from orch.actors.server import Server
 from orch.api.encoding.full_alloc import alloc_json
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
+from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import BY_AGE, page
 from orch.api.server.query import Query, Refused
 from orch.api.server.routes import ANY_METHOD, PAGED, Answer, Found, ask, call, read
 from orch.client import objects
 from orch.model.alloc import Allocation
+from orch.requests.preconditions import ALLOCATION
 from orch.state.prefixes import ID_LENGTH, find_by_prefix
 from orch.state.snapshot import Snapshot
 
@@ -71,7 +73,7 @@ def services(state: Snapshot, query: Query) -> Found:
 @call(
     "/v1/allocation/{alloc_id}/stop",
     gives=objects.AllocStopResponse,
-    params={"no_shutdown_delay": bool, "reschedule": bool},
+    params={"no_shutdown_delay": bool, "reschedule": bool, **if_match_param(ALLOCATION)},
 )
 async def stop(server: Server, query: Query) -> Any:
     """Stop an allocation; its job decides what takes its place."""
@@ -80,6 +82,7 @@ async def stop(server: Server, query: Query) -> Any:
         "AllocID": alloc_id,
         "NoShutdownDelay": query.flag("no_shutdown_delay"),
         "Reschedule": query.flag("reschedule"),
+        **if_match(query, ALLOCATION, alloc_id),
     }
     check_id(alloc_id, "alloc lookup failed: ")
     if server.state().alloc(alloc_id) is None:

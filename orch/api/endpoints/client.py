@@ -15,12 +15,14 @@ from orch.api.encoding.bodies import kind_of
 from orch.api.encoding.numbers import go_bool, go_int
 from orch.api.encoding.responses import TEXT, json_answer, text_answer
 from orch.api.endpoints.keyring import AUDIENCE
+from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import Sender, ask_alloc, ask_host, chosen_node, node_of_alloc, opened, parts_of, relay
 from orch.api.server.query import Query, Refused
 from orch.api.server.routes import ANY_METHOD, Answer, call, raw
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.record import Record
+from orch.requests.preconditions import ALLOCATION
 
 NO_SCRIPTS: Final = {"Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; sandbox"}
 """A task's files must never execute in an operator's browser."""
@@ -177,11 +179,17 @@ NO_SCHEDULES: Final = "orch does not support task schedules"
 DONE: Final = {"Index": 0}
 
 
-@call("/v1/client/allocation/{alloc_id}/restart", gives=dict[str, Any], takes=RestartRequest)
+@call(
+    "/v1/client/allocation/{alloc_id}/restart",
+    gives=dict[str, Any],
+    takes=RestartRequest,
+    params=if_match_param(ALLOCATION),
+)
 async def restart(server: Server, query: Query) -> Any:
     """Restart tasks where they are."""
     wanted = query.read(RestartRequest, optional=True)
     alloc_id = query.path["alloc_id"]
+    await check_first(server, query, ALLOCATION, alloc_id)
     alloc = server.state().alloc(alloc_id)
     if alloc is not None and alloc.is_terminal:  # its node may have garbage-collected it
         raise Refused("restart of an alloc that should not run")
@@ -189,12 +197,18 @@ async def restart(server: Server, query: Query) -> Any:
     return Answer(DONE, indexed=False)
 
 
-@call("/v1/client/allocation/{alloc_id}/signal", gives=dict[str, Any], takes=SignalRequest)
+@call(
+    "/v1/client/allocation/{alloc_id}/signal",
+    gives=dict[str, Any],
+    takes=SignalRequest,
+    params=if_match_param(ALLOCATION),
+)
 async def signal(server: Server, query: Query) -> Any:
     """Send a signal to tasks."""
     if query.body is None:
         raise BadRequest("Failed to decode body: Request body is empty")
     wanted = query.read(SignalRequest)
+    await check_first(server, query, ALLOCATION, query.path["alloc_id"])
     await ask_alloc(server, query.path["alloc_id"], "host.signal", task=wanted.task, signal=wanted.signal or "SIGINT")
     return Answer(DONE, indexed=False)
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
+from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import BY_ID, page
 from orch.api.server.query import FALSE, TRUE, Query, Refused
@@ -28,6 +29,7 @@ from orch.requests.csi import (
     updated_volume,
     with_known_secrets,
 )
+from orch.requests.preconditions import CSI_VOLUME
 from orch.state.snapshot import Snapshot
 from orch.watch.volumes import claims_of, has_ended
 
@@ -264,14 +266,19 @@ async def create_csi(server: Server, query: Query) -> Any:
     return await _keep(server, query, made)
 
 
-@call("/v1/volume/csi/{volume_id}", methods=("DELETE",), gives=dict[str, Any], params={"force": bool})
+@call(
+    "/v1/volume/csi/{volume_id}",
+    methods=("DELETE",),
+    gives=dict[str, Any],
+    params={"force": bool, **if_match_param(CSI_VOLUME)},
+)
 async def deregister_csi(server: Server, query: Query) -> Any:
     """Deregister a volume; the storage provider keeps the data."""
     if query.text("force") not in {"", *TRUE, *FALSE}:
         raise BadRequest("invalid force value")
     volume = _known(server.state(), query)
     about = {"Namespace": volume.namespace, "ID": volume.id, "Force": query.is_set("force")}
-    return await ask(server, "csi.deregister", about)
+    return await ask(server, "csi.deregister", about | if_match(query, CSI_VOLUME, volume.id, volume.namespace))
 
 
 @call("/v1/volume/csi/{volume_id}/delete", methods=("DELETE",), gives=dict[str, Any])

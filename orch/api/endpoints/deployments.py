@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -10,14 +10,18 @@ from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
 from orch.api.endpoints.allocs import check_id
+from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import BY_AGE, every, page
 from orch.api.server.query import Query, Refused
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
 from orch.model.record import Record
+from orch.requests.preconditions import DEPLOYMENT
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
+
+IF_MATCH: Final = if_match_param(DEPLOYMENT)
 
 
 @read("/v1/deployments", gives=list[objects.Deployment], params={"prefix": str, **PAGED})
@@ -80,27 +84,48 @@ def _requested(query: Query) -> DeploymentRequest:
     return request
 
 
-@call("/v1/deployment/promote/{deployment_id}", gives=objects.DeploymentUpdateResponse, takes=DeploymentRequest)
+def _checked(query: Query) -> dict[str, Any]:
+    """The deployment of the path and the request's precondition, as arguments of an operation."""
+    deployment_id = query.path["deployment_id"]
+    return {"DeploymentID": deployment_id, **if_match(query, DEPLOYMENT, deployment_id)}
+
+
+@call(
+    "/v1/deployment/promote/{deployment_id}",
+    gives=objects.DeploymentUpdateResponse,
+    takes=DeploymentRequest,
+    params=IF_MATCH,
+)
 async def promote(server: Server, query: Query) -> Any:
     """Promote the canaries of some or all groups."""
     request = _requested(query)
-    arguments = {"DeploymentID": request.deployment_id, "All": request.all, "Groups": request.groups}
+    arguments = {**_checked(query), "All": request.all, "Groups": request.groups}
     return await ask(server, "deployment.promote", arguments)
 
 
-@call("/v1/deployment/pause/{deployment_id}", gives=objects.DeploymentUpdateResponse, takes=DeploymentRequest)
+@call(
+    "/v1/deployment/pause/{deployment_id}",
+    gives=objects.DeploymentUpdateResponse,
+    takes=DeploymentRequest,
+    params=IF_MATCH,
+)
 async def pause(server: Server, query: Query) -> Any:
     """Pause or resume a deployment."""
     request = _requested(query)
-    return await ask(server, "deployment.pause", {"DeploymentID": request.deployment_id, "Pause": request.pause})
+    return await ask(server, "deployment.pause", {**_checked(query), "Pause": request.pause})
 
 
-@call("/v1/deployment/fail/{deployment_id}", gives=objects.DeploymentUpdateResponse, takes=DeploymentRequest)
+@call(
+    "/v1/deployment/fail/{deployment_id}",
+    gives=objects.DeploymentUpdateResponse,
+    takes=DeploymentRequest,
+    params=IF_MATCH,
+)
 async def fail(server: Server, query: Query) -> Any:
     """Fail a deployment. The body is ignored."""
     if not query.path["deployment_id"]:
         raise Refused("missing deployment ID")
-    return await ask(server, "deployment.fail", {"DeploymentID": query.path["deployment_id"]})
+    return await ask(server, "deployment.fail", _checked(query))
 
 
 @call("/v1/deployment/unblock/{deployment_id}", gives=objects.DeploymentUpdateResponse, takes=DeploymentRequest)

@@ -14,6 +14,7 @@ from orch.actors.server import Server
 from orch.api.encoding.bodies import Blob, Unsigned
 from orch.api.encoding.wire import full
 from orch.api.endpoints import multiregion
+from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.query import Query, Refused
 from orch.api.server.routes import Answer, ask, call
 from orch.client import objects
@@ -22,12 +23,14 @@ from orch.model.multiregion import StopOptions
 from orch.model.record import Record
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
 from orch.requests.multiregion.documents import spanning
+from orch.requests.preconditions import JOB
 from orch.requests.type_errors import first_misfit
 
 T = TypeVar("T")
 
 MAX_TASKS: Final = 5_000
 """The limit on task blocks in a job, whatever their counts: validating a task takes half a millisecond."""
+IF_MATCH: Final = if_match_param(JOB)
 
 
 class JobSubmission(Record):
@@ -153,12 +156,17 @@ async def off_loop(query: Query, work: Callable[[], T]) -> T:
 def check_priority(priority: int) -> None:
     """Raises: BadRequest for an evaluation priority out of range."""
     if not 0 <= priority <= 100:
-        raise BadRequest("Eval priority must be between 1 and 100 inclusively")
+        raise BadRequest("the evaluation's priority must be from 1 to 100")
 
 
 def job_of(query: Query) -> dict[str, Any]:
     """The job of the path and the caller, as arguments of an operation."""
     return {"Namespace": query.namespace, "JobID": query.path["job_id"], **_caller(query)}
+
+
+def checked_job(query: Query) -> dict[str, Any]:
+    """`job_of`, with the request's precondition."""
+    return {**job_of(query), **if_match(query, JOB, query.path["job_id"], query.namespace)}
 
 
 def _caller(query: Query) -> dict[str, Any]:
@@ -169,7 +177,7 @@ def _caller(query: Query) -> dict[str, Any]:
     "/v1/job/{job_id:.*}",
     methods=("DELETE",),
     gives=objects.JobDeregisterResponse,
-    params={"eval_priority": int, "purge": bool, "no_shutdown_delay": bool, "global": bool},
+    params={"eval_priority": int, "purge": bool, "no_shutdown_delay": bool, "global": bool, **IF_MATCH},
 )
 async def deregister(server: Server, query: Query) -> Any:
     """Stop a job, or purge it. `global` stops a multi-region job in all of its regions."""
@@ -182,10 +190,12 @@ async def deregister(server: Server, query: Query) -> Any:
         eval_priority=priority,
     )
     key = query.namespace, query.path["job_id"]
-    if (reply := await multiregion.stop(server, key, options, is_global=is_global)) is not None:
+    arguments = {**checked_job(query), **full(options)}
+    is_checked = "if_match" in query.values
+    if (reply := await multiregion.stop(server, key, options, is_global=is_global, is_checked=is_checked)) is not None:
         return reply
     warning = multiregion.local_stop_warning(server, key)
-    return await ask(server, "job.deregister", {**job_of(query), **full(options)}) | warning
+    return await ask(server, "job.deregister", arguments) | warning
 
 
 class JobEvaluateOptions(Record):
@@ -237,7 +247,7 @@ class JobDispatchRequest(Record):
     "/v1/job/{job_id:.*}/dispatch",
     gives=objects.JobDispatchResponse,
     takes=JobDispatchRequest,
-    params={"idempotency_token": str},
+    params={"idempotency_token": str, **IF_MATCH},
 )
 async def dispatch(server: Server, query: Query) -> Any:
     """Launch a parameterized job."""
@@ -251,25 +261,25 @@ async def dispatch(server: Server, query: Query) -> Any:
         "Priority": request.priority,
         "IdempotencyToken": query.text("idempotency_token"),
     }
-    return await ask(server, "job.dispatch", {**job_of(query), **arguments})
+    return await ask(server, "job.dispatch", {**checked_job(query), **arguments})
 
 
 @call(
     "/v1/job/{job_id:.*}/dispatch/payload",
     is_json=False,
     gives=objects.JobDispatchResponse,
-    params={"idempotency_token": str},
+    params={"idempotency_token": str, **IF_MATCH},
 )
 async def dispatch_payload(server: Server, query: Query) -> Any:
     """Launch a parameterized job; the body is its payload."""
     arguments = {"Payload": query.body or b"", "IdempotencyToken": query.text("idempotency_token")}
-    return await ask(server, "job.dispatch", {**job_of(query), **arguments})
+    return await ask(server, "job.dispatch", {**checked_job(query), **arguments})
 
 
-@call("/v1/job/{job_id:.*}/periodic/force", gives=objects.JobRegisterResponse)
+@call("/v1/job/{job_id:.*}/periodic/force", gives=objects.JobRegisterResponse, params=IF_MATCH)
 async def force(server: Server, query: Query) -> Any:
     """Launch a periodic job now."""
-    return await ask(server, "job.force", job_of(query))
+    return await ask(server, "job.force", checked_job(query))
 
 
 class JobRevertRequest(Record):
@@ -280,7 +290,7 @@ class JobRevertRequest(Record):
     enforce_prior_version: Unsigned | None = None
 
 
-@call("/v1/job/{job_id:.*}/revert", gives=objects.JobRegisterResponse, takes=JobRevertRequest)
+@call("/v1/job/{job_id:.*}/revert", gives=objects.JobRegisterResponse, takes=JobRevertRequest, params=IF_MATCH)
 async def revert(server: Server, query: Query) -> Any:
     """Register an older version again."""
     request = query.read(JobRevertRequest)
@@ -290,7 +300,7 @@ async def revert(server: Server, query: Query) -> Any:
         old = server.state().job_version(query.namespace, request.job_id, request.job_version)
         query.demand(old is None or may_submit(query.holder.rights, query.namespace, old.to_json(), "revert-job"))
     versions = {"JobVersion": request.job_version, "EnforcePriorVersion": request.enforce_prior_version}
-    reply = await ask(server, "job.revert", {**job_of(query), **versions})
+    reply = await ask(server, "job.revert", {**checked_job(query), **versions})
     return Answer(reply, headers={"X-Nomad-KnownLeader": "false", "X-Nomad-LastContact": "0"})
 
 
@@ -349,20 +359,21 @@ class ScalingRequest(Record):
     job_modify_index: Unsigned = 0
 
 
-@call("/v1/job/{job_id:.*}/scale", gives=objects.JobRegisterResponse, takes=ScalingRequest)
+@call("/v1/job/{job_id:.*}/scale", gives=objects.JobRegisterResponse, takes=ScalingRequest, params=IF_MATCH)
 async def scale(server: Server, query: Query) -> Any:
     """Set the count of a task group."""
     request = query.read(ScalingRequest)
     if not request.target.get("Group"):
-        raise BadRequest("missing task group name for scaling action")
+        raise BadRequest("the scaling request has no Target.Group")
     if request.target.get("Job", query.path["job_id"]) != query.path["job_id"]:
-        raise BadRequest("job ID in payload did not match URL")
+        raise BadRequest("Target.Job names another job than the path")
     if request.error and request.count is not None:
-        raise BadRequest("scaling action should not contain count if error is true")
+        raise BadRequest("a scaling request cannot have both Count and Error")
     if request.count is not None and request.count < 0:
-        raise BadRequest("scaling action count can't be negative")
+        raise BadRequest("Count must not be negative")
+    arguments = {**checked_job(query), **full(request), "Group": request.target["Group"]}
     try:
-        return await ask(server, "job.scale", {**job_of(query), **full(request), "Group": request.target["Group"]})
+        return await ask(server, "job.scale", arguments)
     except Refused as error:
         if isinstance(error.__cause__, NotFound):
             raise error.__cause__ from None

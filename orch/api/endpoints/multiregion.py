@@ -146,16 +146,24 @@ def check_not_away(state: Snapshot, namespace: str, job_id: str) -> None:
         raise Refused(f'an overflow job has the ID "{job_id}"; stop it first. {status.overflow_description(record)}')
 
 
-async def stop(server: Server, key: tuple[str, str], options: StopOptions, *, is_global: bool) -> dict[str, Any] | None:
-    """Stop an overflow job wherever it is, or a multi-region job everywhere. None: the stop is for this region."""
+async def stop(
+    server: Server, key: tuple[str, str], options: StopOptions, *, is_global: bool, is_checked: bool = False
+) -> dict[str, Any] | None:
+    """Stop an overflow job wherever it is, or a multi-region job everywhere. None: the stop is for this region.
+
+    Raises: BadRequest for a check-and-set request (`is_checked`) that would stop a job in another region.
+    """
     if not server.replica.is_leader and (is_global or len(region_names(server.state(), server.multiregion.region)) > 1):
         await server.replica.read_barrier()
-    if is_global and (known := status.newest(server.state(), *key)) is not None:
-        reply = await _roll_out(server, _message(server, *key, regions=known[1], stop=options))
-    elif overflow.away(server.state(), *key) is not None:
-        reply = await _stop_overflow(server, _message(server, *key, stop=options))
-    else:
+    known = status.newest(server.state(), *key) if is_global else None
+    if known is None and overflow.away(server.state(), *key) is None:
         return None
+    if is_checked:
+        raise BadRequest(f'if_match checks only this region, and this request stops job "{key[1]}" in other regions')
+    if known is not None:
+        reply = await _roll_out(server, _message(server, *key, regions=known[1], stop=options))
+    else:
+        reply = await _stop_overflow(server, _message(server, *key, stop=options))
     return reply | {"VolumeEvalID": "", "VolumeEvalIndex": 0}
 
 

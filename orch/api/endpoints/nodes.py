@@ -18,6 +18,7 @@ from orch.api.encoding.stubs import job_stub, node_stub
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
 from orch.api.endpoints.allocs import check_id
+from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.members import members
 from orch.api.server.pagination import BY_ID, BY_NAME, Order, every, page
 from orch.api.server.query import Query, Refused
@@ -30,6 +31,7 @@ from orch.model.node import Node, NodePool, PoolSchedulerConfig
 from orch.model.record import Record
 from orch.model.values import ALL_NODE_POOLS
 from orch.requests.nodes import BUILT_IN_POOLS
+from orch.requests.preconditions import NODE
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
 
@@ -87,7 +89,7 @@ class DrainSpec(Record):
 
 
 class DrainRequest(Record):
-    """A node to empty; without `drain_spec` that is called off."""
+    """A node to drain; without `drain_spec`, its drain is cancelled."""
 
     node_id: str = ""
     drain_spec: DrainSpec | None = None
@@ -102,9 +104,11 @@ class EligibilityRequest(Record):
     eligibility: str = ""
 
 
-@call("/v1/node/{node_id}/drain", gives=objects.NodeDrainUpdateResponse, takes=DrainRequest)
+@call(
+    "/v1/node/{node_id}/drain", gives=objects.NodeDrainUpdateResponse, takes=DrainRequest, params=if_match_param(NODE)
+)
 async def drain(server: Server, query: Query) -> Any:
-    """Empty a node, or call that off."""
+    """Drain a node, or cancel its drain."""
     wanted = query.read(DrainRequest)
     spec = None if wanted.drain_spec is None else to_json(wanted.drain_spec)
     arguments = {
@@ -113,14 +117,19 @@ async def drain(server: Server, query: Query) -> Any:
         "Meta": dict(wanted.meta),
         "UpdatedBy": f"token:{query.holder.accessor or 'acls-disabled'}",
     }
-    return await ask(server, "node.drain", {"NodeID": _named(query, wanted.node_id), **arguments})
+    return await ask(server, "node.drain", {**_checked(query, wanted.node_id), **arguments})
 
 
-@call("/v1/node/{node_id}/eligibility", gives=objects.NodeEligibilityUpdateResponse, takes=EligibilityRequest)
+@call(
+    "/v1/node/{node_id}/eligibility",
+    gives=objects.NodeEligibilityUpdateResponse,
+    takes=EligibilityRequest,
+    params=if_match_param(NODE),
+)
 async def eligibility(server: Server, query: Query) -> Any:
     """Set whether a node may receive new allocations."""
     wanted = query.read(EligibilityRequest)
-    arguments = {"NodeID": _named(query, wanted.node_id), "Eligibility": wanted.eligibility}
+    arguments = {**_checked(query, wanted.node_id), "Eligibility": wanted.eligibility}
     return await ask(server, "node.eligibility", arguments)
 
 
@@ -154,11 +163,11 @@ async def purge(server: Server, query: Query) -> Any:
     return await ask(server, "node.purge", {"NodeID": query.path["node_id"]})
 
 
-def _named(query: Query, node_id: str) -> str:
-    """The node of the path, which the body may name again. Raises: BadRequest when it names another."""
+def _checked(query: Query, node_id: str) -> dict[str, Any]:
+    """The node of the path and the request's precondition. Raises: BadRequest if the body names another node."""
     if node_id not in ("", query.path["node_id"]):
         raise BadRequest("Node ID does not match request path")
-    return query.path["node_id"]
+    return {"NodeID": query.path["node_id"], **if_match(query, NODE, query.path["node_id"])}
 
 
 # --- pools -----------------------------------------------------------------------------------------------------------

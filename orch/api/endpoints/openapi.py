@@ -34,7 +34,7 @@ ERRORS: Final[Mapping[str, str]] = {
     "429": "The servers are unhealthy, or the client has too many connections",
     "500": "The cluster rejected the request or is unavailable",
 }
-CONFLICT: Final = "Check-and-set conflict; the body describes the current object"
+CONFLICT: Final = "Check-and-set conflict (`cas` or `if_match`): nothing was changed, and the body says why"
 _PART: Final = re.compile(r"\{(\w+)(?::[^{}]+)?\}")
 _REF: Final = "#/components/schemas/{name}"
 _SPEC: Final = "JobSpec"
@@ -104,7 +104,7 @@ def _success(route: Route, schema_of: Mapping[Any, Json]) -> Json:
         return {"description": "Done"}
     is_json = route.gives is not bytes
     content = {"application/json": {"schema": schema_of[route.gives]}} if is_json else {"*/*": {}}
-    answer: Json = {"description": "The answer", "content": content}
+    answer: Json = {"description": "The response", "content": content}
     if route.kind == "read":
         answer["headers"] = {"X-Nomad-Index": {"schema": {"type": "integer"}}}
     return answer

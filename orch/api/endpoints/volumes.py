@@ -11,6 +11,7 @@ from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
 from orch.api.endpoints.csi import list_csi_volumes
+from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import Order, page
 from orch.api.server.query import Query, Refused
@@ -20,6 +21,7 @@ from orch.model.codec import to_json
 from orch.model.errors import OrchError, UserError
 from orch.model.record import Record
 from orch.model.volume import HostVolume
+from orch.requests.preconditions import HOST_VOLUME
 from orch.requests.volumes import check_volume, place_volume, volume_users
 from orch.state.snapshot import Snapshot
 
@@ -182,7 +184,7 @@ async def register(server: Server, query: Query) -> Any:
     "/v1/volume/host/{volume_id}/delete",
     methods=("DELETE",),
     gives=dict[str, Any],
-    params={"force": bool},
+    params={"force": bool, **if_match_param(HOST_VOLUME)},
 )
 async def delete(server: Server, query: Query) -> Any:
     """Delete a volume and its data; with `force`, even if its host does not respond."""
@@ -192,6 +194,7 @@ async def delete(server: Server, query: Query) -> Any:
         raise Refused(f"no such volume: {volume_id}")
     if users := volume_users(state, volume):
         raise Refused(f"volume {volume_id} in use by allocations: [{' '.join(users)}]")
+    await check_first(server, query, HOST_VOLUME, volume_id, volume.namespace)
     try:
         await ask_host(server, volume.node_id, "host.delete_volume", volume_id=volume_id)
     except OrchError:

@@ -29,7 +29,7 @@ from aiohttp import web
 from orch.actors.server import Server
 from orch.api.server.idempotency import name_of
 from orch.api.server.query import Query, Refused
-from orch.model.errors import BadRequest, Forbidden, UserError
+from orch.model.errors import BadRequest, Forbidden, PreconditionFailed, UserError
 from orch.model.record import Record
 from orch.state.snapshot import Snapshot
 
@@ -151,11 +151,11 @@ def raw(method: str, *paths: str, gives: Any = Untold, params: Params = MappingP
 async def ask(server: Server, operation: str, arguments: Mapping[str, Any]) -> Any:
     """Have the leader execute an operation of `requests/`.
 
-    Raises: BadRequest and Forbidden unchanged; any other rejection has status 500, as in Nomad.
+    Raises: BadRequest, Forbidden and PreconditionFailed unchanged; any other rejection has status 500, as in Nomad.
     """
     try:
         return await server.ask(operation, arguments, request_id=name_of(operation))
-    except (BadRequest, Forbidden):
+    except (BadRequest, Forbidden, PreconditionFailed):
         raise
     except UserError as error:
         raise Refused(str(error)) from error

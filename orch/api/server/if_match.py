@@ -1,0 +1,38 @@
+"""The `if_match` parameter, which makes a write a check-and-set. Nomad has no such parameter."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from orch.actors.server import Server
+from orch.api.server.query import Query
+from orch.api.server.routes import Params, ask
+from orch.model.codec import to_json
+from orch.model.errors import BadRequest
+from orch.requests.preconditions import ABSENT, ARGUMENT, KINDS, Precondition
+
+NAME: Final = "if_match"
+
+
+def if_match_param(kind: str) -> Params:
+    """The parameter's declaration for a route that writes an object of this kind."""
+    text = f"Respond with 409 and change nothing unless the {kind} has this {KINDS[kind].field}."
+    return {NAME: Annotated[str, msgspec.Meta(min_length=1, description=text)]}
+
+
+def if_match(query: Query, kind: str, key: str, namespace: str = "") -> dict[str, Any]:
+    """The request's precondition as arguments of an operation; empty if it has none. Raises: BadRequest."""
+    if NAME not in query.values:
+        return {}
+    if not query.text(NAME):
+        field = KINDS[kind].field
+        raise BadRequest(f'{NAME} is empty: send the {field} of the {kind}, or "{ABSENT}" if it must not exist')
+    return {ARGUMENT: to_json(Precondition(kind=kind, id=key, namespace=namespace, expected=query.text(NAME)))}
+
+
+async def check_first(server: Server, query: Query, kind: str, key: str, namespace: str = "") -> None:
+    """Have the leader check the precondition of an action that a node executes. Raises: PreconditionFailed."""
+    if precondition := if_match(query, kind, key, namespace):
+        await ask(server, "precondition.check", precondition)
