@@ -1,4 +1,4 @@
-"""A periodic job's schedule: its next launch, and its validation."""
+"""A periodic job's schedule: its next launch."""
 
 from __future__ import annotations
 
@@ -41,26 +41,3 @@ def next_of(spec: str, after: int, zone: tzinfo) -> int | None:
 def expressions(periodic: PeriodicConfig) -> tuple[str, ...]:
     """The expressions of `crons`, or the one of `cron`."""
     return tuple(periodic.specs) or ((periodic.spec,) if periodic.spec else ())
-
-
-def check_periodic(periodic: PeriodicConfig) -> tuple[str, ...]:
-    """All errors in a periodic block."""
-    if not periodic.enabled:
-        return ()
-    if not periodic.spec and not periodic.specs:
-        return ("Must specify a spec",)
-    if periodic.spec and periodic.specs:
-        return ("Only cron or crons may be used",)
-    problems = []
-    try:
-        time_zone(periodic.time_zone)
-    except BadCron as error:
-        problems.append(f'Invalid time zone "{periodic.time_zone}": {error}')
-    if periodic.spec_type != "cron":
-        return (*problems, f'Unknown periodic specification type "{periodic.spec_type}"')
-    for spec in expressions(periodic):
-        try:
-            parse_cron(spec)
-        except BadCron as error:
-            problems.append(f'Invalid cron spec "{spec}": {error}')
-    return tuple(problems)

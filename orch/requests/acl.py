@@ -123,7 +123,7 @@ def _upload_problems(token: ACLToken, snapshot: Snapshot) -> Iterator[str]:
 def _update_problems(wanted: ACLToken, existing: ACLToken) -> Iterator[str]:
     """Attempts to change a field that is fixed at creation. A field that the request leaves out stays as it is."""
     if wanted.is_global and not existing.is_global:
-        yield "cannot toggle global mode"
+        yield "a local token cannot become global"
     if wanted.expiration_ttl not in (0, existing.expiration_ttl):
         yield "cannot update expiration TTL"
     if wanted.expiration_time // SECOND not in (0, existing.expiration_time // SECOND):
@@ -161,13 +161,13 @@ def _roles(token: ACLToken, snapshot: Snapshot) -> Iterator[Mapping[str, str]]:
 
 def _token_problems(token: ACLToken, context: Context, *, is_new: bool) -> Iterator[str]:
     if len(token.name) > MAX_DESCRIPTION:
-        yield "token name too long"
+        yield f"the token's name is limited to {MAX_DESCRIPTION} characters"
     if token.type not in ("client", "management"):
-        yield "token type must be client or management"
+        yield 'the token\'s type must be "client" or "management"'
     elif token.type == "client" and not (token.policies or token.roles):
-        yield "client token missing policies or roles"
+        yield "a client token needs a policy or a role"
     elif token.type == "management" and (token.policies or token.roles):
-        yield "management token cannot be associated with policies or roles"
+        yield "a management token may do everything, so it takes no policies or roles"
     if not is_new or not (token.expiration_ttl or token.expiration_time):
         return
     lasts = token.expiration_time - context.now if token.expiration_time else token.expiration_ttl
@@ -176,11 +176,11 @@ def _token_problems(token: ACLToken, context: Context, *, is_new: bool) -> Itera
         for name, usual in (("min", "1m"), ("max", "24h"))
     )
     if lasts < 0:
-        yield "expiration time cannot be before create time"
+        yield "the token would already be expired"
     if lasts < least:
-        yield f"expiration time cannot be less than {_text(least)} in the future (was {_text(lasts)})"
+        yield f"a token must last at least {_text(least)}, not {_text(lasts)}"
     if lasts > most:
-        yield f"expiration time cannot be more than {_text(most)} in the future (was {_text(lasts)})"
+        yield f"a token may last at most {_text(most)}, not {_text(lasts)}"
 
 
 def _text(duration: int) -> str:
@@ -236,20 +236,20 @@ def upsert_policy(snapshot: Snapshot, arguments: Mapping[str, Any], context: Con
 
 def _policy_problems(policy: ACLPolicy) -> Iterator[str]:
     if not NAME.fullmatch(policy.name):
-        yield f"invalid name '{policy.name}'"
+        yield f'the name "{policy.name}" must be 1 to 128 letters, digits and dashes'
     try:
         read_policy(policy.rules)
     except BadPolicy as error:
         yield f"failed to parse rules: {error}"
     if len(policy.description) > MAX_DESCRIPTION:
-        yield f"description longer than {MAX_DESCRIPTION}"
+        yield f"the description is limited to {MAX_DESCRIPTION} characters"
     job = policy.job_acl or {}
     if job.get("JobID") and not job.get("Namespace"):
-        yield "namespace must be set to set job ID"
+        yield "JobACL has a JobID, so it needs a Namespace"
     if job.get("Group") and not job.get("JobID"):
-        yield "job ID must be set to set group"
+        yield "JobACL has a Group, so it needs a JobID"
     if job.get("Task") and not job.get("Group"):
-        yield "group must be set to set task"
+        yield "JobACL has a Task, so it needs a Group"
 
 
 @operation("acl.policy.delete")

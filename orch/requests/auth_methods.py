@@ -49,9 +49,9 @@ def upsert_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
 
 def _role_problems(role: ACLRole) -> Iterator[str]:
     if not NAME.fullmatch(role.name):
-        yield f"invalid name '{role.name}'"
+        yield f'the name "{role.name}" must be 1 to 128 letters, digits and dashes'
     if len(role.description) > MAX_DESCRIPTION:
-        yield f"description longer than {MAX_DESCRIPTION}"
+        yield f"the description is limited to {MAX_DESCRIPTION} characters"
     if not role.policies:
         yield "at least one policy should be specified"
 
@@ -82,7 +82,7 @@ def upsert_method(snapshot: Snapshot, arguments: Mapping[str, Any], context: Con
 
 def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
     if not NAME.fullmatch(method.name):
-        yield f"invalid name '{method.name}'"
+        yield f'the name "{method.name}" must be 1 to 128 letters, digits and dashes'
     if method.token_locality not in ("local", "global"):
         yield f"invalid token locality '{method.token_locality}'"
     if method.type not in ("JWT", "OIDC"):
@@ -95,9 +95,7 @@ def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
     config = method.config or {}
     keys = ("OIDCDiscoveryURL", "JWKSURL", "JWTValidationPubKeys")
     if method.type == "JWT" and not any(config.get(name) for name in keys):
-        yield (
-            "invalid config: JWT auth method requires either OIDCDiscoveryURL, or JWKS URL, or JWTValidationPubKeys set"
-        )
+        yield ("a JWT auth method needs a source of keys: set OIDCDiscoveryURL, JWKSURL or JWTValidationPubKeys")
     missing = [name for name in ("OIDCDiscoveryURL", "OIDCClientID") if not config.get(name)]
     if method.type == "OIDC" and missing:
         count = "1 error" if len(missing) == 1 else f"{len(missing)} errors"
@@ -137,13 +135,13 @@ def _rule_problems(rule: ACLBindingRule) -> Iterator[str]:
     if not rule.auth_method:
         yield "auth method is missing"
     if len(rule.description) > MAX_DESCRIPTION:
-        yield f"description longer than {MAX_DESCRIPTION}"
+        yield f"the description is limited to {MAX_DESCRIPTION} characters"
     if rule.bind_type not in BINDS:
         yield f'unsupported bind type: "{rule.bind_type}"'
     elif rule.bind_type == "management" and rule.bind_name:
-        yield "bind name should be empty"
+        yield "a management binding takes no BindName"
     elif rule.bind_type != "management" and not rule.bind_name:
-        yield "bind name is missing"
+        yield "the binding rule needs a BindName"
 
 
 @operation("acl.rule.delete")

@@ -79,7 +79,7 @@ def health(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     """Set the health of allocations. Arguments: `DeploymentID`, `Healthy`, `Unhealthy` (lists of ids)."""
     healthy, unhealthy = arguments.get("Healthy") or (), arguments.get("Unhealthy") or ()
     if not healthy and not unhealthy:
-        raise UserError("must specify at least one healthy/unhealthy allocation ID")
+        raise UserError("the request lists no allocation as healthy or unhealthy")
     found = _active(snapshot, arguments, "set health of allocations for a")
     command = calls.set_health(
         snapshot, found.id, healthy=healthy, unhealthy=unhealthy, now=context.now, ids=context.ids

@@ -46,7 +46,7 @@ def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     """Delete evaluations, while the broker is paused. Arguments: `EvalIDs`."""
     config = snapshot.scheduler_config()
     if config is None or not config.pause_eval_broker:
-        raise Conflict("eval broker is enabled; eval broker must be paused to delete evals")
+        raise Conflict("evaluations can be deleted only while the eval broker is paused")
     ids = tuple(arguments["EvalIDs"])
     for eval_id in ids:
         if snapshot.eval(eval_id) is None:

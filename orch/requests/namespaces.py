@@ -34,9 +34,9 @@ def upsert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
         namespace = replace(namespace, fair_share_weight=existing.fair_share_weight)
     problems = []
     if not NAME.fullmatch(namespace.name):
-        problems.append(f'invalid name "{namespace.name}". Must match regex ^[a-zA-Z0-9-]{{1,128}}$')
+        problems.append(f'the name "{namespace.name}" must be 1 to 128 letters, digits and dashes')
     if len(namespace.description) > MAX_DESCRIPTION:
-        problems.append(f"description longer than {MAX_DESCRIPTION}")
+        problems.append(f"the description is limited to {MAX_DESCRIPTION} characters")
     if namespace.node_pool_configuration is not None:
         problems.append("orch does not support node_pool_config in a namespace; set node_pool in each job")
     if not MIN_WEIGHT <= namespace.fair_share_weight <= MAX_WEIGHT:
@@ -44,7 +44,7 @@ def upsert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     if problems:
         raise UserError(f'Invalid namespace "{namespace.name}": {describe(problems)}')
     if namespace.quota and snapshot.quota(namespace.quota) is None:
-        raise UserError(f'namespace "{namespace.name}" using non-existent quota "{namespace.quota}"')
+        raise UserError(f'the quota "{namespace.quota}" of namespace "{namespace.name}" does not exist')
     return Decision((NamespaceUpsert(namespaces=(with_hash(namespace),)),))
 
 
@@ -59,7 +59,7 @@ def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     """Delete namespaces that have no non-terminal jobs or allocations. Arguments: `Names`."""
     for name in arguments["Names"]:
         if name == DEFAULT_NAMESPACE:
-            raise UserError("can not delete default namespace")
+            raise UserError("the default namespace cannot be deleted")
         if snapshot.namespace(name) is None:
             raise NotFound("namespace not found")
         users = []

@@ -28,7 +28,7 @@ def scale(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) ->
         raise NotFound(f'job "{arguments["JobID"]}" not found')
     group = job.group(arguments["Group"])
     if group is None:
-        raise BadRequest(f'task group "{arguments["Group"]}" specified for scaling does not exist in job')
+        raise BadRequest(f'the job has no group "{arguments["Group"]}" to scale')
     count = arguments.get("Count")
     event = ScalingEvent(
         time=context.now,
@@ -88,11 +88,11 @@ def _check_count(snapshot: Snapshot, job: Job, group: TaskGroup, count: int) -> 
     """Raises: BadRequest when the count is outside the scaling policy, or a deployment is active."""
     policy = group.scaling
     if policy is not None and policy.max >= 0 and count > policy.max:
-        raise BadRequest(f"group count was greater than scaling policy maximum: {count} > {policy.max}")
+        raise BadRequest(f"count {count} is above the scaling policy's max of {policy.max}")
     if policy is not None and count < policy.min:
-        raise BadRequest(f"group count was less than scaling policy minimum: {count} < {policy.min}")
+        raise BadRequest(f"count {count} is below the scaling policy's min of {policy.min}")
     if job.type in (SYSTEM, SYSBATCH) and count > 1:
-        raise BadRequest(f"task group count must be between 0 and 1 for {job.type} jobs")
+        raise BadRequest(f"a group of a {job.type} job can be scaled only to 0 or 1")
     newest = snapshot.latest_deployment(job.namespace, job.id)
     if newest is not None and newest.is_active and newest.job_create_index == job.create_index:
         raise BadRequest("job scaling blocked due to active deployment")

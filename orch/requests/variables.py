@@ -29,21 +29,16 @@ def check(path: str, items: Mapping[str, str]) -> None:
     first, _, rest = path.partition("/")
     if first == "nomad" and not rest:
         raise BadRequest(
-            '"nomad" is a reserved top-level directory path, but you may write variables to "nomad/jobs", '
-            '"nomad/job-templates", "nomad/sentinel", or below'
+            'the path "nomad" is reserved: use a path in "nomad/jobs", "nomad/job-templates" or "nomad/sentinel"'
         )
     if first == "nomad" and rest.split("/")[0] not in OWN:
         raise BadRequest(
-            'only paths at "nomad/jobs" or "nomad/job-templates" and below are valid paths under the top-level '
-            '"nomad" directory'
+            'paths in "nomad/" are reserved, except for "nomad/jobs", "nomad/job-templates" and "nomad/sentinel"'
         )
     if first == "nomad" and rest.startswith("job-templates/") and rest.count("/") > 1:
-        raise BadRequest(
-            '"nomad/job-templates" is a reserved directory path, but you may write variables at the level below it, '
-            'for example, "nomad/job-templates/template-name"'
-        )
+        raise BadRequest('a job template\'s path has one name after the prefix, such as "nomad/job-templates/web"')
     if sum(len(name.encode()) + len(value.encode()) for name, value in items.items()) > MAX_BYTES:
-        raise BadRequest("variables are limited to 64KiB in total size")
+        raise BadRequest("the keys and values of a variable must not exceed 64 KiB together")
 
 
 @operation("variable.apply")

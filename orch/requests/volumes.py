@@ -38,7 +38,7 @@ def check_volume(volume: HostVolume) -> HostVolume:
             problems.append(f'invalid access mode: "{wish.access_mode}"')
     least, most = volume.requested_capacity_min_bytes, volume.requested_capacity_max_bytes
     if most and least > most:
-        problems.append(f"capacity_max ({most}) must be larger than capacity_min ({least})")
+        problems.append(f"capacity_max ({most}) must not be below capacity_min ({least})")
     if len(problems) > 1:
         listed = "".join(f"\n\t* {problem}" for problem in problems)
         raise UserError(f"volume validation failed: {len(problems)} errors occurred:{listed}\n\n")
@@ -73,8 +73,8 @@ def place_volume(snapshot: Snapshot, volume: HostVolume) -> Node:
         else:
             return node
     raise UserError(
-        f'could not place volume "{volume.name}": no node meets constraints: {existing} nodes had existing volume, '
-        f"0 nodes filtered by node pool governance, {infeasible} nodes were infeasible"
+        f'no node can create the volume "{volume.name}": {existing} have a volume of that name, and '
+        f"{infeasible} are not ready, lack the plugin, or are outside its node pool or constraints"
     )
 
 

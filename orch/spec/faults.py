@@ -21,10 +21,9 @@ class Fault:
     path: str
     causes: tuple[Fault, ...] = ()
     hint: str = ""
-    tail: str = ""
 
     def __str__(self) -> str:
-        return self.text + describe(self.causes) + self.tail
+        return self.text + describe(self.causes)
 
     def leaves(self) -> Iterator[Fault]:
         """The faults that have no further cause."""
@@ -49,10 +48,10 @@ class Faults:
         """Something is wrong at a field of this block (`at` is relative to it)."""
         self._found.append(Fault(text, self.path(at), (), hint))
 
-    def head(self, heading: str, inner: Faults, tail: str = "") -> None:
+    def head(self, heading: str, inner: Faults) -> None:
         """Put the faults of an inner block under a heading; nothing if there are none."""
         if inner._found:
-            self._found.append(Fault(heading, inner.path(""), inner.freeze(), tail=tail))
+            self._found.append(Fault(heading, inner.path(""), inner.freeze()))
 
     def join(self, inner: Faults) -> None:
         """Take over the faults of an inner block as they are."""

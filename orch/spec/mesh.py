@@ -90,7 +90,7 @@ def _add_gateway(group: TaskGroup, service: Service, kind: str, *, into: Faults)
         group = _with_port(group, service.port_label)
     if kind == MESH:
         if not service.port_label:
-            into.add("error in job mutator connect: service.port must be set for mesh gateway service", "PortLabel")
+            into.add(f'service "{service.name}" is a mesh gateway, so it needs a port', "PortLabel")
         group = _with_port(group, f"{kind}-{service.name}-lan")
     group = _add_task(group, service, kind, None, "${meta.connect.gateway_image}", on_host=on_host)
     return group, service.changed(connect=connect.changed(gateway=gateway))
@@ -121,16 +121,11 @@ def _bind_in_namespace(proxy: GatewayProxy, gateway: Gateway) -> GatewayProxy:
 
 def _mark_native(group: TaskGroup, service: Service, *, into: Faults) -> tuple[TaskGroup, Service]:
     """Mark the task as Connect native."""
-    place = f"{group.name}->{service.name}"
     name = service.task_name or (group.tasks[0].name if len(group.tasks) == 1 else "")
     task = group.task(name)
     if task is None:
-        wrong = (
-            f"task {name} named by Consul Connect Native service {place} does not exist"
-            if name
-            else f"task for Consul Connect Native service {place} is ambiguous and must be set"
-        )
-        into.add(f"error in job mutator connect: {wrong}", "TaskName" if name else "")
+        wrong = f'names the task "{name}", which group "{group.name}" does not have' if name else "must name its task"
+        into.add(f'service "{service.name}" has native = true, and {wrong}', "TaskName" if name else "")
         return group, service
     marked = task.changed(kind=f"{NATIVE}:{service.name}")
     tasks = tuple(marked if one.name == name else one for one in group.tasks)

@@ -56,7 +56,7 @@ class ServerSettings:
         """Why a job may not have this many allocations; empty if it may."""
         if total <= self.job_max_count:
             return ""
-        return f"total count was greater than configured job_max_count: {total} > {self.job_max_count}"
+        return f"the job's groups have {total} allocations together, but job_max_count is {self.job_max_count}"
 
     def allows_memory_oversubscription(self, pool: str) -> bool:
         """Whether `memory_max` has an effect in this node pool; the pool's own setting wins."""

@@ -45,7 +45,7 @@ def dispatch(
     if parent.stop:
         raise UserError(f'Specified job "{job_id}" is stopped')
     if priority and not 1 <= priority <= max_priority:
-        raise UserError(f"dispatch job priority must be between [1, {max_priority}]")
+        raise UserError(f"the priority of a dispatch must be from 1 to {max_priority}")
     meta = meta or {}
     _check(parent.parameterized_job, payload, meta)
     known = snapshot.dispatched_job(namespace, job_id, idempotency_token)
@@ -80,14 +80,14 @@ FRESH: Final[Mapping[str, object]] = {
 
 def _check(template: ParameterizedJobConfig, payload: bytes, meta: Mapping[str, str]) -> None:
     if template.payload == "required" and not payload:
-        raise UserError("Payload is not provided but required by parameterized job")
+        raise UserError("the job requires a payload, and the dispatch has none")
     if template.payload == "forbidden" and payload:
-        raise UserError("Payload provided but forbidden by parameterized job")
+        raise UserError("the job forbids a payload, and the dispatch has one")
     if len(payload) > MAX_PAYLOAD:
-        raise UserError(f"Payload exceeds maximum size; {len(payload)} > {MAX_PAYLOAD}")
+        raise UserError(f"the payload has {len(payload)} bytes, and the limit is {MAX_PAYLOAD}")
     unknown = sorted(meta.keys() - {*template.meta_required, *template.meta_optional})
     if unknown:
-        raise UserError(f"Dispatch request included unpermitted metadata keys: [{' '.join(unknown)}]")
+        raise UserError(f"the job lists these keys in neither meta_required nor meta_optional: [{' '.join(unknown)}]")
     missing = sorted(set(template.meta_required) - meta.keys())
     if missing:
         raise UserError(f"Dispatch did not provide required meta keys: [{' '.join(missing)}]")

@@ -18,7 +18,7 @@ async def test_fixed_fields_of_a_token_cannot_be_changed(tmp_path: Path) -> None
         for change, words in (
             ({"ExpirationTTL": "10m"}, "cannot update expiration TTL"),
             ({"ExpirationTime": "2099-01-01T00:00:00Z"}, "cannot update expiration time"),
-            ({"Global": True}, "cannot toggle global mode"),
+            ({"Global": True}, "a local token cannot become global"),
             ({"SecretID": str(uuid.uuid4())}, "cannot update SecretID"),
         ):
             status, text = await api.raw("PUT", path, {**token, **change})

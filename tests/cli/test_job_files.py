@@ -65,13 +65,13 @@ def test_all_mistakes_are_shown_with_their_lines(run: Run, command: str) -> None
     )
 
 
-def test_scripts_that_know_nomad_get_its_words(run: Run) -> None:
+def test_scripts_that_know_nomad_get_its_format(run: Run) -> None:
     assert run("job", "validate", "wrong.hcl", program="nomad").err.splitlines()[:2] == [
         "Error getting job struct: Error parsing job file from wrong.hcl:",
         'wrong.hcl:3,5-10: Unsupported argument; An argument named "cuont" is not expected here. Did you mean "count"?',
     ]
     ran = run("job", "validate", "refused.hcl", program="nomad")
-    assert ran.code == 1 and "Job validation errors:\n1 error occurred:\n\t* Task group web" in ran.err
+    assert ran.code == 1 and 'Job validation errors:\n1 error occurred:\n\t* In group "web"' in ran.err
 
 
 def test_a_file_is_checked_without_a_cluster(run: Run) -> None:
@@ -80,7 +80,7 @@ def test_a_file_is_checked_without_a_cluster(run: Run) -> None:
     assert "Checked without a cluster" in ran.err
     ran = run("job", "validate", "refused.hcl")
     assert ran.code == 1
-    assert "refused.hcl:6:15: minimum CPU value is 1; got -5\n" in ran.err
+    assert "refused.hcl:6:15: cpu must be at least 1 MHz, not -5\n" in ran.err
 
 
 @pytest.mark.parametrize("command", ["validate", "plan", "run"])
@@ -91,7 +91,7 @@ def test_what_the_cluster_refuses_is_shown_in_the_file(
     ran = run("job", command, "refused.hcl")
     assert ran.code != 0
     assert ran.err == (
-        "refused.hcl:6:15: minimum CPU value is 1; got -5\n"
+        "refused.hcl:6:15: cpu must be at least 1 MHz, not -5\n"
         "  6 |         cpu = -5\n"
         "    |               ^^\n"
         "\n"
@@ -109,10 +109,10 @@ def test_warnings_are_shown_in_the_file(
     ran = run("job", *words, "odd.hcl")
     assert ran.code in (0, 1)
     assert ran.err.startswith("odd.hcl:5:3: warning: local.a is already set at odd.hcl:2,3-4")
-    assert "\nodd.hcl:13:22: warning: Memory oversubscription is not enabled" in ran.err
+    assert "\nodd.hcl:13:22: warning: memory_max of task" in ran.err
     assert "\n2 warnings in odd.hcl\n" in ran.err
     ran = run("job", *words, "odd.hcl", program="nomad")
-    assert "Job Warnings:\n1 warning:\n\n* Memory oversubscription" in ran.out
+    assert "Job Warnings:\n1 warning:\n\n* memory_max of task" in ran.out
 
 
 def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, folder: Path) -> None:
@@ -133,7 +133,7 @@ def test_what_a_cluster_lacks_is_shown_in_the_file(
     (folder / "pool.hcl").write_text(REFUSED.replace("-5", "50").replace("  group", '  node_pool = "gpus"\n  group', 1))
     ran = run("job", "validate", "pool.hcl")
     assert ran.code == 1
-    assert ran.err.startswith('pool.hcl:2:15: job "shop" is in nonexistent node pool "gpus"\n')
+    assert ran.err.startswith('pool.hcl:2:15: the node pool "gpus" of job "shop" does not exist\n')
 
 
 def test_what_no_other_cluster_would_say_has_no_place() -> None:
@@ -145,7 +145,7 @@ def test_what_no_other_cluster_would_say_has_no_place() -> None:
 def test_the_json_of_the_api_needs_no_flag(run: Run, folder: Path) -> None:
     (folder / "job.json").write_text(run("job", "run", "-output", "refused.hcl").out)
     ran = run("job", "validate", "job.json")
-    assert "job.json: TaskGroups[0].Tasks[0].Resources.CPU: minimum CPU value is 1; got -5\n" in ran.err
+    assert "job.json: TaskGroups[0].Tasks[0].Resources.CPU: cpu must be at least 1 MHz, not -5\n" in ran.err
 
 
 def test_job_files_are_converted_both_ways(run: Run, folder: Path) -> None:

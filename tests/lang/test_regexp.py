@@ -75,5 +75,5 @@ def test_any_pattern_is_run_or_rejected(pattern: str, text: str) -> None:
 
 def test_version_constraints_are_validated_by_the_schedulers_parser() -> None:
     assert check_version(">= 1.2, < 2-beta", is_semver=False) == ""
-    assert check_version(">= 1.2, ~> 2", is_semver=True) == "Malformed constraint:  ~> 2"
-    assert check_version("1.2?", is_semver=False) == "malformed constraint: 1.2?"
+    assert check_version(">= 1.2, ~> 2", is_semver=True) == 'cannot read " ~> 2"'
+    assert check_version("1.2?", is_semver=False) == 'cannot read "1.2?"'

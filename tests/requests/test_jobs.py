@@ -59,7 +59,7 @@ def test_a_write_for_another_version_is_refused(desk: Desk, index: int, text: st
 def test_a_document_that_is_no_job_is_told_from_one_that_is_wrong(desk: Desk) -> None:
     with pytest.raises(BadRequest, match=r"Go struct field Job\.Job\.Priority of type int"):
         desk.register(Priority="high")
-    with pytest.raises(UserError, match="job priority must be between") as refusal:
+    with pytest.raises(UserError, match="priority must be from") as refusal:
         desk.register(Priority=999)
     assert not isinstance(refusal.value, BadRequest)
 
@@ -99,7 +99,7 @@ def test_a_request_that_is_repeated_with_its_token_changes_nothing(desk: Desk) -
 def test_a_job_that_was_checked_beforehand_is_checked_again_if_the_cluster_has_changed(desk: Desk) -> None:
     checked = check_ahead(job(Namespace="prod"), ServerSettings(namespaces={"prod": Namespace(name="prod")}))
     assert checked.prepared.is_accepted
-    with pytest.raises(UserError, match="nonexistent namespace"):
+    with pytest.raises(UserError, match='namespace "prod" of job "web" does not exist'):
         desk.ask("job.register", Job=checked)
 
 

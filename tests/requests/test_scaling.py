@@ -44,7 +44,7 @@ def test_a_count_for_another_version_is_refused(scaled: Desk) -> None:
 
 def test_no_job_is_scaled_beyond_what_it_may_be_registered_with(desk: Desk) -> None:
     desk.register()
-    with pytest.raises(BadRequest, match="greater than configured job_max_count: 50001 > 50000"):
+    with pytest.raises(BadRequest, match="50001 allocations together, but job_max_count is 50000"):
         desk.ask("job.scale", Namespace="default", JobID="web", Group="g", Count=50_001)
 
 

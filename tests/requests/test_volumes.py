@@ -36,7 +36,7 @@ def test_a_volume_goes_to_the_able_host_with_the_fewest() -> None:
 def test_why_no_host_fits_is_counted() -> None:
     taken = {"data": ClientHostVolume(name="data", path="/x")}
     store = cluster(node("a", host_volumes=taken), node("b", attributes={}))
-    with pytest.raises(UserError, match=r"1 nodes had existing volume.* 1 nodes were infeasible"):
+    with pytest.raises(UserError, match=r"1 have a volume of that name, and 1 are not ready"):
         place_volume(store.snapshot(), HostVolume(name="data", plugin_id="mkdir"))
 
 

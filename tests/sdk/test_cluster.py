@@ -37,7 +37,7 @@ def test_a_wrong_file_lists_its_problems(tmp_path: Path) -> None:
 
 def test_a_job_written_in_python_is_checked_before_it_is_sent() -> None:
     job = orch.Job("x", orch.Group("g", orch.Task("t", orch.raw_exec("/bin/true"), cpu=-5)))
-    with pytest.raises(orch.JobFileError, match=r"x: TaskGroups\[0\].Tasks\[0\].Resources.CPU: minimum CPU value is 1"):
+    with pytest.raises(orch.JobFileError, match=r"x: TaskGroups\[0\].Tasks\[0\].Resources.CPU: cpu must be at least 1"):
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit(job)
 
 

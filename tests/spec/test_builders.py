@@ -139,7 +139,7 @@ def test_a_setting_that_does_not_exist_is_refused_at_once() -> None:
 def test_a_job_that_makes_no_sense_is_refused_with_all_reasons() -> None:
     with pytest.raises(JobFileError) as caught:
         Job("x", Group("g", Task("a b", exec("/bin/true"), kill_signal="NO"), count=-1), priority=5000).checked()
-    assert "x: Priority: job priority must be between [1, 100]" in str(caught.value)
+    assert "x: Priority: priority must be from 1 to 100" in str(caught.value)
     assert len(caught.value.problems) >= 2
 
 

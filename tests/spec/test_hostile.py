@@ -55,12 +55,15 @@ CASES: Final = {
     "invalid UTF-8": (TASK % 'user = "a\udcff"', "All input files must be UTF-8 encoded."),
     "a NUL byte": (TASK % 'user = "a\0b"', "User contains a null character"),
     "a NUL in the environment": (TASK % 'env {\n A = "\\u0000"\n}', "Env contains a null character"),
-    "an escape in a job's name": (TASK.replace('"x"', '"x\\u001b[2J"') % "", "Job ID contains a control character"),
-    "a tab in a task's name": (TASK.replace('"t"', '"t\\t"') % "", "Task name cannot include control characters"),
-    "a folder as a task's name": (TASK.replace('"t"', '".."') % "", 'Task cannot be named ".."'),
+    "an escape in a job's name": (
+        TASK.replace('"x"', '"x\\u001b[2J"') % "",
+        "the job's ID must not have control characters",
+    ),
+    "a tab in a task's name": (TASK.replace('"t"', '"t\\t"') % "", "the task's name must not have control characters"),
+    "a folder as a task's name": (TASK.replace('"t"', '".."') % "", 'a task cannot have the name ".."'),
     "a way out of the task's folder": (
         TASK % 'artifact {\n source = "x"\n destination = "../../../etc"\n}',
-        "destination escapes allocation directory",
+        "destination is outside the allocation directory",
     ),
 }
 

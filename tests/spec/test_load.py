@@ -7,6 +7,7 @@ import json
 import pytest
 
 from orch.model.errors import JobFileError, Problem
+from orch.spec.hints import word_hint
 from orch.spec.load import load
 from orch.spec.parse_file import parse_file
 
@@ -67,7 +68,7 @@ def test_wrong_values_are_told_beside_wrong_names_and_nothing_that_only_follows(
 """
     found = problems(text)
     assert [(one.line, one.column) for one in found] == [(2, 14), (4, 5), (6, 7), (8, 15)]
-    assert not [one for one in found if "Missing task driver" in one.message]
+    assert not [one for one in found if "the task has no driver" in one.message]
 
 
 def test_a_problem_shows_its_line_and_what_is_wrong_there() -> None:
@@ -131,7 +132,7 @@ def test_what_exists_is_listed_where_no_name_is_near() -> None:
     assert [one.hint for one in found] == ["Allowed in `logs`: max_files, max_file_size, enabled, disabled."]
 
 
-def test_words_that_a_field_does_not_take_are_answered_with_those_it_takes() -> None:
+def test_a_wrong_word_gets_a_hint_unless_the_message_lists_the_right_words() -> None:
     text = """job "shop" {
   update {
     health_check = "chekcs"
@@ -151,7 +152,7 @@ def test_words_that_a_field_does_not_take_are_answered_with_those_it_takes() -> 
 }
 """
     found = [(one.line, one.column, one.hint) for one in problems(text)]
-    assert found == [(3, 20, 'Did you mean "checks"?'), (7, 14, "Allowed are fail, delay."), (11, 7, "")]
+    assert found == [(3, 20, 'Did you mean "checks"?'), (7, 14, ""), (11, 7, "")]
 
 
 def test_drivers_are_doubted_that_look_mistyped() -> None:
@@ -185,3 +186,7 @@ def test_nested_values_are_read_or_refused(depth: int) -> None:
 def test_a_file_of_garbage_has_a_bounded_answer() -> None:
     assert 1 <= len(problems("job {\n" + "a = ]\n" * 5000)) <= 200
     assert all(len(str(one)) < 1000 for one in problems("\0{" * 100_000))
+
+
+def test_the_hint_lists_the_words_that_a_message_leaves_out() -> None:
+    assert word_hint("TaskGroups[0].RestartPolicy.Mode", "forever", "wrong mode") == "Allowed are fail, delay."

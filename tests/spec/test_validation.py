@@ -32,13 +32,13 @@ CHECK = 'check {\ntype = "http"\npath = "/"\ninterval = "1s"\ntimeout = "1s"\ntl
     ("task", "group", "message"),
     [
         ("resources { cores = -1 }", "", "cores cannot be negative"),
-        ("resources {\ncores = 1\ncpu = -5\n}", "", "minimum CPU"),
-        ('resources {\nnuma { affinity = "near" }\n}', "", "invalid numa affinity"),
+        ("resources {\ncores = 1\ncpu = -5\n}", "", "cpu must be at least"),
+        ('resources {\nnuma { affinity = "near" }\n}', "", "the numa affinity must be"),
         ('service { kind = "gate" }', "", "kind"),
-        ('service {\naddress = "10.0.0.1"\naddress_mode = "host"\n}', "", "if address is set"),
+        ('service {\naddress = "10.0.0.1"\naddress_mode = "host"\n}', "", "cannot also have an address_mode"),
         ('identity { change_signal = "SIGHUP" }', "", "change_signal has no effect"),
         ("", f'service {{\nprovider = "nomad"\nport = "80"\n{CHECK}\n}}', "tls_server_name"),
-        ("", 'network {\nport "a" { static = -1 }\n}', "cannot be negative"),
+        ("", 'network {\nport "a" { static = -1 }\n}', "must not be negative"),
     ],
 )
 def test_a_value_that_cannot_work_is_rejected(task, group, message):

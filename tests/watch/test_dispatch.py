@@ -58,11 +58,11 @@ def test_same_token_twice_is_one_child_even_when_both_were_under_way(cluster: Cl
 @pytest.mark.parametrize(
     ("request_", "message"),
     [
-        ({"payload": b""}, "Payload is not provided but required"),
-        ({"payload": b"x" * 16_385}, "Payload exceeds maximum size; 16385 > 16384"),
+        ({"payload": b""}, "the job requires a payload"),
+        ({"payload": b"x" * 16_385}, "the payload has 16385 bytes, and the limit is 16384"),
         ({"meta": {}}, r"did not provide required meta keys: \[who\]"),
-        ({"meta": {"who": "me", "b": "", "a": ""}}, r"unpermitted metadata keys: \[a b\]"),
-        ({"priority": 101}, r"dispatch job priority must be between \[1, 100\]"),
+        ({"meta": {"who": "me", "b": "", "a": ""}}, r"nor meta_optional: \[a b\]"),
+        ({"priority": 101}, "the priority of a dispatch must be from 1 to 100"),
     ],
     ids=lambda value: value[:20] if isinstance(value, str) else "",
 )

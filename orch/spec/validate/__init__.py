@@ -1,7 +1,8 @@
 """Job validation, which finds all errors in one pass.
 
-Each function checks one type of block and writes its findings to the `into` ledger. The messages and their order follow
-Nomad's, because scripts depend on them. `job.py` is the entry point; errors reject a job, and `warnings.py` does not.
+Each function checks one type of block and writes its findings to the `into` ledger. The rules and their order follow
+Nomad's, and messages name fields as job files do. `job.py` is the entry point; errors reject a job, and
+`warnings.py` does not.
 
 A driver's `config` is checked on the node, and the token's permissions are checked by `acl`.
 """

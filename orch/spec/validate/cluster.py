@@ -59,11 +59,11 @@ def _check_place(job: Job, settings: ServerSettings, *, into: Faults) -> None:
     """Check the namespace, with what it allows, and the node pool."""
     namespace = settings.namespaces.get(job.namespace)
     if namespace is None:
-        into.add(f'job "{job.id}" is in nonexistent namespace {quoted(job.namespace)}', "Namespace")
+        into.add(f'the namespace {quoted(job.namespace)} of job "{job.id}" does not exist', "Namespace")
     elif namespace.capabilities is not None:
         _check_capabilities(job, namespace.capabilities, into=into)
     if job.node_pool not in settings.node_pools:
-        into.add(f'job "{job.id}" is in nonexistent node pool {quoted(job.node_pool)}', "NodePool")
+        into.add(f'the node pool {quoted(job.node_pool)} of job "{job.id}" does not exist', "NodePool")
 
 
 def _check_vault(job: Job, settings: ServerSettings, *, into: Faults) -> None:
@@ -71,7 +71,9 @@ def _check_vault(job: Job, settings: ServerSettings, *, into: Faults) -> None:
         return
     places = {task.vault.cluster: at for at, task in reversed(list(_tasks(job))) if task.vault is not None}
     for cluster in sorted(places.keys() - settings.vault_clusters):
-        into.add(f"Vault {quoted(cluster)} not enabled but used in the job", f"{places[cluster]}.Vault")
+        into.add(
+            f"the job uses the Vault cluster {quoted(cluster)}, which is not configured", f"{places[cluster]}.Vault"
+        )
 
 
 def _check_consul(job: Job, settings: ServerSettings, *, into: Faults) -> None:
@@ -82,8 +84,8 @@ def _check_consul(job: Job, settings: ServerSettings, *, into: Faults) -> None:
             own = task.consul
             if own and in_group and own.partition and in_group.partition and own.partition != in_group.partition:
                 into.add(
-                    f"task.consul.partition {quoted(own.partition)} must match "
-                    f"group.consul.partition {quoted(in_group.partition)} if both are set",
+                    f"the task's Consul partition {quoted(own.partition)} differs from its group's partition "
+                    f"{quoted(in_group.partition)}",
                     f"TaskGroups[{number}].Tasks[{at}].Consul.Partition",
                 )
                 return
@@ -118,20 +120,20 @@ def _check_capabilities(job: Job, rules: NamespaceCapabilities, *, into: Faults)
         for number, group in reversed(list(enumerate(job.task_groups)))
         for at, network in enumerate(group.networks)
     }
-    if refused := _refused(drivers, rules.enabled_task_drivers, rules.disabled_task_drivers):
-        _add_refused("task driver", refused, drivers, job, into=into)
-    elif refused := _refused(modes, rules.enabled_network_modes, rules.disabled_network_modes):
-        _add_refused("group network mode", refused, modes, job, into=into)
+    if denied := _denied(drivers, rules.enabled_task_drivers, rules.disabled_task_drivers):
+        _add_denied("task driver", denied, drivers, job, into=into)
+    elif denied := _denied(modes, rules.enabled_network_modes, rules.disabled_network_modes):
+        _add_denied("network mode", denied, modes, job, into=into)
 
 
-def _refused(used: Iterable[str], enabled: Sequence[str] | None, disabled: Sequence[str] | None) -> list[str]:
+def _denied(used: Iterable[str], enabled: Sequence[str] | None, disabled: Sequence[str] | None) -> list[str]:
     return sorted(name for name in used if name in (disabled or ()) or (enabled and name not in enabled))
 
 
-def _add_refused(what: str, refused: list[str], places: Mapping[str, str], job: Job, *, into: Faults) -> None:
-    at = places[refused[0]]
-    if len(refused) == 1:
-        into.add(f"used {what} {quoted(refused[0])} is not allowed in namespace {quoted(job.namespace)}", at)
+def _add_denied(what: str, denied: list[str], places: Mapping[str, str], job: Job, *, into: Faults) -> None:
+    at = places[denied[0]]
+    if len(denied) == 1:
+        into.add(f"namespace {quoted(job.namespace)} does not allow the {what} {quoted(denied[0])}", at)
     else:
-        names = " ".join(quoted(name) for name in refused)
-        into.add(f"used {what}s [{names}] are not allowed in namespace {quoted(job.namespace)}", at)
+        names = ", ".join(quoted(name) for name in denied)
+        into.add(f"namespace {quoted(job.namespace)} does not allow the {what}s {names}", at)

@@ -26,11 +26,11 @@ def escapes(path: str) -> bool:
 def check_artifact(artifact: Artifact, *, into: Faults) -> None:
     """Check what is fetched, and where it is put."""
     if not artifact.getter_source:
-        into.add("source must be specified", "GetterSource")
+        into.add("the artifact has no source", "GetterSource")
     if artifact.getter_mode not in ("", *WORDS["Artifact.GetterMode"]):
-        into.add(f"invalid artifact mode {quoted(artifact.getter_mode)}; must be one of: any, file, dir", "GetterMode")
+        into.add(f'mode must be "any", "file" or "dir", not {quoted(artifact.getter_mode)}', "GetterMode")
     if escapes(artifact.relative_dest):
-        into.add("destination escapes allocation directory", "RelativeDest")
+        into.add("destination is outside the allocation directory", "RelativeDest")
     if problem := checksum_fault(artifact.getter_options.get("checksum")):
         into.add(problem, "GetterOptions.checksum")
 
@@ -41,16 +41,16 @@ def checksum_fault(checksum: str | None) -> str:
         return ""
     checksum = checksum.strip()
     if not checksum:
-        return "checksum value cannot be empty"
+        return "checksum is empty"
     kind, colon, value = checksum.partition(":")
     if not colon or ":" in value:
-        return f'checksum must be given as "type:value"; got {quoted(checksum)}'
+        return f'checksum must look like "sha256:ab12...", not {quoted(checksum)}'
     if problem := _hex_fault(value):
-        return f"invalid checksum: encoding/hex: {problem}"
+        return f"checksum is not hexadecimal: {problem}"
     if kind not in CHECKSUM_BYTES:
-        return f"unsupported checksum type: {kind}"
+        return f'the checksum\'s algorithm must be md5, sha1, sha256 or sha512, not "{kind}"'
     if len(value) != 2 * CHECKSUM_BYTES[kind]:
-        return f"invalid {kind} checksum: {value}"
+        return f'a checksum of type {kind} has {2 * CHECKSUM_BYTES[kind]} digits, but "{value}" has {len(value)}'
     return ""
 
 
@@ -60,49 +60,54 @@ def _hex_fault(value: str) -> str:
     if wrong:
         byte = wrong[0][0]
         shown = f" '{chr(byte)}'" if chr(byte).isprintable() else ""
-        return f"invalid byte: U+{byte:04X}{shown}"
-    return "odd length hex string" if len(raw) % 2 else ""
+        return f"it has the byte 0x{byte:02X}{shown}"
+    return "it has an odd number of digits" if len(raw) % 2 else ""
 
 
 def check_template(template: Template, *, into: Faults) -> None:
     """Check a template's text, place, and what happens when it changes."""
     if not template.source_path and not template.embedded_tmpl:
-        into.add("Must specify a source path or have an embedded template", "SourcePath")
+        into.add("the template needs data or source", "SourcePath")
     if not template.dest_path:
-        into.add("Must specify a destination for the template", "DestPath")
+        into.add("the template has no destination", "DestPath")
     if escapes(template.dest_path):
-        into.add("destination escapes allocation directory", "DestPath")
+        into.add("destination is outside the allocation directory", "DestPath")
     _check_change(template, into=into)
     if template.splay < 0:
-        into.add("Must specify positive splay value", "Splay")
+        into.add("splay must not be negative", "Splay")
     if problem := _octal_fault(template.perms):
         perms = quoted(template.perms)
-        into.add(f"Failed to parse {perms} as octal: strconv.ParseUint: parsing {perms}: {problem}", "Perms")
+        into.add(f'perms must be an octal mode such as "0644", but {perms} {problem}', "Perms")
     wait = template.wait
     if wait is not None and wait.min is not None and wait.max is not None and wait.min > wait.max:
-        into.add(f"wait min {format_duration(wait.min)} is greater than max {format_duration(wait.max)}", "Wait")
+        into.add(
+            f"the wait block's min ({format_duration(wait.min)}) must not exceed its max ({format_duration(wait.max)})",
+            "Wait",
+        )
 
 
 def _check_change(template: Template, *, into: Faults) -> None:
     mode = template.change_mode
     if mode == "signal":
         if not template.change_signal:
-            into.add("Must specify signal value when change mode is signal", "ChangeSignal")
+            into.add('change_mode "signal" needs change_signal', "ChangeSignal")
         if template.envvars:
-            into.add("cannot use signals with env var templates", "ChangeMode")
+            into.add(
+                'a signal cannot change a task\'s environment: use change_mode "restart" with env = true', "ChangeMode"
+            )
     elif mode == "script":
         script = template.change_script
         if script is None:
-            into.add("must specify change script configuration value when change mode is script", "ChangeScript")
+            into.add('change_mode "script" needs a change_script block', "ChangeScript")
         elif not script.command:
-            into.add("must specify script path value when change mode is script", "ChangeScript.Command")
+            into.add("change_script has no command", "ChangeScript.Command")
     elif mode not in WORDS["Template.ChangeMode"]:
-        into.add("Invalid change mode. Must be one of the following: noop, signal, script, restart", "ChangeMode")
+        into.add('change_mode must be "noop", "restart", "signal" or "script"', "ChangeMode")
 
 
 def _octal_fault(perms: str) -> str:
     if not perms:
         return ""
     if not re.fullmatch(r"[0-7]+", perms):
-        return "invalid syntax"
-    return "value out of range" if len(perms.lstrip("0")) > 4 or int(perms, 8) > MAX_PERMS else ""
+        return "is not such a number"
+    return "is too large" if len(perms.lstrip("0")) > 4 or int(perms, 8) > MAX_PERMS else ""

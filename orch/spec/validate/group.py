@@ -39,50 +39,53 @@ def check_group(group: TaskGroup, job: Job, *, into: Faults) -> None:
     for name, volume in sorted(group.volumes.items()):
         inner = into.inside(f"Volumes[{name}]")
         check_volume(volume, job.type, group.count, canaries, into=inner)
-        into.head(f"Task group volume validation for {name} failed: ", inner)
+        into.head(f'In volume "{name}": ', inner)
     networks, services, scripts = into.inside(""), into.inside(""), into.inside("")
     _check_networks(group, into=networks)
-    into.head("Task group network validation failed: ", networks)
+    into.head("In the group's networks: ", networks)
     check_services(group, into=services)
-    into.head("Task group service validation failed: ", services)
+    into.head("In the group's services: ", services)
     check_script_checks(group, into=scripts)
-    into.head("Task group service check validation failed: ", scripts)
+    into.head("In the group's checks: ", scripts)
     if group.scaling is not None:
         inner = into.inside("Scaling")
         check_scaling(group.scaling, group.count, into=inner)
-        into.head("Task group scaling policy validation failed: ", inner)
+        into.head("In the scaling block: ", inner)
     for at, task in enumerate(group.tasks):
         inner = into.inside(f"Tasks[{at}]")
         check_task(task, group, job.type, into=inner)
-        into.head(f"Task {task.name} validation failed: ", inner)
+        into.head(f'In task "{task.name}": ', inner)
 
 
 def _check_shape(group: TaskGroup, job: Job, *, into: Faults) -> None:
     if not group.name:
-        into.add("Missing task group name", "Name")
+        into.add("the group has no name", "Name")
     elif "\0" in group.name:
-        into.add("Task group name contains null character", "Name")
+        into.add("the group's name must not have a NUL character", "Name")
     elif has_control(group.name):
-        into.add("Task group name contains a control character", "Name")
+        into.add("the group's name must not have control characters", "Name")
     if group.count < 0:
-        into.add("Task group count can't be negative", "Count")
+        into.add("count must not be negative", "Count")
     if not group.tasks:
-        into.add("Missing tasks for task group", "Tasks")
+        into.add("the group has no task", "Tasks")
     if group.disconnect is not None:
         inner = into.inside("Disconnect")
         check_disconnect(group.disconnect, job.type, into=inner)
         into.join(inner)
     if group.max_run_duration is not None:
         if group.max_run_duration <= 0:
-            into.add("MaxRunDuration must be greater than zero", "MaxRunDuration")
+            into.add("max_run_duration must be positive", "MaxRunDuration")
         if job.type not in (BATCH, SYSBATCH):
-            into.add(f"Job type {quoted(job.type)} does not allow max_run_duration", "MaxRunDuration")
+            into.add(
+                f"max_run_duration needs a batch or sysbatch job, but the job's type is {quoted(job.type)}",
+                "MaxRunDuration",
+            )
 
 
 def _check_policies(group: TaskGroup, job: Job, *, into: Faults) -> None:
     """Check how the group restarts, moves and rolls out; not every type of job does all of it."""
     if group.restart_policy is None:
-        into.add(f"Task Group {group.name} should have a restart policy", "RestartPolicy")
+        into.add(f'group "{group.name}" has no restart policy', "RestartPolicy")
     else:
         inner = into.inside("RestartPolicy")
         check_restart(group.restart_policy, into=inner)
@@ -90,27 +93,31 @@ def _check_policies(group: TaskGroup, job: Job, *, into: Faults) -> None:
     check_spreads(group.spreads, job.type, into=into)
     if job.type in (SYSTEM, SYSBATCH):
         if group.reschedule_policy is not None:
-            into.add("System or sysbatch jobs should not have a reschedule policy", "ReschedulePolicy")
+            into.add("system and sysbatch jobs are never rescheduled: remove the reschedule block", "ReschedulePolicy")
     elif group.reschedule_policy is None:
-        into.add(f"Task Group {group.name} should have a reschedule policy", "ReschedulePolicy")
+        into.add(f'group "{group.name}" has no reschedule policy', "ReschedulePolicy")
     else:
         inner = into.inside("ReschedulePolicy")
         check_reschedule(group.reschedule_policy, into=inner)
         into.join(inner)
     disk = group.ephemeral_disk
     if disk is None:
-        into.add(f"Task Group {group.name} should have an ephemeral disk object", "EphemeralDisk")
+        into.add(f'group "{group.name}" has no ephemeral disk', "EphemeralDisk")
     elif disk.size_mb < MIN_DISK_MB:
-        into.add(f"minimum DiskMB value is {MIN_DISK_MB}; got {disk.size_mb}", "EphemeralDisk.SizeMB")
+        into.add(
+            f"the size of ephemeral_disk must be at least {MIN_DISK_MB} MB, not {disk.size_mb}", "EphemeralDisk.SizeMB"
+        )
     if group.update is not None:
         if job.type not in (SERVICE, SYSTEM):
-            into.add(f"Job type {quoted(job.type)} does not allow update block", "Update")
+            into.add(
+                f"an update block needs a service or system job, but the job's type is {quoted(job.type)}", "Update"
+            )
         inner = into.inside("Update")
         check_update(group.update, into=inner)
         into.join(inner)
     if group.migrate is not None:
         if job.type != SERVICE:
-            into.add(f"Job type {quoted(job.type)} does not allow migrate block", "Migrate")
+            into.add(f"a migrate block needs a service job, but the job's type is {quoted(job.type)}", "Migrate")
             return
         inner = into.inside("Migrate")
         check_migrate(group.migrate, into=inner)
@@ -121,15 +128,15 @@ def _check_tasks(group: TaskGroup, *, into: Faults) -> None:
     seen: dict[str, int] = {}
     for at, task in enumerate(group.tasks):
         if not task.name:
-            into.add(f"Task {at + 1} missing name", f"Tasks[{at}].Name")
+            into.add(f"task {at + 1} has no name", f"Tasks[{at}].Name")
         elif task.name in seen:
-            into.add(f"Task {at + 1} redefines '{task.name}' from task {seen[task.name]}", f"Tasks[{at}].Name")
+            into.add(f'tasks {seen[task.name]} and {at + 1} are both named "{task.name}"', f"Tasks[{at}].Name")
         else:
             seen[task.name] = at + 1
     if sum(task.leader for task in group.tasks) > 1:
-        into.add("Only one task may be marked as leader", "Tasks")
+        into.add("more than one task of the group has leader = true", "Tasks")
     if group.tasks and all(task.lifecycle is not None and task.lifecycle.hook for task in group.tasks):
-        into.add(f"Task group {group.name} must have at least one main task", "Tasks")
+        into.add(f'group "{group.name}" has only lifecycle tasks: add a task without a lifecycle block', "Tasks")
 
 
 def _check_networks(group: TaskGroup, *, into: Faults) -> None:
@@ -138,10 +145,10 @@ def _check_networks(group: TaskGroup, *, into: Faults) -> None:
     fixed: dict[tuple[str, int], str] = {}
     for at, network in enumerate(group.networks):
         for where, port in _ports_of(network, f"Networks[{at}]"):
-            labels, fixed = _check_port(port, "taskgroup network", labels, fixed, where, into=into)
+            labels, fixed = _check_port(port, "the group", labels, fixed, where, into=into)
             if port.ignore_collision and network.mode not in ("", "host"):
                 into.add(
-                    f"Port {quoted(port.label)} collision may not be ignored on non-host network mode "
+                    f'port {quoted(port.label)} has ignore_collision, which needs the network mode "host", not '
                     f"{quoted(network.mode)}",
                     where,
                 )
@@ -165,34 +172,34 @@ def _check_port(
 ) -> tuple[dict[str, str], dict[tuple[str, int], str]]:
     """Check one port against the labels and static ports so far, and return both sets with the port added."""
     if port.label in labels:
-        into.add(f"Port label {port.label} already in use by {labels[port.label]}", at)
+        into.add(f'the port label "{port.label}" is used twice; first by {labels[port.label]}', at)
     key = (port.host_network or "default", port.value)
     taken = dict(fixed)
     if port.value != 0:
         if key in fixed:
             if not port.ignore_collision:
-                into.add(f"Static port {port.value} already reserved by {fixed[key]}", at)
+                into.add(f"static port {port.value} is requested twice; first by {fixed[key]}", at)
         elif port.value > MAX_PORT:
-            into.add(f"Port {port.label} ({port.value}) cannot be greater than {MAX_PORT}", at)
+            into.add(f'port "{port.label}" is {port.value}, but the highest port is {MAX_PORT}', at)
         else:
             taken[key] = f"{owner}:{port.label}"
     if port.value < 0:
-        into.add(f"Port {port.label} ({port.value}) cannot be negative", at)
+        into.add(f'port "{port.label}" must not be negative; got {port.value}', at)
     if port.to < -1:
-        into.add(f"Port {quoted(port.label)} cannot be mapped to negative value {port.to}", at)
+        into.add(f"port {quoted(port.label)} has to = {port.to}: use a port number, or -1 for the host port", at)
     elif port.to > MAX_PORT:
-        into.add(f"Port {quoted(port.label)} cannot be mapped to a port ({port.to}) greater than {MAX_PORT}", at)
+        into.add(f"port {quoted(port.label)} has to = {port.to}, but the highest port is {MAX_PORT}", at)
     return {port.label: owner, **labels}, taken
 
 
 def _check_network(network: NetworkResource, at: str, *, into: Faults) -> None:
     if network.hostname and "${" not in network.hostname and not is_domain_name(network.hostname):
-        into.add("Hostname is not a valid DNS name", f"{at}.Hostname")
+        into.add("hostname must be a DNS name", f"{at}.Hostname")
     for key, value in sorted(network.cni.args.items()) if network.cni is not None else ():
         if ";" in key:
-            into.add(f"invalid ';' character in CNI arg key {quoted(key)}", f"{at}.CNI.Args")
+            into.add(f"the CNI argument name {quoted(key)} must not have a semicolon", f"{at}.CNI.Args")
         if ";" in value:
-            into.add(f"invalid ';' character in CNI arg value {quoted(value)}", f"{at}.CNI.Args")
+            into.add(f"the CNI argument value {quoted(value)} must not have a semicolon", f"{at}.CNI.Args")
 
 
 def is_domain_name(name: str) -> bool:

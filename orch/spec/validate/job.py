@@ -37,11 +37,11 @@ def validate(job: Job, settings: ServerSettings, *, into: Faults) -> None:
     check_cluster(job, settings, into=into)
     _check_job(job, into=into)
     if job.type == CORE:
-        into.add("job type cannot be core", "Type")
+        into.add('the job type "_core" is reserved for the servers', "Type")
     if job.payload:
-        into.add("job can't be submitted with a payload, only dispatched", "Payload")
+        into.add("only a dispatch can have a payload: remove Payload from the job", "Payload")
     if not 1 <= job.priority <= settings.job_max_priority:
-        into.add(f"job priority must be between [1, {settings.job_max_priority}]", "Priority")
+        into.add(f"priority must be from 1 to {settings.job_max_priority}", "Priority")
     if problem := settings.count_problem(sum(group.count for group in job.task_groups)):
         into.add(problem, "TaskGroups")
     _check_vault_identities(job, into=into)
@@ -51,24 +51,24 @@ def _check_job(job: Job, *, into: Faults) -> None:
     check_regions(job, into=into)
     _check_names(job, into=into)
     if not job.datacenters:
-        into.add("Missing job datacenters", "Datacenters")
+        into.add("the job lists no datacenters", "Datacenters")
     for at, datacenter in enumerate(job.datacenters):
         if not datacenter:
-            into.add("Job datacenter must be non-empty string", f"Datacenters[{at}]")
+            into.add("datacenters has an empty name", f"Datacenters[{at}]")
     if not job.task_groups:
-        into.add("Missing job task groups", "TaskGroups")
+        into.add("the job has no group", "TaskGroups")
     check_constraints(job.constraints, into=into)
     check_affinities(job.affinities, job.type, into=into)
     check_spreads(job.spreads, job.type, into=into)
     _check_groups(job, into=into)
     check_options(job, into=into)
     if job.periodic is not None and job.periodic.enabled:
-        _only_batch(job, "Periodic", "Periodic can", into=into)
+        _only_batch(job, "Periodic", "periodic", into=into)
         inner = into.inside("Periodic")
         check_periodic(job.periodic, into=inner)
         into.head("", inner)
     if job.parameterized_job is not None and not job.dispatched:
-        _only_batch(job, "ParameterizedJob", "Parameterized job can", into=into)
+        _only_batch(job, "ParameterizedJob", "parameterized", into=into)
         inner = into.inside("ParameterizedJob")
         _check_parameterized(job.parameterized_job, into=inner)
         into.head("", inner)
@@ -81,55 +81,55 @@ def _check_job(job: Job, *, into: Faults) -> None:
 def _check_names(job: Job, *, into: Faults) -> None:
     """Check the job's region, ID, name, namespace and type."""
     if not job.region:
-        into.add("Missing job region", "Region")
+        into.add("the job has no region", "Region")
     if not job.id:
-        into.add("Missing job ID", "ID")
+        into.add("the job has no ID", "ID")
     elif " " in job.id:
-        into.add("Job ID contains a space", "ID")
+        into.add("the job's ID must not have spaces", "ID")
     elif "\0" in job.id:
-        into.add("Job ID contains a null character", "ID")
+        into.add("the job's ID must not have a NUL character", "ID")
     elif has_control(job.id):
-        into.add("Job ID contains a control character", "ID")
+        into.add("the job's ID must not have control characters", "ID")
     if not job.name:
-        into.add("Missing job name", "Name")
+        into.add("the job has no name", "Name")
     elif "\0" in job.name:
-        into.add("Job Name contains a null character", "Name")
+        into.add("the job's name must not have a NUL character", "Name")
     elif has_control(job.name) and job.name != job.id:
-        into.add("Job Name contains a control character", "Name")
+        into.add("the job's name must not have control characters", "Name")
     if not job.namespace:
-        into.add("Job must be in a namespace", "Namespace")
+        into.add("the job has no namespace", "Namespace")
     if not job.type:
-        into.add("Missing job type", "Type")
+        into.add("the job has no type", "Type")
     elif job.type not in (CORE, *WORDS["Job.Type"]):
-        into.add(f"Invalid job type: {quoted(job.type)}", "Type")
+        into.add(f'{quoted(job.type)} is not a job type: use "service", "batch", "system" or "sysbatch"', "Type")
 
 
 def _check_groups(job: Job, *, into: Faults) -> None:
     seen: dict[str, int] = {}
     for at, group in enumerate(job.task_groups):
         if not group.name:
-            into.add(f"Job task group {at + 1} missing name", f"TaskGroups[{at}].Name")
+            into.add(f"group {at + 1} has no name", f"TaskGroups[{at}].Name")
         elif group.name in seen:
             first = seen[group.name]
-            into.add(f"Job task group {at + 1} redefines '{group.name}' from group {first}", f"TaskGroups[{at}].Name")
+            into.add(f'groups {first} and {at + 1} are both named "{group.name}"', f"TaskGroups[{at}].Name")
         else:
             seen[group.name] = at + 1
         if group.shutdown_delay is not None and group.shutdown_delay < 0:
-            into.add("ShutdownDelay must be a positive value", f"TaskGroups[{at}].ShutdownDelay")
+            into.add("shutdown_delay must not be negative", f"TaskGroups[{at}].ShutdownDelay")
         if job.type == SYSTEM and group.count > 1:
             into.add(
-                f"Job task group {group.name} has count {group.count}. Count cannot exceed 1 with system scheduler",
+                f'a system job runs one allocation on each node, but group "{group.name}" has count {group.count}',
                 f"TaskGroups[{at}].Count",
             )
     for at, group in enumerate(job.task_groups):
         inner = into.inside(f"TaskGroups[{at}]")
         check_group(group, job, into=inner)
-        into.head(f"Task group {group.name} validation failed: ", inner)
+        into.head(f'In group "{group.name}": ', inner)
 
 
 def _only_batch(job: Job, field: str, subject: str, *, into: Faults) -> None:
     if job.type not in (BATCH, SYSBATCH):
-        into.add(f'{subject} only be used with "{BATCH}" or "{SYSBATCH}" scheduler', field)
+        into.add(f'a {subject} job must have the type "{BATCH}" or "{SYSBATCH}"', field)
 
 
 def check_periodic(periodic: PeriodicConfig, *, into: Faults) -> None:
@@ -137,43 +137,45 @@ def check_periodic(periodic: PeriodicConfig, *, into: Faults) -> None:
     if not periodic.enabled:
         return
     if not periodic.spec and not periodic.specs:
-        into.add("Must specify a spec", "Specs")
+        into.add("the periodic block has no schedule: set crons", "Specs")
         return
     if periodic.spec and periodic.specs:
-        into.add("Only cron or crons may be used", "Specs")
+        into.add("the periodic block has both cron and crons: keep only crons", "Specs")
         return
     try:
         time_zone(periodic.time_zone)
     except BadCron as error:
-        into.add(f"Invalid time zone {quoted(periodic.time_zone)}: {error}", "TimeZone")
+        into.add(f"time_zone {quoted(periodic.time_zone)} cannot be used: {error}", "TimeZone")
     if periodic.spec_type == "_internal_test":  # Nomad's own tests leave it in jobs that people copy
         return
     if periodic.spec_type != "cron":
-        into.add(f"Unknown periodic specification type {quoted(periodic.spec_type)}", "SpecType")
+        into.add(f'SpecType must be "cron", not {quoted(periodic.spec_type)}', "SpecType")
         return
     for at, spec in enumerate(periodic.specs or (periodic.spec,)):
         try:
             parse_cron(spec)
         except BadCron as error:
-            into.add(f"Invalid cron spec {quoted(spec)}: {error}", f"Specs[{at}]" if periodic.specs else "Spec")
+            into.add(f"{quoted(spec)} is not a cron expression: {error}", f"Specs[{at}]" if periodic.specs else "Spec")
 
 
 def _check_parameterized(parameterized: ParameterizedJobConfig, *, into: Faults) -> None:
     if parameterized.payload not in WORDS["ParameterizedJobConfig.Payload"]:
-        into.add(f"Unknown payload requirement: {quoted(parameterized.payload)}", "Payload")
+        into.add(
+            f'payload must be "optional", "required" or "forbidden", not {quoted(parameterized.payload)}', "Payload"
+        )
     both = set(parameterized.meta_required) & set(parameterized.meta_optional)
     if both:
         keys = _in_order(both, parameterized.meta_required)
-        into.add(f"Required and optional meta keys should be disjoint. Following keys exist in both: [{keys}]")
+        into.add(f"meta_required and meta_optional both list: {keys}")
 
 
 def _in_order(chosen: set[str], order: Iterable[str]) -> str:
-    return " ".join(dict.fromkeys(key for key in order if key in chosen))
+    return ", ".join(dict.fromkeys(key for key in order if key in chosen))
 
 
 def _check_ui(ui: JobUI, *, into: Faults) -> None:
     if len(ui.description) > MAX_DESCRIPTION:
-        into.add(f"UI description must be under 1000 characters, currently {len(ui.description)}", "Description")
+        into.add(f"the ui description has {len(ui.description)} characters, and the limit is 1000", "Description")
 
 
 def _check_vault_identities(job: Job, *, into: Faults) -> None:
@@ -185,7 +187,7 @@ def _check_vault_identities(job: Job, *, into: Faults) -> None:
             name = f"vault_{task.vault.cluster}"
             if not any(identity.name == name for identity in task.identities):
                 into.add(
-                    f"Task {task.name} uses Vault cluster {task.vault.cluster} but does not have an identity named "
-                    f"{name} and no default identity is provided in agent configuration",
+                    f'task "{task.name}" needs an identity named "{name}" to log in to the Vault cluster '
+                    f'"{task.vault.cluster}", because the servers have no default identity',
                     f"TaskGroups[{number}].Tasks[{at}].Vault",
                 )

@@ -18,7 +18,7 @@ _PROTOCOLS: Final = ("tcp", "http", "http2", "grpc")
 
 
 def check_mesh_use(job: Job, *, into: Faults) -> None:
-    """Check what the mesh needs of each group; only the first fault of a kind is told, as in Nomad."""
+    """Check what the mesh needs of each group; only the first fault of a kind is reported, as in Nomad."""
     for kind in (_sidecar_faults, _expose_faults):
         for at, group in enumerate(job.task_groups):
             fault = next(iter(kind(group)), None)
@@ -30,25 +30,21 @@ def check_mesh_use(job: Job, *, into: Faults) -> None:
 def _sidecar_faults(group: TaskGroup) -> Iterable[str]:
     for service in group.services:
         if has_sidecar(service):
-            yield from _network_faults(group, "connect sidecar")
+            yield from _network_faults(group, "a sidecar")
             yield from _inbound_faults(group, service)
         elif gateway_kind(service):
-            yield from _network_faults(group, "connect gateway", allow_host=True)
+            yield from _network_faults(group, "a gateway", allow_host=True)
     yield from _upstream_faults(group)
 
 
 def _network_faults(group: TaskGroup, what: str, *, allow_host: bool = False) -> Iterable[str]:
     if len(group.networks) != 1:
-        yield (
-            f"{what}: must have exactly one network for Consul Connect: group {quoted(group.name)} has "
-            f"{len(group.networks)} networks"
-        )
+        yield (f"{what} needs exactly one network block, but group {quoted(group.name)} has {len(group.networks)}")
         return
     mode = group.networks[0].mode
     if mode != "bridge" and not mode.startswith("cni/") and not (allow_host and mode == "host"):
         yield (
-            f"{what}: invalid network mode for Consul Connect: group {quoted(group.name)} uses network mode "
-            f'{quoted(mode)}; must be "bridge" or "cni/*"'
+            f'{what} needs the network mode "bridge" or "cni/NAME", but group {quoted(group.name)} has {quoted(mode)}'
         )
 
 
@@ -57,7 +53,9 @@ def _inbound_faults(group: TaskGroup, service: Service) -> Iterable[str]:
     fixed = {port.label for network in group.networks for port in network.reserved_ports}
     for port in proxy.exclude_inbound_ports if proxy is not None else ():
         if not port.isdecimal() and port not in fixed:
-            yield f"Consul Connect transparent proxy port {quoted(port)} must be numeric or one of network.port labels"
+            yield (
+                f"exclude_inbound_ports has {quoted(port)}, which is neither a number nor the label of a static port"
+            )
 
 
 def _upstream_faults(group: TaskGroup) -> Iterable[str]:
@@ -69,8 +67,8 @@ def _upstream_faults(group: TaskGroup) -> Iterable[str]:
             address = f"{upstream.local_bind_address}:{upstream.local_bind_port}"
             if address in listeners:
                 yield (
-                    f"Consul Connect services {quoted(service.name)} and {quoted(listeners[address])} in group "
-                    f"{quoted(group.name)} using same address for upstreams ({address})"
+                    f"the services {quoted(service.name)} and {quoted(listeners[address])} of group "
+                    f"{quoted(group.name)} both bind an upstream to {address}"
                 )
             listeners[address] = service.name
 
@@ -78,17 +76,20 @@ def _upstream_faults(group: TaskGroup) -> Iterable[str]:
 def _expose_faults(group: TaskGroup) -> Iterable[str]:
     exposed = [(service, check) for service in group.services for check in service.checks if check.expose]
     if exposed:
-        yield from _network_faults(group, "connect expose check")
+        yield from _network_faults(group, "an exposed check")
     for service, check in exposed:
         if not has_sidecar(service):
-            yield f"exposed service check {group.name}->{service.name}->{check.name} requires use of sidecar_proxy"
+            yield (
+                f'check "{check.name}" of service "{service.name}" in group "{group.name}" has expose = true, '
+                "which needs a sidecar_service"
+            )
 
 
 def check_connect(connect: Connect, *, into: Faults) -> None:
     """Check a `connect` block: one of native, sidecar and gateway."""
     uses = (connect.native, connect.sidecar_service is not None, connect.gateway is not None)
     if sum(uses) != 1:
-        into.add("Consul Connect must be exclusively native, make use of a sidecar, or represent a Gateway")
+        into.add("a connect block needs exactly one of native = true, sidecar_service and gateway")
         return
     if connect.gateway is not None:
         fault = next(iter(_gateway_faults(connect.gateway)), None)
@@ -106,31 +107,30 @@ def _transparent(connect: Connect | None) -> TransparentProxy | None:
 
 def _transparent_faults(proxy: TransparentProxy) -> Iterable[str]:
     if proxy.uid and (problem := _uid_fault(proxy.uid)):
-        yield f"transparent proxy block has invalid UID field: invalid user ID {quoted(proxy.uid)}: {problem}"
+        yield f"the uid of transparent_proxy must be a user ID, but {quoted(proxy.uid)} {problem}"
     for cidr in proxy.exclude_outbound_cidrs:
         if problem := _cidr_fault(cidr):
-            yield (
-                "could not parse transparent proxy excluded outbound CIDR as network prefix: "
-                f"netip.ParsePrefix({quoted(cidr)}): {problem}"
-            )
+            yield (f"exclude_outbound_cidrs must list networks such as 10.0.0.0/8, but {quoted(cidr)} {problem}")
     for uid in proxy.exclude_uids:
         if problem := _uid_fault(uid):
-            yield (f"transparent proxy block has invalid ExcludeUIDs field: invalid user ID {quoted(uid)}: {problem}")
+            yield (f"exclude_uids must list user IDs, but {quoted(uid)} {problem}")
 
 
 def _uid_fault(uid: str) -> str:
     if not (uid.isascii() and uid.isdecimal()):
-        return "invalid syntax"
-    return "value out of range" if len(uid) > 10 or int(uid) >= 2**32 else ""
+        return "is not such a number"
+    return "is too large" if len(uid) > 10 or int(uid) >= 2**32 else ""
 
 
 def _cidr_fault(cidr: str) -> str:
     if "/" not in cidr:
-        return "no '/'"
+        return "has no prefix length"
     try:
         ip_network(cidr, strict=False)
     except ValueError:
-        return "unable to parse IP" if not cidr.rpartition("/")[2].isdecimal() else "prefix length out of range"
+        return (
+            "is not a network" if not cidr.rpartition("/")[2].isdecimal() else "has an invalid address or prefix length"
+        )
     return ""
 
 
@@ -138,57 +138,57 @@ def _gateway_faults(gateway: Gateway) -> Iterable[str]:
     if gateway.proxy is not None:
         yield from _gateway_proxy_faults(gateway.proxy)
     if sum(kind is not None for kind in (gateway.ingress, gateway.terminating, gateway.mesh)) != 1:
-        yield "One Consul Gateway Configuration must be set"
+        yield "a gateway needs exactly one of ingress, terminating and mesh"
     if gateway.ingress is not None:
         if not gateway.ingress.listeners:
-            yield "Consul Ingress Gateway requires at least one listener"
+            yield "the ingress gateway has no listener"
         for listener in gateway.ingress.listeners:
             yield from _listener_faults(listener)
     if gateway.terminating is not None:
         if not gateway.terminating.services:
-            yield "Consul Terminating Gateway requires at least one service"
+            yield "the terminating gateway has no service"
         for service in gateway.terminating.services:
             yield from _linked_faults(service)
 
 
 def _gateway_proxy_faults(proxy: GatewayProxy) -> Iterable[str]:
     if proxy.connect_timeout is None:
-        yield "Consul Gateway Proxy connection_timeout must be set"
+        yield "the gateway's proxy has no connect_timeout"
     if proxy.envoy_dns_discovery_type not in ("", "STRICT_DNS", "LOGICAL_DNS"):
-        yield "Consul Gateway Proxy Envoy DNS Discovery type must be STRICT_DNS or LOGICAL_DNS"
+        yield 'envoy_dns_discovery_type must be "STRICT_DNS" or "LOGICAL_DNS"'
     for bind in proxy.envoy_gateway_bind_addresses.values():
         if not bind.address:
-            yield "Consul Gateway Bind Address must be set"
+            yield "an envoy_gateway_bind_addresses block has no address"
         if bind.port <= 0 and bind.port != -1:  # -1: the port that the node gives
-            yield "Consul Gateway Bind Address must set valid Port"
+            yield "an envoy_gateway_bind_addresses block has no valid port"
 
 
 def _listener_faults(listener: IngressListener) -> Iterable[str]:
     if listener.port <= 0:
-        yield "Consul Ingress Listener requires valid Port"
+        yield "an ingress listener has no valid port"
     if listener.protocol not in _PROTOCOLS:
         allowed = ", ".join(_PROTOCOLS)
-        yield f"Consul Ingress Listener requires protocol of {allowed}, got {quoted(listener.protocol)}"
+        yield f"an ingress listener's protocol must be one of {allowed}, not {quoted(listener.protocol)}"
     if not listener.services:
-        yield "Consul Ingress Listener requires one or more services"
+        yield "an ingress listener has no service"
     for service in listener.services:
         if not service.name:
-            yield "Consul Ingress Service requires a name"
+            yield "a service of an ingress listener has no name"
         if listener.protocol == "tcp" and service.name == "*":
-            yield 'Consul Ingress Service doesn\'t support wildcard name for "tcp" protocol'
+            yield 'a "tcp" ingress listener cannot have the service "*"'
         if listener.protocol == "tcp" and service.hosts:
-            yield 'Consul Ingress Service doesn\'t support associating hosts to a service for the "tcp" protocol'
+            yield 'a service of a "tcp" ingress listener cannot have hosts'
 
 
 def _linked_faults(service: LinkedService) -> Iterable[str]:
     if not service.name:
-        yield "Consul Linked Service requires Name"
+        yield "a service of the terminating gateway has no name"
     if bool(service.cert_file) != bool(service.key_file):
-        yield "Consul Linked Service TLS Cert and Key must both be set"
+        yield "a service of the terminating gateway has only one of cert_file and key_file"
     if service.cert_file and not service.ca_file:
-        yield "Consul Linked Service TLS requires CAFile"
+        yield "a service of the terminating gateway has cert_file without ca_file"
     if service.sni and not service.ca_file:
-        yield "Consul Linked Service TLS SNI requires CAFile"
+        yield "a service of the terminating gateway has sni without ca_file"
 
 
 def check_proxy_task(task: Task, group: TaskGroup, *, into: Faults) -> None:
@@ -197,12 +197,12 @@ def check_proxy_task(task: Task, group: TaskGroup, *, into: Faults) -> None:
     if kind != PROXY:
         return
     if task.services:
-        into.add("Connect proxy task must not have a service block", "Services")
+        into.add("a sidecar proxy task cannot have services of its own", "Services")
     if task.leader:
-        into.add("Connect proxy task must not have leader set", "Leader")
+        into.add("a sidecar proxy task cannot be the group's leader", "Leader")
     with_proxy = [service.name for service in group.services if has_sidecar(service)]
     if not with_proxy:
-        into.add(f"No Connect services in task group with Connect proxy ({quoted(name)})", "Kind")
+        into.add(f"the task is the proxy of service {quoted(name)}, but no service of the group has a sidecar", "Kind")
     elif name not in with_proxy:
-        others = "[" + " ".join(quoted(one) for one in with_proxy) + "]"
-        into.add(f"Connect proxy service name ({quoted(name)}) not found in Connect services from task group: {others}")
+        others = ", ".join(quoted(one) for one in with_proxy)
+        into.add(f"the task is the proxy of service {quoted(name)}, but only these services have a sidecar: {others}")

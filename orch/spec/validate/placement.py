@@ -23,10 +23,10 @@ def check_constraints(constraints: Iterable[Constraint], *, forbidden: Sequence[
     for at, constraint in enumerate(constraints):
         inner = into.inside(f"Constraints[{at}]")
         check_constraint(constraint, into=inner)
-        into.head(f"Constraint {at + 1} validation failed: ", inner)
+        into.head(f"In constraint {at + 1}: ", inner)
         if constraint.operand in forbidden:
             into.add(
-                f"Constraint {at + 1} has disallowed Operand at task level: {constraint.operand}",
+                f"constraint {at + 1} has the operator {constraint.operand}, which belongs on a job or group",
                 f"Constraints[{at}].Operand",
             )
 
@@ -35,24 +35,24 @@ def check_constraint(constraint: Constraint, *, into: Faults) -> None:
     """Check one constraint: its operator, and what it needs on either side."""
     operand, right = constraint.operand, constraint.right_target
     if not operand:
-        into.add("Missing constraint operand", "Operand")
+        into.add("the constraint has no operator", "Operand")
     if operand in SETS:
         if not right:
-            into.add("Set contains constraint requires an RTarget", "RTarget")
+            into.add("a set_contains operator needs a value", "RTarget")
     elif operand in PATTERNS:
         _check_pattern(operand, right, "constraint", into=into)
     elif operand == "distinct_property":
         _check_count(right, into=into)
     elif operand in PRESENCE:
         if right:
-            into.add(f"Operator {quoted(operand)} does not support an RTarget", "RTarget")
+            into.add(f"the operator {quoted(operand)} takes no value", "RTarget")
     elif operand in COMPARISONS:
         if not right:
-            into.add(f"Operator {quoted(operand)} requires an RTarget", "RTarget")
+            into.add(f"the operator {quoted(operand)} needs a value", "RTarget")
     elif operand != "distinct_hosts":
-        into.add(f"Unknown constraint type {quoted(operand)}", "Operand")
+        into.add(f"{quoted(operand)} is not a constraint operator", "Operand")
     if operand != "distinct_hosts" and not constraint.left_target:
-        into.add("no attribute provided but is required by operator", "LTarget")
+        into.add("the constraint has no attribute", "LTarget")
 
 
 def warn_unknown_targets(constraints: Iterable[Constraint], at: str, *, into: Faults) -> None:
@@ -69,22 +69,22 @@ def warn_unknown_targets(constraints: Iterable[Constraint], at: str, *, into: Fa
 def _check_pattern(operand: str, right: str, block: str, *, into: Faults) -> None:
     if operand == "regexp":
         if problem := check_regexp(right):
-            into.add(f"Regular expression failed to compile: {problem}", "RTarget")
+            into.add(f"value is not a regular expression: {problem}", "RTarget")
     elif problem := check_version(right, is_semver=operand == "semver"):
-        into.add(f"{operand.capitalize()} {block} is invalid: {problem}", "RTarget")
+        into.add(f'the value of a {operand} {block} must be like ">= 1.2.0, < 2.0.0": {problem}', "RTarget")
 
 
 def _check_count(right: str, *, into: Faults) -> None:
     """`distinct_property` may say how often a value may occur."""
     if not right:
         return
-    parse = f"Failed to convert RTarget {quoted(right)} to uint64: strconv.ParseUint: parsing {quoted(right)}: "
+    parse = f"the value of distinct_property must be a count, but {quoted(right)} "
     if not re.fullmatch(r"[0-9]+", right):
-        into.add(f"{parse}invalid syntax", "RTarget")
+        into.add(f"{parse}is not a whole number", "RTarget")
     elif len(right) > 40 or int(right) > _MAX_COUNT:
-        into.add(f"{parse}value out of range", "RTarget")
+        into.add(f"{parse}is too large", "RTarget")
     elif int(right) < 1:
-        into.add(f"Distinct Property must have an allowed count of 1 or greater: {int(right)} < 1", "RTarget")
+        into.add(f"the value of distinct_property must be at least 1, not {int(right)}", "RTarget")
 
 
 def check_affinities(affinities: Iterable[Affinity], job_type: str, *, into: Faults) -> None:
@@ -93,31 +93,31 @@ def check_affinities(affinities: Iterable[Affinity], job_type: str, *, into: Fau
         for at, affinity in enumerate(affinities):
             inner = into.inside(f"Affinities[{at}]")
             _check_affinity(affinity, into=inner)
-            into.head(f"Affinity {at + 1} validation failed: ", inner)
+            into.head(f"In affinity {at + 1}: ", inner)
     elif tuple(affinities):
-        into.add("System jobs may not have an affinity block", "Affinities")
+        into.add("a system job runs on every feasible node, so affinity does not apply", "Affinities")
 
 
 def _check_affinity(affinity: Affinity, *, into: Faults) -> None:
     operand, right = affinity.operand, affinity.right_target
     if not operand:
-        into.add("Missing affinity operand", "Operand")
+        into.add("the affinity has no operator", "Operand")
     if operand in SETS:
         if not right:
-            into.add("Set contains operators require an RTarget", "RTarget")
+            into.add("a set_contains operator needs a value", "RTarget")
     elif operand in PATTERNS:
         _check_pattern(operand, right, "affinity", into=into)
     elif operand in COMPARISONS:
         if not right:
-            into.add(f"Operator {quoted(operand)} requires an RTarget", "RTarget")
+            into.add(f"the operator {quoted(operand)} needs a value", "RTarget")
     else:
-        into.add(f"Unknown affinity operator {quoted(operand)}", "Operand")
+        into.add(f"{quoted(operand)} is not an affinity operator", "Operand")
     if not affinity.left_target:
-        into.add("No LTarget provided but is required", "LTarget")
+        into.add("the affinity has no attribute", "LTarget")
     if affinity.weight == 0:
-        into.add("Affinity weight cannot be zero", "Weight")
+        into.add("an affinity with weight 0 has no effect", "Weight")
     if not -100 <= affinity.weight <= 100:
-        into.add("Affinity weight must be within the range [-100,100]", "Weight")
+        into.add("an affinity's weight must be from -100 to 100", "Weight")
 
 
 def check_spreads(spreads: Iterable[Spread], job_type: str, *, into: Faults) -> None:
@@ -126,26 +126,26 @@ def check_spreads(spreads: Iterable[Spread], job_type: str, *, into: Faults) -> 
         for at, spread in enumerate(spreads):
             inner = into.inside(f"Spreads[{at}]")
             _check_spread(spread, into=inner)
-            into.head(f"Spread {at + 1} validation failed: ", inner)
+            into.head(f"In spread {at + 1}: ", inner)
     elif tuple(spreads):
-        into.add("System jobs may not have a spread block", "Spreads")
+        into.add("a system job runs on every feasible node, so spread does not apply", "Spreads")
 
 
 def _check_spread(spread: Spread, *, into: Faults) -> None:
     if not spread.attribute:
-        into.add("Missing spread attribute", "Attribute")
+        into.add("the spread has no attribute", "Attribute")
     if not 0 < spread.weight <= 100:
-        into.add("Spread block must have a positive weight from 0 to 100", "Weight")
+        into.add("a spread's weight must be from 1 to 100", "Weight")
     seen: set[str] = set()
     for at, target in enumerate(spread.spread_target):
         if target.value in seen:
-            into.add(f"Spread target value {quoted(target.value)} already defined", f"SpreadTarget[{at}].Value")
+            into.add(f"the spread lists the target {quoted(target.value)} twice", f"SpreadTarget[{at}].Value")
         seen.add(target.value)
         if target.percent > 100:
             into.add(
-                f"Spread target percentage for value {quoted(target.value)} must be between 0 and 100",
+                f"the percent of target {quoted(target.value)} must be from 0 to 100",
                 f"SpreadTarget[{at}].Percent",
             )
     total = sum(target.percent for target in spread.spread_target)
     if total > 100:
-        into.add(f"Sum of spread target percentages must not be greater than 100%; got {total}%", "SpreadTarget")
+        into.add(f"the spread's targets add up to {total}%, which is more than 100%", "SpreadTarget")

@@ -30,17 +30,18 @@ MAX_SIMULATED: Final = 10_000
 def check_restart(policy: RestartPolicy, *, into: Faults) -> None:
     """R-119: attempts with their delays must fit the interval."""
     if policy.mode not in WORDS["RestartPolicy.Mode"]:
-        into.add(f"Unsupported restart mode: {quoted(policy.mode)}", "Mode")
+        into.add(f'the restart mode must be "fail" or "delay", not {quoted(policy.mode)}', "Mode")
     if policy.attempts == 0 and policy.mode != "fail":
-        into.add(f"Restart policy {quoted(policy.mode)} with 0 attempts is ambiguous", "Attempts")
+        into.add(f'a restart policy with attempts = 0 needs the mode "fail", not {quoted(policy.mode)}', "Attempts")
     if policy.interval < MIN_RESTART_INTERVAL:
         into.add(
-            f"Interval can not be less than {text(MIN_RESTART_INTERVAL)} (got {text(policy.interval)})", "Interval"
+            f"the restart interval must be at least {text(MIN_RESTART_INTERVAL)}, not {text(policy.interval)}",
+            "Interval",
         )
     if policy.attempts * policy.delay > policy.interval:
         into.add(
-            f"Nomad can't restart the TaskGroup {policy.attempts} times in an interval of {text(policy.interval)} "
-            f"with a delay of {text(policy.delay)}",
+            f"{policy.attempts} restart attempts with a delay of {text(policy.delay)} do not fit in the "
+            f"interval of {text(policy.interval)}",
             "Interval",
         )
 
@@ -51,19 +52,20 @@ def check_reschedule(policy: ReschedulePolicy, *, into: Faults) -> None:
         return
     if policy.attempts > 0:
         if policy.interval <= 0:
-            into.add("Interval must be a non zero value if Attempts > 0", "Interval")
+            into.add("reschedule attempts need a positive interval", "Interval")
         if policy.unlimited:
             into.add(
-                f"Reschedule Policy with Attempts = {policy.attempts}, Interval = {text(policy.interval)}, and "
-                "Unlimited = true is ambiguous"
+                f"the reschedule policy is unlimited, but also limited to {policy.attempts} attempts in "
+                f"{text(policy.interval)}"
             )
-            into.add("If Attempts >0, Unlimited cannot also be set to true", "Unlimited")
+            into.add("set either unlimited = false or attempts = 0", "Unlimited")
     delays_hold = _check_delays(policy, into=into)
     if policy.unlimited:
         return
     if policy.interval < MIN_RESCHEDULE_INTERVAL:
         into.add(
-            f"Interval cannot be less than {text(MIN_RESCHEDULE_INTERVAL)} (got {text(policy.interval)})", "Interval"
+            f"the reschedule interval must be at least {text(MIN_RESCHEDULE_INTERVAL)}, not {text(policy.interval)}",
+            "Interval",
         )
     if delays_hold:
         _check_attempts_fit(policy, into=into)
@@ -74,22 +76,18 @@ def _check_delays(policy: ReschedulePolicy, *, into: Faults) -> bool:
     holds = True
     least, functions = text(MIN_RESCHEDULE_DELAY), WORDS["ReschedulePolicy.DelayFunction"]
     if policy.delay < MIN_RESCHEDULE_DELAY:
-        into.add(f"Delay cannot be less than {least} (got {text(policy.delay)})", "Delay")
+        into.add(f"the reschedule delay must be at least {least}, not {text(policy.delay)}", "Delay")
         holds = False
     if policy.delay_function not in functions:
-        names = " ".join(quoted(name) for name in functions)
-        into.add(f"Invalid delay function {quoted(policy.delay_function)}, must be one of [{names}]", "DelayFunction")
+        names = ", ".join(quoted(name) for name in functions)
+        into.add(f"delay_function must be one of {names}, not {quoted(policy.delay_function)}", "DelayFunction")
         holds = False
     if policy.delay_function != "constant":
-        if (
-            policy.max_delay < MIN_RESCHEDULE_DELAY
-        ):  # Nomad shows the delay here, not the ceiling; scripts know the text
-            into.add(f"Max Delay cannot be less than {least} (got {text(policy.delay)})", "MaxDelay")
+        if policy.max_delay < MIN_RESCHEDULE_DELAY:
+            into.add(f"max_delay must be at least {least}, not {text(policy.max_delay)}", "MaxDelay")
             holds = False
         if policy.max_delay < policy.delay:
-            into.add(
-                f"Max Delay cannot be less than Delay {text(policy.delay)} (got {text(policy.max_delay)})", "MaxDelay"
-            )
+            into.add(f"max_delay ({text(policy.max_delay)}) must not be below delay ({text(policy.delay)})", "MaxDelay")
             holds = False
     return holds
 
@@ -99,17 +97,18 @@ def _check_attempts_fit(policy: ReschedulePolicy, *, into: Faults) -> None:
     if possible >= policy.attempts:
         return
     wanted = (
-        f"Nomad can only make {possible} attempts in {text(policy.interval)} with initial delay {text(policy.delay)}"
+        f"the interval of {text(policy.interval)} fits only {possible} reschedule attempts with delay "
+        f"{text(policy.delay)}"
     )
     if policy.delay_function == "constant":
-        into.add(f"{wanted} and delay function {quoted(policy.delay_function)}", "Attempts")
+        into.add(f"{wanted} and delay_function {quoted(policy.delay_function)}", "Attempts")
     else:
         into.add(
-            f"{wanted}, delay function {quoted(policy.delay_function)}, and delay ceiling {text(policy.max_delay)}",
+            f"{wanted}, delay_function {quoted(policy.delay_function)} and max_delay {text(policy.max_delay)}",
             "Attempts",
         )
     needed = (needed + SECOND // 2) // SECOND * SECOND
-    into.add(f"Set the interval to at least {text(needed)} to accommodate {policy.attempts} attempts", "Interval")
+    into.add(f"{policy.attempts} attempts need an interval of {text(needed)} or more", "Interval")
 
 
 def _attempts_in_interval(policy: ReschedulePolicy) -> tuple[int, int]:
@@ -147,49 +146,52 @@ def _fibonacci_attempts(policy: ReschedulePolicy) -> tuple[int, int]:
 def check_update(update: UpdateStrategy, *, into: Faults) -> None:
     """R-116: healthy time < healthy deadline < progress deadline."""
     if update.health_check not in WORDS["UpdateStrategy.HealthCheck"]:
-        into.add(f"Invalid health check given: {quoted(update.health_check)}", "HealthCheck")
+        into.add(
+            f'health_check must be "checks", "task_states" or "manual", not {quoted(update.health_check)}',
+            "HealthCheck",
+        )
     if update.max_parallel < 0:
-        into.add(f"Max parallel can not be less than zero: {update.max_parallel} < 0", "MaxParallel")
+        into.add(f"max_parallel must not be negative; got {update.max_parallel}", "MaxParallel")
     if update.canary < 0:
-        into.add(f"Canary count can not be less than zero: {update.canary} < 0", "Canary")
+        into.add(f"canary must not be negative; got {update.canary}", "Canary")
     if update.canary == 0 and update.auto_promote:
-        into.add("Auto Promote requires a Canary count greater than zero", "AutoPromote")
+        into.add("auto_promote has nothing to promote: set canary to 1 or more", "AutoPromote")
     healthy, deadline, progress = update.min_healthy_time, update.healthy_deadline, update.progress_deadline
     if healthy < 0:
-        into.add(f"Minimum healthy time may not be less than zero: {text(healthy)}", "MinHealthyTime")
+        into.add(f"min_healthy_time must not be negative; got {text(healthy)}", "MinHealthyTime")
     if deadline <= 0:
-        into.add(f"Healthy deadline must be greater than zero: {text(deadline)}", "HealthyDeadline")
+        into.add(f"healthy_deadline must be positive; got {text(deadline)}", "HealthyDeadline")
     if progress < 0:
-        into.add(f"Progress deadline must be zero or greater: {text(progress)}", "ProgressDeadline")
+        into.add(f"progress_deadline must not be negative; got {text(progress)}", "ProgressDeadline")
     if healthy >= deadline:
         into.add(
-            f"Minimum healthy time must be less than healthy deadline: {text(healthy)} > {text(deadline)}",
+            f"min_healthy_time ({text(healthy)}) must be shorter than healthy_deadline ({text(deadline)})",
             "MinHealthyTime",
         )
     if progress != 0 and deadline >= progress:
         into.add(
-            f"Healthy deadline must be less than progress deadline: {text(deadline)} > {text(progress)}",
+            f"healthy_deadline ({text(deadline)}) must be shorter than progress_deadline ({text(progress)})",
             "HealthyDeadline",
         )
     if update.stagger <= 0:
-        into.add(f"Stagger must be greater than zero: {text(update.stagger)}", "Stagger")
+        into.add(f"stagger must be positive; got {text(update.stagger)}", "Stagger")
 
 
 def check_migrate(migrate: MigrateStrategy, *, into: Faults) -> None:
     """R-117: as an update, but health is never judged by hand."""
     if migrate.max_parallel < 0:
-        into.add(f"MaxParallel must be >= 0 but found {migrate.max_parallel}", "MaxParallel")
+        into.add(f"max_parallel must not be negative; got {migrate.max_parallel}", "MaxParallel")
     if not migrate.health_check:
         if migrate.max_parallel > 0:
-            into.add("Missing HealthCheck", "HealthCheck")
+            into.add("the migrate block has no health_check", "HealthCheck")
     elif migrate.health_check not in WORDS["MigrateStrategy.HealthCheck"]:
-        into.add(f"Invalid HealthCheck: {quoted(migrate.health_check)}", "HealthCheck")
+        into.add(f'health_check must be "checks" or "task_states", not {quoted(migrate.health_check)}', "HealthCheck")
     if migrate.min_healthy_time < 0:
-        into.add(f"MinHealthyTime is {text(migrate.min_healthy_time)} and must be >= 0", "MinHealthyTime")
+        into.add(f"min_healthy_time must not be negative; got {text(migrate.min_healthy_time)}", "MinHealthyTime")
     if migrate.healthy_deadline < 0:
-        into.add(f"HealthyDeadline is {text(migrate.healthy_deadline)} and must be >= 0", "HealthyDeadline")
+        into.add(f"healthy_deadline must not be negative; got {text(migrate.healthy_deadline)}", "HealthyDeadline")
     if migrate.min_healthy_time > migrate.healthy_deadline:
-        into.add("MinHealthyTime must be less than HealthyDeadline", "MinHealthyTime")
+        into.add("min_healthy_time must not exceed healthy_deadline", "MinHealthyTime")
 
 
 def check_disconnect(disconnect: DisconnectStrategy, job_type: str, *, into: Faults) -> None:
@@ -197,29 +199,32 @@ def check_disconnect(disconnect: DisconnectStrategy, job_type: str, *, into: Fau
     stop = disconnect.stop_on_client_after
     if stop is not None:
         if stop < 0:
-            into.add("stop_after cannot be a negative duration", "StopOnClientAfter")
+            into.add("stop_on_client_after must not be negative", "StopOnClientAfter")
         if job_type not in (SERVICE, BATCH):
-            into.add("stop_after can only be used with batch and service job types", "StopOnClientAfter")
+            into.add("stop_on_client_after needs a service or batch job", "StopOnClientAfter")
         if disconnect.lost_after != 0:
-            into.add("Disconnect cannot be configured with both lost_after and stop_after")
+            into.add("the disconnect block has both lost_after and stop_on_client_after: keep only one")
     if disconnect.lost_after < 0:
-        into.add("lost_after cannot be a negative duration", "LostAfter")
+        into.add("lost_after must not be negative", "LostAfter")
     if disconnect.reconcile not in ("", *WORDS["DisconnectStrategy.Reconcile"]):
-        into.add(f"reconcile option is invalid: {disconnect.reconcile}", "Reconcile")
+        into.add(
+            'reconcile must be "keep_original", "keep_replacement", "best_score" or "longest_running", not '
+            f'"{disconnect.reconcile}"',
+            "Reconcile",
+        )
 
 
 def check_scaling(scaling: ScalingPolicy, count: int, *, into: Faults) -> None:
     """The count that the file gives must itself lie within the bounds."""
-    invalid = "Scaling policy invalid: "
     if scaling.type != "horizontal":
-        into.add(f"{invalid}scaling policy type {quoted(scaling.type)} is not valid", "Type")
+        into.add(f'a group\'s scaling policy must have the type "horizontal", not {quoted(scaling.type)}', "Type")
     if scaling.max < 0:
-        into.add(f"{invalid}maximum count must be specified and non-negative", "Max")
+        into.add("the scaling block needs a max of 0 or more", "Max")
     elif scaling.max < scaling.min:
-        into.add(f"{invalid}maximum count must not be less than minimum count", "Max")
+        into.add("the scaling block's max is below its min", "Max")
     if scaling.min < 0:
-        into.add(f"{invalid}minimum count must be specified and non-negative", "Min")
+        into.add("the scaling block needs a min of 0 or more", "Min")
     if scaling.max < count:
-        into.add(f"{invalid}task group count must not be greater than maximum count in scaling policy", "Max")
+        into.add("the group's count is above the scaling block's max", "Max")
     if count < scaling.min:
-        into.add(f"{invalid}task group count must not be less than minimum count in scaling policy", "Min")
+        into.add("the group's count is below the scaling block's min", "Min")

@@ -11,7 +11,7 @@ def check_version(text: str, *, is_semver: bool) -> str:
     if parse_constraints(text, semver=is_semver) is not None:
         return ""
     part = next((part for part in text.split(",") if parse_constraints(part, semver=is_semver) is None), text)
-    return f"Malformed constraint: {part}" if is_semver else f"malformed constraint: {part}"
+    return f'cannot read "{part}"'
 
 
 def check_regexp(text: str) -> str:

@@ -18,10 +18,10 @@ def check_task_services(task: Task, group: TaskGroup, *, into: Faults) -> None:
     for at, service in enumerate(task.services):
         inner = into.inside(f"Services[{at}]")
         check_service(service, into=inner)
-        into.head(f"service[{at}] {quoted(service.name, ascii_only=True)} validation failed: ", inner)
+        into.head(f"In service {at} ({quoted(service.name, ascii_only=True)}): ", inner)
         _check_mode(service, f"Services[{at}]", into=into)
         if (service.name, service.port_label) in seen:
-            into.add(f"service {quoted(service.name)} is duplicate", f"Services[{at}]")
+            into.add(f"the task has the service {quoted(service.name)} twice on one port", f"Services[{at}]")
         seen.add((service.name, service.port_label))
         if service.port_label and not (service.address_mode == "driver" and _is_number(service.port_label)):
             users[service.port_label].add(service.name)
@@ -30,18 +30,20 @@ def check_task_services(task: Task, group: TaskGroup, *, into: Faults) -> None:
     known = _labels(task, group)
     for label in sorted(users.keys() - known):
         names = ", ".join(sorted(users[label]))
-        into.add(f"port label {quoted(label)} referenced by services {names} does not exist", "Services")
+        into.add(f"no network has the port {quoted(label)}, which these services use: {names}", "Services")
 
 
 def _check_mode(service: Service, at: str, *, into: Faults) -> None:
-    only_groups = 'only services defined in a "group" block can'
     if service.address_mode == "alloc":
         into.add(
-            f'service {quoted(service.name)} cannot use address_mode="alloc", {only_groups} use this mode',
+            f'service {quoted(service.name)} belongs to a task, but address_mode "alloc" needs a group\'s service',
             f"{at}.AddressMode",
         )
     if service.connect is not None:
-        into.add(f'service {quoted(service.name)} cannot have "connect" block, {only_groups}', f"{at}.Connect")
+        into.add(
+            f"service {quoted(service.name)} belongs to a task, but a connect block needs a group's service",
+            f"{at}.Connect",
+        )
 
 
 def _check_ports(service: Service, at: str, *, into: Faults) -> tuple[str, ...]:
@@ -51,22 +53,22 @@ def _check_ports(service: Service, at: str, *, into: Faults) -> tuple[str, ...]:
     for check in service.checks:
         names[check.name] += 1
         if names[check.name] > 1:
-            into.add(f"check {quoted(check.name)} is duplicate", f"{at}.Checks")
+            into.add(f"more than one check is named {quoted(check.name)}", f"{at}.Checks")
         port = check.port_label or service.port_label
         if check.type not in ("grpc", "http", "tcp"):
             continue
         if not port:
-            into.add(f"check {quoted(check.name)} is missing a port", f"{at}.Checks")
+            into.add(f"check {quoted(check.name)} has no port", f"{at}.Checks")
         elif not _is_number(port):
             labels.append(port)
         elif check.address_mode != "driver":
             into.add(
-                f"check {quoted(check.name)} cannot use a numeric port {int(port)} without setting "
-                'address_mode="driver"',
+                f"check {quoted(check.name)} has the port number {int(port)}: use a port label, or address_mode "
+                '"driver"',
                 f"{at}.Checks",
             )
         elif int(port) <= 0:
-            into.add(f"check {quoted(check.name)} has invalid numeric port {int(port)}", f"{at}.Checks")
+            into.add(f"the port of check {quoted(check.name)} must be positive, not {int(port)}", f"{at}.Checks")
     return tuple(labels)
 
 

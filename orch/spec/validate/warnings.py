@@ -24,11 +24,11 @@ def warn(job: Job, settings: ServerSettings, *, into: Faults) -> None:
     for at, group in enumerate(job.task_groups):
         inner = into.inside(f"TaskGroups[{at}]")
         _warn_group(group, into=inner)
-        into.head(f"Group {quoted(group.name)} has warnings: ", inner)
+        into.head(f"In group {quoted(group.name)}: ", inner)
     _warn_auto_promote(job, into=into)
     _warn_constraints(job, into=into)
     if job.periodic is not None and job.periodic.spec:
-        into.add("cron is deprecated and may be removed in a future release. Use crons instead", "Periodic.Spec")
+        into.add('cron is obsolete: write crons = ["..."]', "Periodic.Spec")
     _warn_no_launch(job, into=into)
     _warn_gang_containers(job, into=into)
     for at, group in enumerate(job.task_groups):
@@ -77,7 +77,7 @@ def _warn_auto_promote(job: Job, *, into: Faults) -> None:
     updates = {at: group.update for at, group in enumerate(job.task_groups) if group.update is not None}
     waiting = [at for at, update in updates.items() if update.canary and not update.auto_promote]
     if waiting and any(update.auto_promote for update in updates.values()):
-        text = "auto_promote must be true for all groups to enable automatic promotion"
+        text = "some groups with canaries lack auto_promote, so the deployment waits for a manual promotion"
         into.add(text, f"TaskGroups[{waiting[0]}].Update.AutoPromote")
 
 
@@ -85,61 +85,57 @@ def _warn_group(group: TaskGroup, *, into: Faults) -> None:
     update = group.update
     if update is not None and group.count > 1 and update.max_parallel > group.count:
         into.add(
-            f"Update max parallel count is greater than task group count ({update.max_parallel} > {group.count}). "
-            "A destructive change would result in the simultaneous replacement of all allocations.",
+            f"max_parallel ({update.max_parallel}) exceeds the group's count ({group.count}), so an update "
+            "replaces all allocations at once",
             "Update.MaxParallel",
         )
     if group.networks and group.networks[0].mbits > 0:
         into.add(
-            "mbits has been deprecated as of Nomad 0.12.0. Please remove mbits from the network block",
+            "mbits is obsolete: remove it from the network block",
             "Networks[0].MBits",
         )
     for at, service in enumerate(group.services):
         if service.identity is not None:
             for text in _identity_warnings(service.identity):
-                into.add(f"Service {quoted(service.name)}: {text}", f"Services[{at}].Identity")
+                into.add(f"the identity of service {quoted(service.name)} {text}", f"Services[{at}].Identity")
     for at, task in enumerate(group.tasks):
         inner = into.inside(f"Tasks[{at}]")
         _warn_task(task, into=inner)
-        into.head(f"Task {quoted(task.name)} has warnings: ", inner)
+        into.head(f"In task {quoted(task.name)}: ", inner)
 
 
 def _warn_task(task: Task, *, into: Faults) -> None:
     resources = task.resources
     if resources is not None and resources.iops != 0:
-        into.add(
-            "IOPS has been deprecated as of Nomad 0.9.0. Please remove IOPS from resource block.", "Resources.IOPS"
-        )
+        into.add("iops is obsolete: remove it from the resources block", "Resources.IOPS")
     if resources is not None and resources.networks:
         into.add(
-            "task network resources have been deprecated as of Nomad 0.12.0. Please configure networking via group "
-            "network block.",
+            "a network block in a task's resources is obsolete: move it to the group",
             "Resources.Networks",
         )
     for at, template in enumerate(task.templates):
         inner = into.inside(f"Templates[{at}]")
         if template.vault_grace != 0:
             inner.add(
-                f"Template[{at}] VaultGrace has been deprecated as of Nomad 0.11 and ignored since Vault 0.5. Please "
-                "remove VaultGrace / vault_grace from template block.",
+                f"vault_grace is obsolete and has no effect: remove it from template {at + 1}",
                 "VaultGrace",
             )
         into.head("", inner)
     for at, identity in enumerate(task.identities):
         inner = into.inside(f"Identities[{at}]")
         for text in _identity_warnings(identity):
-            inner.add(f"Identity[{identity.name}] {text}")
+            inner.add(f'identity "{identity.name}" {text}')
         into.head("", inner)
 
 
 def _identity_warnings(identity: Identity) -> tuple[str, ...]:
     found = []
     if not identity.audience:
-        found.append("identities without an audience are insecure")
+        found.append("has no aud, so it does not say which service may accept it")
     elif len(identity.audience) > 1:
-        found.append("while multiple audiences is allowed, it is more secure to use 1 audience per identity")
+        found.append("has several audiences, and each of them can present it to the others")
     if identity.ttl == 0:
-        found.append("identities without an expiration are insecure")
+        found.append("has no ttl, so a leaked token does not expire")
     return tuple(found)
 
 
@@ -148,8 +144,8 @@ def _warn_abrupt_end(group: TaskGroup, *, into: Faults) -> None:
     for at, task in enumerate(group.tasks):
         if task.services and not task.shutdown_delay:
             into.add(
-                f"task {quoted(task.name)} in group {quoted(group.name)} defines services, but has no shutdown_delay "
-                "set",
+                f"task {quoted(task.name)} of group {quoted(group.name)} has services and no shutdown_delay, so "
+                "clients may still call it as it stops",
                 f"Tasks[{at}].ShutdownDelay",
                 _DELAY,
             )
@@ -159,16 +155,16 @@ def _warn_abrupt_end(group: TaskGroup, *, into: Faults) -> None:
         named = group.task(service.task_name) if service.task_name else None
         if named is not None and not named.shutdown_delay:
             into.add(
-                f"group {quoted(group.name)} references task {quoted(named.name)} in a service definition, but the "
-                "task has no shutdown_delay set",
+                f"task {quoted(named.name)} serves a service of group {quoted(group.name)} and has no "
+                "shutdown_delay, so clients may still call it as it stops",
                 hint=_DELAY,
             )
     if any(not service.task_name for service in group.services) and not any(
         task.shutdown_delay for task in group.tasks
     ):
         into.add(
-            f"group {quoted(group.name)} defines services, but neither the group nor any of its tasks have "
-            "shutdown_delay set",
+            f"group {quoted(group.name)} has services and no shutdown_delay, so clients may still call them "
+            "as they stop",
             "ShutdownDelay",
             _DELAY,
         )
@@ -179,7 +175,7 @@ def _warn_vault_identities(job: Job, *, into: Faults) -> None:
         for at, identity in enumerate(task.identities if task.vault is None else ()):
             if identity.name.startswith("vault_"):
                 into.add(
-                    f"Task {task.name} has an identity called {identity.name} but no vault block",
+                    f'the identity "{identity.name}" of task "{task.name}" is unused without a vault block',
                     f"{path}.Identities[{at}]",
                 )
 
@@ -188,8 +184,8 @@ def _warn_memory(job: Job, *, into: Faults) -> None:
     for path, group, task in _tasks(job):
         if task.resources is not None and task.resources.memory_max_mb != 0:
             into.add(
-                f'Memory oversubscription is not enabled; Task "{group.name}.{task.name}" memory_max value will be '
-                "ignored. Update the Scheduler Configuration to allow oversubscription.",
+                f'memory_max of task "{group.name}.{task.name}" has no effect: memory oversubscription is off '
+                "in the scheduler configuration",
                 f"{path}.Resources.MemoryMaxMB",
             )
 

@@ -15,8 +15,7 @@ NOBODY: Final = "00000000-0000-0000-0000-000000000000"
 NO_UUID: Final = "index error: UUID must be 36 characters"
 TTL: Final = "RPC Error:: 400,1 error occurred:\n\t* TTL must be between 10 seconds and 24 hours\n\n"
 TEMPLATES: Final = (
-    'RPC Error:: 400,"nomad/job-templates" is a reserved directory path, but you may write variables at the level '
-    'below it, for example, "nomad/job-templates/template-name"'
+    'RPC Error:: 400,a job template\'s path has one name after the prefix, such as "nomad/job-templates/web"'
 )
 LONG: Final = "x" * 257
 
@@ -43,7 +42,7 @@ WRITES: Final = (
     ("PUT", "jobs", "  ", 400, "EOF"),
     ("PUT", "jobs", "\ufeff{}", 400, "invalid character 'ï' looking for beginning of value"),
     ("PUT", "jobs", '{"Job": 5}', 400, "json: cannot unmarshal number into Go struct field JobRegisterRequest.Job of type api.Job"),  # noqa: E501
-    ("PUT", "jobs", '{"Job": {"ID": ""}}', 500, "3 errors occurred:\n\t* Missing job ID\n\t* Missing job name\n\t* Missing job task groups\n\n"),  # noqa: E501
+    ("PUT", "jobs", '{"Job": {"ID": ""}}', 500, "3 errors occurred:\n\t* the job has no ID\n\t* the job has no name\n\t* the job has no group\n\n"),  # noqa: E501
     ("PUT", "job/x/plan", '{"Job": "x"}', 400, "json: cannot unmarshal string into Go struct field JobPlanRequest.Job of type api.Job"),  # noqa: E501
     ("PUT", "job/x/evaluate", "null", 400, "Job ID must be specified"),
     ("PUT", "job/x/evaluate", "[]", 400, "json: cannot unmarshal array into Go value of type structs.JobEvaluateRequest"),  # noqa: E501
@@ -52,7 +51,7 @@ WRITES: Final = (
     ("DELETE", "job/x/versions/a/tag", "", 500, 'tag "a" not found on job "x"'),
     ("DELETE", "job/x?global=maybe", "", 500, 'Failed to parse value of "global" (maybe) as a bool: strconv.ParseBool: parsing "maybe": invalid syntax'),  # noqa: E501
     ("PUT", f"deployment/fail/{NOBODY}", "{}", 500, "deployment not found"),
-    ("PUT", "node/pool/np", f'{{"Name": "np", "Description": "{LONG}"}}', 400, 'invalid node pool "np": 1 error occurred:\n\t* description longer than 256\n\n'),  # noqa: E501
+    ("PUT", "node/pool/np", f'{{"Name": "np", "Description": "{LONG}"}}', 400, 'invalid node pool "np": 1 error occurred:\n\t* the description is limited to 256 characters\n\n'),  # noqa: E501
     ("DELETE", "node/pool/all", "", 500, 'deleting node pool "all" is not allowed'),
     ("PUT", "agent/force-leave?node=x&prune=maybe", "", 400, "invalid prune value"),
     ("PUT", "client/metadata", "{}", 405, "Invalid method"),

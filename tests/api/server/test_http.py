@@ -53,7 +53,7 @@ REQUESTS: dict[str, tuple[str, str, bytes | None, int, str]] = {
     "deep filter": ("GET", f"/v1/jobs?filter={'(' * 4000}", None, 400, "nested too deeply"),
     "slow pattern": ("GET", "/v1/jobs?filter=Name+matches+%22(a%2B)%2B%24%22", None, 200, ""),
     "bad id": ("GET", "/v1/allocation/%00%ff", None, 500, "UUID must be 36 characters"),
-    "half a letter": ("PUT", "/v1/jobs", b'{"Job": {"ID": "\\ud800"}}', 500, "Missing job task groups"),
+    "half a letter": ("PUT", "/v1/jobs", b'{"Job": {"ID": "\\ud800"}}', 500, "the job has no group"),
     "long header": ("GET", "/v1/jobs?prefix=" + "x" * 9000, None, 400, "is longer than 8190 bytes"),
     "other region": ("GET", "/v1/jobs?region=mars", None, 500, "No path to region"),
     "null job": ("PUT", "/v1/jobs", b'{"Job": null}', 400, "Job must be specified"),

@@ -17,11 +17,13 @@ from orch.api.server.permissions import OPEN, PUBLIC, SELF, need_of
 from orch.api.server.routes import ROUTES
 from orch.client.sync_client import Client
 from tests.vectors.api.playing import Differs, load_player, plain_cluster
+from tests.vectors.api.wording import REWORDED
 from tests.vectors.support import files, vectors
 
 NOT_LOGGED_IN: Final = "who may not log in is told why in words for people"
 WORDS: Final = "what is wrong with a policy is said in words for people, with what is allowed"
 DIFFERS: Final = (
+    *REWORDED,
     Differs("acl_policies", "$.text", WORDS, step=6),
     Differs("acl_policies", "$.text", WORDS, step=7),
     Differs("acl_policies", "$.text", WORDS, step=8),

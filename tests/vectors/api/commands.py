@@ -13,6 +13,7 @@ import pytest
 from orch.client.sync_client import Client
 from tests.support.wait import wait_until
 from tests.vectors.api.playing import load_player, plain_cluster
+from tests.vectors.api.wording import OWN_WORDS
 from tests.vectors.support import MAX_SHOWN, StaleEntry, documents
 
 _NUMBERS: Final = "servers have numbers, not UUIDs, and say their own revision"
@@ -22,6 +23,8 @@ _UNSUPPORTED: Final = "orch says that it does not support the command"
 DIFFERS: Final = {
     **dict.fromkeys(("025-nosuchcommand", "026-job", "027-job-frobnicate"), _HELP),
     **dict.fromkeys(("245-license-get", "247-sentinel-list"), _UNSUPPORTED),
+    **dict.fromkeys(("031-job-run", "033-job-validate", "131-job-dispatch", "151-job-run"), OWN_WORDS),
+    **dict.fromkeys(("163-job-scale-svc", "207-namespace-delete-default"), OWN_WORDS),
     "223-server-join": "the text of the connection error is orch's own",
     "246-quota-list": "orch has quotas, which Nomad has only in Enterprise",
     "253-config-validate": "the warnings are orch's own",

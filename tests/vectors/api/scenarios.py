@@ -9,6 +9,7 @@ from typing import Any, Final
 import pytest
 
 from tests.vectors.api.playing import Differs, Result, load_player, play_all
+from tests.vectors.api.wording import REWORDED
 from tests.vectors.support import StaleEntry, files
 
 CLUSTERS: Final = 3
@@ -65,7 +66,7 @@ def check_scenarios(family: str, differs: Sequence[Differs]) -> None:
     if not scenarios:
         pytest.skip(f"no scenarios of a plain cluster in {family}")
     results = play_all(scenarios, clusters=CLUSTERS)
-    listed, used = (*EVERYWHERE, *differs), set[Differs]()
+    listed, used = (*EVERYWHERE, *REWORDED, *differs), set[Differs]()
     suspects = {result.scenario for result in results if any(_wrong(result, listed, used))}
     # Some recorded steps race with the scheduler: what differs must do so again when nothing else is going on.
     again = play_all((one for one in scenarios if one["id"] in suspects), clusters=1) if suspects else []

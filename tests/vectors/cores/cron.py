@@ -8,8 +8,10 @@ from typing import Final
 
 from orch.lang.cron import BadCron
 from orch.model.job import PeriodicConfig
-from orch.model.schedule import check_periodic, next_launch, next_of
+from orch.model.schedule import next_launch, next_of
 from orch.model.values import SECOND
+from orch.spec.faults import Faults
+from orch.spec.validate.job import check_periodic
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
@@ -27,25 +29,28 @@ def test_launch_times_and_errors_are_the_recorded_ones() -> None:
 def check(case: Case) -> str | None:
     kind = case["id"].partition("-")[0]
     if kind == "validate":
-        errors = check_periodic(PeriodicConfig.model_validate(case["in"]["Periodic"]))
-        expected = case["expect"]["error"]
-        answer = multi_error(errors)
+        answer = error_count(PeriodicConfig.model_validate(case["in"]["Periodic"]))
+        expected = recorded_count(case["expect"]["error"])
         return None if answer == expected else f"{answer!r}, recorded {expected!r}"
     if kind == "valid":
         return check_text(case)
     return check_launches(case)
 
 
-def multi_error(errors: tuple[str, ...]) -> str | None:
-    """Several errors as the recorded program writes them."""
-    if not errors:
-        return None
-    count = "1 error" if len(errors) == 1 else f"{len(errors)} errors"
-    return f"{count} occurred:\n" + "".join(f"\t* {error}\n" for error in errors) + "\n"
+def error_count(config: PeriodicConfig) -> int:
+    """The messages are in orch's own words, so the `valid-*` and `validate-*` cases compare only their number."""
+    faults = Faults()
+    check_periodic(config, into=faults)
+    return len(faults.freeze())
+
+
+def recorded_count(text: str | None) -> int:
+    return int(text.split()[0]) if text else 0
 
 
 def check_text(case: Case) -> str | None:
-    spec, expected = case["in"]["spec"], case["expect"]
+    spec = case["in"]["spec"]
+    expected = {**case["expect"], "validate_error": recorded_count(case["expect"]["validate_error"])}
     config = PeriodicConfig(enabled=True, spec=spec, spec_type="cron")
     launch, error = None, None
     try:
@@ -55,7 +60,7 @@ def check_text(case: Case) -> str | None:
     answer = {
         "next": launch,
         "next_error": error,
-        "validate_error": multi_error(check_periodic(config)),
+        "validate_error": error_count(config),
     }
     return None if answer == expected else f"{answer}, recorded {expected}"
 

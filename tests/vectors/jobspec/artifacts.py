@@ -12,6 +12,7 @@ from orch.spec.faults import Faults
 from orch.spec.task_env import Folders, TaskEnvironment
 from orch.spec.validate.files import check_artifact
 from tests.vectors.jobspec.shared import compare
+from tests.vectors.jobspec.wording import compare_messages
 from tests.vectors.support import Case, check_cases, documents
 
 FOLDER: Final = "/alloc/base"
@@ -46,10 +47,11 @@ def check(env: TaskEnvironment, case: Case) -> str | None:
     artifact = Artifact.model_validate(case["in"]["artifact"])
     faults = Faults()
     check_artifact(artifact, into=faults)
-    actual = answer(artifact, env)
-    if found := [fault.text for fault in faults.freeze()]:
-        actual["validate_errors"] = found
-    return compare(case["expect"], actual)
+    expected = dict(case["expect"])
+    wanted, found = expected.pop("validate_errors", []), [fault.text for fault in faults.freeze()]
+    return compare(expected, answer(artifact, env)) or compare_messages(
+        case["id"], {"errors": wanted}, {"errors": found}
+    )
 
 
 def test_artifacts_agree() -> None:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from orch.spec.prepare import prepare
 from tests.vectors.jobspec.shared import compare, server
+from tests.vectors.jobspec.wording import compare_messages
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final = {
@@ -36,7 +37,7 @@ def check(case: Case) -> str | None:
     if "server_crashes" in expected:
         return "a job that crashes Nomad was accepted" if prepared.is_accepted else None
     if answer["status"] == 500:  # the namespaces of request and job differ; registering gets further
-        return compare(expected["register"]["text"], prepared.error)
+        return compare_messages(case["id"], {"text": expected["register"]["text"]}, {"text": prepared.error})
     if answer["status"] == 400 and "cannot unmarshal string" in answer["text"] and "time.Duration" in answer["text"]:
         # orch reads durations as text ("90s") wherever Nomad's API wants nanoseconds
         return "a duration given as text is refused" if prepared.unreadable else None
@@ -45,7 +46,7 @@ def check(case: Case) -> str | None:
         return None if both else f"expected {answer}, got {prepared.error!r}"
     said = {"Error": prepared.error, "ValidationErrors": list(map(str, prepared.faults)), "Warnings": prepared.warnings}
     wanted = {key: answer.get(key, "" if key != "ValidationErrors" else []) for key in said}
-    return compare(wanted, said) or (
+    return compare_messages(case["id"], wanted, said) or (
         compare_stored(expected["stored"], prepared.job.to_json()) if "stored" in expected else None
     )
 

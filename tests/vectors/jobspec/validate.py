@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from orch.spec.prepare import PreparedJob, prepare
 from tests.vectors.jobspec.shared import compare, server, with_settings
+from tests.vectors.jobspec.wording import compare_messages
 from tests.vectors.support import Case, cases, check_cases, documents
 
 WARNED: Final = (*range(146, 154), 404, 405, 509, 590, 591, 592, 620, 699, 788)
@@ -45,10 +46,9 @@ def check_job(document: dict[str, Any], case: Case) -> str | None:
     if "panic" in expected or "decode_error" in expected:
         return "a job that cannot be read was accepted" if prepared.is_accepted else None
     wanted = {key: expected[key] for key in ("error", "warnings") if key in expected}
-    if difference := compare(wanted, answers(prepared)):
+    found = answers(prepared) | {"errors": [str(fault) for fault in prepared.faults]}
+    if difference := compare_messages(case["id"], wanted | {"errors": expected.get("errors", [])}, found):
         return difference
-    if [str(fault) for fault in prepared.faults] != expected.get("errors", []):
-        return "the list of errors differs"
     if "job_changes" not in expected:
         return None
     return compare(_changed(document, given["base"], expected["job_changes"]), prepared.job.to_json())
@@ -78,7 +78,7 @@ def check_name(document: dict[str, Any], case: Case) -> str | None:
     name = json.dumps(case["in"]["name"])[1:-1]
     settings = json.loads(json.dumps(document["kinds"][kind]).replace("@", name))
     prepared = prepare(with_settings(document["base"], settings), server({"vault": kind == "vault_cluster"}))
-    return compare({key: expected[key] for key in expected if key != "ok"}, answers(prepared)) or (
+    return compare_messages(case["id"], {key: expected[key] for key in expected if key != "ok"}, answers(prepared)) or (
         None if prepared.is_accepted == expected["ok"] else f"expected accepted: {expected['ok']}"
     )
 

@@ -1,0 +1,52 @@
+"""Validation messages are in orch's own words, since no client matches on them.
+
+`reworded.txt` has each message, followed by a line with the IDs of the cases that give it. Such a case must still have
+as many errors and warnings as the recording, in the same nesting.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from tests.vectors.jobspec.shared import compare
+
+HEADING: Final = re.compile(r"\d+ (?:error|warning)s?(?: occurred)?:$")
+
+
+@cache
+def reworded() -> Mapping[str, set[str]]:
+    """orch's messages by case ID."""
+    lines = Path(__file__).with_name("reworded.txt").read_text(encoding="utf-8").splitlines()
+    found = defaultdict(set)
+    for message, ids in zip(lines[::2], lines[1::2], strict=True):
+        for case_id in ids.split():
+            found[case_id].add(message)
+    return dict(found)
+
+
+def _lines(texts: Any) -> list[str]:
+    if isinstance(texts, str):
+        return [line for one in texts.split("\n") if (line := one.strip().removeprefix("* ")) not in ("", '"')]
+    return [line for one in (texts.values() if isinstance(texts, dict) else texts) for line in _lines(one)]
+
+
+def outline(texts: Mapping[str, Any]) -> dict[str, list[str]]:
+    """The counts of the headings, and a dash for each message."""
+    return {key: [m[0] if (m := HEADING.search(line)) else "-" for line in _lines(text)] for key, text in texts.items()}
+
+
+def messages(texts: Mapping[str, Any]) -> set[str]:
+    """The messages without their headings, in ASCII."""
+    return {line.encode("unicode_escape").decode() for line in _lines(dict(texts)) if not HEADING.search(line)}
+
+
+def compare_messages(case_id: str, expected: Mapping[str, Any], actual: Mapping[str, Any]) -> str | None:
+    """Like `compare`, for fields that hold a message, a tree of messages, or a list of trees."""
+    if case_id not in reworded():
+        return compare(expected, actual)
+    return compare(outline(expected), outline(actual)) or compare(sorted(reworded()[case_id]), sorted(messages(actual)))
