@@ -59,7 +59,7 @@ def check_servers_reachable(plan: Plan) -> None:
     silent = sorted(name for name in plan.found.actors - plan.found.descriptions.keys() if name.startswith("server-"))
     if silent:
         raise UserError(
-            f"cannot apply new settings while {', '.join(silent)} does not answer: start Ray on its host, remove it "
+            f"cannot apply new settings while {', '.join(silent)} is unreachable: start Ray on its host, remove it "
             "with `orch operator raft remove-peer`, or run `orch down` first"
         )
 

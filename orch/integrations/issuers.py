@@ -146,7 +146,7 @@ async def ask(
         said = found if isinstance(found, dict) else {}
         reason = " ".join(str(said[name])[:200] for name in ("error", "error_description") if name in said)
         kind = Unauthorized if answer.status < 500 and form is not None else SystemFailure
-        raise kind(f"the issuer refused with status {answer.status}{reason and ': '}{reason} ({address})")
+        raise kind(f"the issuer responded with status {answer.status}{reason and ': '}{reason} ({address})")
     if not isinstance(found, dict):
         raise SystemFailure(f"the response from {address} is not a JSON object; check the issuer's URL")
     return found

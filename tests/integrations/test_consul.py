@@ -39,7 +39,21 @@ def test_options_of_several_clusters() -> None:
     assert open_agents({"consul.address": ""}) == {}
 
 
-def test_an_agent_that_is_away() -> None:
+def test_the_default_address_comes_from_the_option_the_variable_or_consuls_default(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def address(options: dict[str, str]) -> str:
+        return open_agents(options)["default"].environment()["CONSUL_HTTP_ADDR"]
+
+    monkeypatch.setenv("ORCH_CONSUL_ADDR", "variable:1")
+    assert (address({"consul.address": "option:1"}), address({})) == ("http://option:1", "http://variable:1")
+    monkeypatch.setenv("ORCH_CONSUL_ADDR", "")
+    assert open_agents({}) == {}
+    monkeypatch.delenv("ORCH_CONSUL_ADDR")
+    assert address({}) == "http://127.0.0.1:8500"
+
+
+def test_an_unreachable_agent() -> None:
     port = free_port()
     with pytest.raises(SystemFailure, match=rf"Consul at 127\.0\.0\.1:{port} is unreachable: .*refused"):
         ConsulAgent(place_of(f"127.0.0.1:{port}")).read("agent/self")
