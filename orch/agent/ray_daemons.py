@@ -3,6 +3,7 @@
 | Daemon | In `orch dev` |
 |---|---|
 | dashboard | not started: with the dashboard off, the process only gathers usage statistics |
+| dashboard agent | on POSIX a shell that waits, since the raylet exits without an agent process |
 | autoscaler monitor | not started: a dev cluster has one host |
 | log monitor | a thread of this process, so that drivers still receive their workers' output |
 
@@ -12,10 +13,12 @@ that has other methods, the daemons start as usual.
 
 from __future__ import annotations
 
+import importlib
 import logging
+import os
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any, Final, final
 
 import psutil
@@ -25,6 +28,11 @@ log: Final = logging.getLogger("orch.cluster")
 POLL_SECONDS: Final = 0.1
 """How often the log files are read; Ray's own interval."""
 STOP_SECONDS: Final = 5.0
+AGENT_FLAG: Final = "--dashboard_agent_command="
+PLACEHOLDER: Final = '/bin/sh -c "read line" dashboard-agent'
+"""Exits with the raylet, which holds the other end of the standard input."""
+PIPE_TO_AGENTS: Final = "RAY_enable_pipe_based_agent_to_parent_health_check"
+NO_PORT: Final = -1
 
 
 @final
@@ -75,19 +83,56 @@ def fewer_daemons(logs: LogForwarder) -> Iterator[None]:
     """A Ray head that starts within this context omits the daemons above."""
     from ray._private.node import Node
 
-    def skip(node: Any, **options: Any) -> None:
+    def skip(original: Any, node: Any, **options: Any) -> None:
         return None
 
-    def start_log_monitor(node: Any) -> None:
+    def start_log_monitor(original: Any, node: Any) -> None:
         if not logs.start(node):
-            originals["start_log_monitor"](node)
+            original(node)
 
-    replacements = {"start_api_server": skip, "start_monitor": skip, "start_log_monitor": start_log_monitor}
-    originals = {name: getattr(Node, name) for name in replacements if hasattr(Node, name)}
-    for name in originals:
-        setattr(Node, name, replacements[name])
+    with (
+        _wrapped(Node, "start_api_server", skip),
+        _wrapped(Node, "start_monitor", skip),
+        _wrapped(Node, "start_log_monitor", start_log_monitor),
+        _wrapped(Node, "start_raylet", _start_raylet),
+    ):
+        yield
+
+
+def _start_raylet(original: Any, node: Any, *arguments: Any, **options: Any) -> None:
+    """Start the raylet with a placeholder for its dashboard agent."""
+    from ray._private import services
+
+    def start_process(start: Any, command: list[str], *more: Any, **named: Any) -> Any:
+        if any(word.startswith(AGENT_FLAG) for word in command) and _report_no_agent_ports(node):
+            command = [AGENT_FLAG + PLACEHOLDER if word.startswith(AGENT_FLAG) else word for word in command]
+            named["env_updates"] = {**(named.get("env_updates") or {}), PIPE_TO_AGENTS: "1"}
+        return start(command, *more, **named)
+
+    with _wrapped(services, "start_ray_process", start_process) if os.name == "posix" else nullcontext():
+        original(node, *arguments, **options)
+
+
+def _report_no_agent_ports(node: Any) -> bool:
+    """Write the port files that the raylet waits for, as an agent without servers does. Returns whether that worked."""
+    raylet: Any = importlib.import_module("ray._raylet")
+    try:
+        for name in ("METRICS_AGENT_PORT_NAME", "METRICS_EXPORT_PORT_NAME", "DASHBOARD_AGENT_LISTEN_PORT_NAME"):
+            raylet.persist_port(node.get_session_dir_path(), node.node_id, getattr(raylet, name), NO_PORT)
+    except (AttributeError, TypeError):
+        return False
+    return True
+
+
+@contextmanager
+def _wrapped(owner: Any, name: str, wrapper: Callable[..., Any]) -> Iterator[None]:
+    """Calls of a function go to `wrapper`, with the function as the first argument. A missing function is ignored."""
+    original = getattr(owner, name, None)
+    if original is None:
+        yield
+        return
+    setattr(owner, name, lambda *arguments, **options: wrapper(original, *arguments, **options))
     try:
         yield
     finally:
-        for name, method in originals.items():
-            setattr(Node, name, method)
+        setattr(owner, name, original)
