@@ -14,6 +14,7 @@ from typing import Final, Protocol, final
 from msgspec.structs import replace
 
 from orch.interfaces import Consul, Device, Driver, Host, NodeStore, Servers, Write
+from orch.lifecycle import events
 from orch.model.alloc import COMPLETE, PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.errors import NotFound
@@ -46,8 +47,8 @@ log: Final = logging.getLogger("orch.runtime")
 MAX_WORKERS: Final = 4096
 """Worker threads are created on demand and reused; many may wait for artifacts or templates at the same time."""
 MAX_STARTERS: Final = 8
-CLEAN_UP_PATIENCE: Final = 30.0
-SHUTDOWN_PATIENCE: Final = 120.0
+CLEAN_UP_TIMEOUT: Final = 30.0
+SHUTDOWN_TIMEOUT: Final = 120.0
 ORPHAN_PERIOD: Final = 300.0
 """Seconds between two searches for tasks that no allocation owns."""
 
@@ -117,7 +118,7 @@ class Client:
         self.volumes = HostVolumes(config.data_dir / "host_volumes", store, volume_plugins)
         self.storage = StoragePlugins(config.data_dir / "csi", connect_storage)
         self.storage_volumes = StorageVolumes(self.storage, store, servers)
-        self._reporter = Reporter(self._report, on_updates, self._end_is_known)
+        self._reporter = Reporter(self._report, on_updates, self._acknowledge)
         self._outbox = Outbox()
         self.devices = devices
         self.admission: Admission | None = None
@@ -126,7 +127,7 @@ class Client:
         """More variables for a task's environment. Raises: DriverError."""
         self._shared = self._share(config, drivers, disabled_drivers or {}, servers, vaults, consuls or {})
         self.counters = self._shared.counters
-        self._collector = Collector(self._shared, self.runners, self._forget)
+        self._collector = Collector(self._shared, self.runners, self._destroy)
         self._disk_watch = DiskWatch(self._shared, self.runners)
 
     def _share(
@@ -208,18 +209,17 @@ class Client:
             with self._lock:
                 self._runners[alloc_id] = runner
             self._recover(runner)
-            self._watch_silence(runner)
+            self._watch_disconnect(runner)
         for consul in self._shared.consuls.values():
             consul.upkeep.drop_unknown(self._runners)
 
     def _recover(self, runner: AllocRunner) -> None:
         def start() -> None:
-            self._shared.workers.submit(runner.recover)
+            self._shared.workers.submit(runner.recovery.run)
 
-        has_ended = all(map(runner.is_dead, runner.tasks))
-        if self.admission is None or has_ended:
+        if self.admission is None or all(map(runner.state.is_dead, runner.tasks)):
             start()
-        elif runner.has_run:
+        elif runner.recovery.has_run:
             self.admission.adopt(runner)
             start()
         else:
@@ -238,10 +238,10 @@ class Client:
             is_repeat = alloc.modify_index and alloc.modify_index == runner.alloc.modify_index
             if not is_repeat and alloc.alloc_modify_index >= runner.alloc.alloc_modify_index:
                 if alloc.client_status == UNKNOWN and not runner.is_finished:
-                    runner.reconnected()
+                    runner.state.note("", events.reconnected())
                 runner.update(alloc, job)
-                self._watch_silence(runner)
-            runner.confirm()
+                self._watch_disconnect(runner)
+            runner.recovery.confirm()
         for alloc, job in new:  # after the updates, since a replacement waits for its predecessor to stop
             self._add(alloc, job)
         removed = set(wanted.removed)
@@ -298,10 +298,10 @@ class Client:
         runner = AllocRunner(alloc, job, self._shared, known)
         with self._lock:
             self._runners[alloc.id] = runner
-        self._watch_silence(runner)
+        self._watch_disconnect(runner)
         self._database.put_later(Write("job", job_key(alloc), job), Write("alloc", alloc.id, alloc))
         if known.handles:
-            runner.confirm()
+            runner.recovery.confirm()
             self._recover(runner)
             return
         ending = [other for other in map(self._runners.get, _before(alloc)) if other is not None]
@@ -312,17 +312,17 @@ class Client:
         """Call at every response of the servers; resets the timer of `stop_on_client_after`."""
         self._heard = time.monotonic_ns()
 
-    def _watch_silence(self, runner: AllocRunner) -> None:
+    def _watch_disconnect(self, runner: AllocRunner) -> None:
         """Stop an allocation once the servers have been unreachable for its `stop_on_client_after`."""
-        patience = runner.patience_without_servers
-        if patience is None or runner.is_finished:
+        disconnect = runner.context.group.disconnect
+        if disconnect is None or disconnect.stop_on_client_after is None or runner.is_finished:
             return
-        left = self._heard + patience - time.monotonic_ns()
+        left = self._heard + disconnect.stop_on_client_after - time.monotonic_ns()
         if left <= 0:
             runner.stop()
         else:
             name = f"{runner.alloc.id}/alone"
-            self._shared.timers.set(name, time.time_ns() + left, lambda: self._watch_silence(runner))
+            self._shared.timers.set(name, time.time_ns() + left, lambda: self._watch_disconnect(runner))
 
     @property
     def dynamic_meta(self) -> dict[str, str | None]:
@@ -355,15 +355,15 @@ class Client:
 
     def collect(self, alloc_id: str = "") -> None:
         """Garbage-collect one terminal allocation, or ("") all. Raises: NotFound."""
-        ended = [runner for runner in list(self._runners.values()) if runner.has_ended]
+        ended = [runner for runner in list(self._runners.values()) if runner.state.is_terminal]
         chosen = [runner for runner in ended if alloc_id in ("", runner.alloc.id)]
         if alloc_id and not chosen:
             raise NotFound(f"allocation {alloc_id} is not terminal on this node")
         for runner in chosen:
-            runner.wait_until_finished(CLEAN_UP_PATIENCE)
-            self._forget(runner)
+            runner.wait_until_finished(CLEAN_UP_TIMEOUT)
+            self._destroy(runner)
 
-    def _forget(self, runner: AllocRunner) -> None:
+    def _destroy(self, runner: AllocRunner) -> None:
         runner.destroy()
         if runner.alloc.is_client_terminal:  # otherwise its terminal status has yet to be reported
             self._drop(runner.alloc)
@@ -383,7 +383,7 @@ class Client:
             if runner is None:
                 return
             runner.stop(no_delay=True)
-            while not runner.wait_until_finished(CLEAN_UP_PATIENCE):
+            while not runner.wait_until_finished(CLEAN_UP_TIMEOUT):
                 log.warning("allocation %s is still running after it was told to stop", alloc_id)
             runner.destroy()
             self._drop(runner.alloc)
@@ -400,10 +400,10 @@ class Client:
 
     # --- the users' side -----------------------------------------------------------------------------------
 
-    def _end_is_known(self, ended: tuple[Allocation, ...]) -> None:
+    def _acknowledge(self, ended: tuple[Allocation, ...]) -> None:
         for report in ended:
             if (runner := self._runners.get(report.id)) is not None:
-                runner.end_is_known(report.client_status)
+                runner.acknowledge(report.client_status)
 
     def runners(self) -> list[AllocRunner]:
         """All allocations of this node."""
@@ -445,7 +445,7 @@ class Client:
             offset=offset,
             origin="end" if origin == "end" else "start",
             follow=follow,
-            is_over=lambda: runner.is_dead(task),
+            is_over=lambda: runner.state.is_dead(task),
         )
 
     def allocs(self) -> tuple[Allocation, ...]:
@@ -463,7 +463,7 @@ class Client:
                 for runner in runners:
                     runner.stop(no_delay=True)
                 for runner in runners:
-                    runner.wait_until_finished(SHUTDOWN_PATIENCE)
+                    runner.wait_until_finished(SHUTDOWN_TIMEOUT)
         self._shared.timers.close()
         for executor in (self._shared.starters, self._shared.workers):
             executor.shutdown(wait=stop_tasks, cancel_futures=True)
