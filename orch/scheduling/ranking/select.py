@@ -32,6 +32,7 @@ from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.fit_column import NO_ROOM, Size
 from orch.scheduling.ranking.score import Neighbours, affinity_scores, as_column, spread_rules
 from orch.scheduling.ranking.score_columns import ScoreColumns
+from orch.scheduling.ranking.shard import preferred_rows
 from orch.scheduling.view import ClusterView
 
 BINPACK: Final = "binpack"
@@ -108,8 +109,7 @@ class Placer:
         self.affinity = None if is_system else affinity_scores(view, ask)
         self.spreads = () if is_system else spread_rules(overlay, ask)
         self.neighbours = Neighbours(overlay, ask.group.name, any_namespace=True)
-        is_choosy = self.affinity is not None or bool(self.spreads) or is_system
-        self._preferred = shard.rows(view) if shard is not None and shard.of > 1 and not is_choosy else None
+        self._preferred = shard.rows(view) if shard is not None and shard.of > 1 and not is_system else None
         usage = ask.usage
         self.size = Size(cpu=usage.cpu, memory=usage.memory, disk=usage.disk, prefer_empty=prefer_empty)
         self.has_device_affinity = any(device.affinities for device in ask.devices)
@@ -127,7 +127,7 @@ class Placer:
         """
         size = self.overlay.view.size
         self.draw, self.start = draw, draw(size) if size else 0
-        self._shard = self._preferred
+        self._shard = None if self._preferred is None else preferred_rows(self, self._preferred)
         self._answers: dict[int, Grant | Exhausted] = {}
         self._refused: set[int] = set()
 
@@ -296,7 +296,7 @@ class Placer:
     def select(self, *, alloc_name: str = "", penalty: Bools | None = None, only: Bools | None = None) -> Choice | None:
         """The best row for one more allocation; None when none will do."""
         choice = self._select(alloc_name, penalty, only)
-        if choice is None and self.widen():
+        if (choice is None or (penalty is not None and penalty[choice.row])) and self.widen():
             choice = self._select(alloc_name, penalty, only)
         return choice
 
