@@ -21,6 +21,7 @@ from orch.actors.rpc.transport import RayPeers, Receiver
 from orch.agent.settings import ClusterSettings, FakeNodeSettings, NodeSettings, SchedulerSettings, ServerSettings
 from orch.model.codec import unpack
 from orch.model.errors import OrchError, UserError
+from orch.platform import LINUX
 
 if TYPE_CHECKING:
     from orch.actors.server import Server
@@ -125,10 +126,20 @@ async def _is_given_up(settings: ServerSettings) -> bool:
 
 def _come_first(niceness: int) -> None:
     """Give this process priority over the host's tasks; Ray starts workers at a low priority."""
-    if sys.platform == "linux":
+    if sys.platform == "linux" and LINUX:
         with suppress(OSError):  # only root may
             for thread in Path("/proc/self/task").iterdir():
                 os.setpriority(os.PRIO_PROCESS, int(thread.name), niceness)
+
+
+def make_broker(config: bytes) -> Receiver:
+    """An eval broker. It has no settings: the leader sends all that it needs."""
+    from orch.actors.broker import Broker
+
+    _log_to_stderr()
+    calm_collector()
+    _come_first(SERVER_NICENESS)
+    return Broker()
 
 
 def make_scheduler(config: bytes) -> Receiver:

@@ -17,7 +17,7 @@ from orch.agent.config import Setting
 from orch.agent.config.layers import from_settings, under
 from orch.agent.host_calls import HostCall, on_hosts, server_dir
 from orch.agent.options import check_options
-from orch.agent.ray_launcher import api_address, start_node, start_schedulers, start_server
+from orch.agent.ray_launcher import api_address, start_broker, start_node, start_schedulers, start_server
 from orch.agent.settings import ClusterSettings
 from orch.agent.stored import StoredSettings, remember_data_dir, write_settings
 from orch.cluster import readiness, rollout
@@ -118,6 +118,7 @@ def _store(plan: Plan, stored: StoredSettings, warn: Callable[[str], None]) -> N
 def _start_missing(plan: Plan, progress: Callable[[str], None]) -> None:
     names, actors = rollout.server_names(plan), plan.found.actors
     for name, (identity, host) in zip(names, plan.places, strict=True):
+        start_broker(identity.server_id, host)
         if name not in actors:
             progress(f"starting server {identity.server_id} on {host.address}, port {plan.settings[host].http_port}")
             start_server(plan.settings[host], identity, host)
