@@ -93,6 +93,11 @@ class BrokerProxy(Deliveries[Evaluation]):
         """Whether every change has been sent."""
         return not (self._is_new or self._changes)
 
+    @property
+    def undelivered(self) -> int:
+        """About how many evaluations are ready, including those that the broker has not been sent yet."""
+        return len(self._tracked) - len(self._out) - self.sizes.pending - self.sizes.waiting
+
     def may_deliver(self, *, has_new_credit: bool, now: int) -> bool:
         """Whether a call could deliver anything. An ack that releases nothing travels with a later call."""
         return (

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
+from orch.actors.broker import Broker
+from orch.actors.leadership.broker_link import LINGER, BrokerLink
+from orch.actors.leadership.watchdog import Watchdog
+from orch.actors.rpc.transport import LocalPeers
+from orch.broker.protocol import Credit
+from orch.broker.proxy import BrokerProxy
 from orch.sim.cluster.memory import shared_memory
 from orch.sim.cluster.mutants import CLUSTER_MUTANTS
 from orch.sim.cluster.options import BROKER_FAULTS, ClusterOptions, draw_cluster_options
-from orch.sim.cluster.world import Cluster
+from orch.sim.cluster.world import Cluster, VirtualClock, close_tasks
+from orch.sim.loop import VirtualLoop
 from orch.sim.worlds import CLUSTER
+from tests.broker.cluster import make_eval
 
 
 def broker_faults(seed: int) -> ClusterOptions:
@@ -46,3 +55,25 @@ def test_the_leader_has_a_hung_broker_restarted_and_returns_to_it() -> None:
         is_replaced = cluster.process("broker-1") is not hung
         cluster.close()
     assert seen == ["broker-1", "", "broker-1"] and is_replaced
+
+
+def test_an_idle_scheduler_gets_work_only_after_the_linger_or_for_a_full_batch() -> None:
+    loop, proxy = VirtualLoop(Random(1)), BrokerProxy(1)
+    clock, granted = VirtualClock(loop), []
+
+    async def run() -> None:
+        peers = LocalPeers()
+        peers.add("broker", Broker())
+        own = peers.seen_from("leader")
+        link = BrokerLink(proxy, own, "broker", hangs=Watchdog(own), now=clock.now, ids=str, on_clean_up=list)
+        for scheduler, size in (("first", 1), ("second", 1), ("third", 4)):
+            began = clock.now()
+            for number in range(size):
+                proxy.enqueue(make_eval(f"{scheduler}{number}", f"{scheduler}{number}"), now=began)
+            given = await link.dequeue(scheduler, Credit(scheduler, ("service",), 4), 5.0)
+            granted.append((len(given), round((clock.now() - began) / LINGER)))
+
+    loop.call_soon(loop.create_task, run())
+    loop.run_until(3.0)
+    close_tasks(loop)
+    assert granted == [(1, 0), (1, 1), (4, 0)]

@@ -1,7 +1,9 @@
 """The leader's connection to its broker actor.
 
 A scheduler's dequeue request waits here as a credit. One call at a time takes the new evaluations, the acks and all
-credits to the broker, and returns its grants, so an evaluation costs at most one extra round trip.
+credits to the broker, and returns its grants, so an evaluation costs at most one extra round trip. While a
+scheduler works on a fresh batch, less than a full batch waits briefly for its return: each batch costs the leader
+several Ray calls, so waking an idle scheduler for every evaluation would slow the leader down.
 
 While the actor is down, hung or missing, the leader runs the same `Broker` class in its own process. Scheduling thus
 continues even if Ray cannot restart the actor because its head is down.
@@ -22,7 +24,7 @@ from orch.actors.rpc.transport import NoActor, Peers
 from orch.broker.protocol import SYNC, Credit, Synced
 from orch.broker.proxy import BrokerProxy, Given
 from orch.model.errors import NoLeader, OrchError, Timeout
-from orch.model.values import SECOND
+from orch.model.values import MILLISECOND, SECOND
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -30,6 +32,8 @@ SYNC_SECONDS: Final = 2.0
 """The timeout of a call to the broker."""
 HEARTBEAT_SECONDS: Final = 1.0
 """The longest interval between two calls."""
+LINGER: Final = 50 * MILLISECOND
+"""How long after its grant a busy scheduler holds back a partial batch from the idle schedulers."""
 PROBE_SECONDS: Final = 1.0
 """The first interval between two probes of an actor that failed. It doubles up to `LONGEST_PROBE_SECONDS`."""
 LONGEST_PROBE_SECONDS: Final = 8.0
@@ -69,6 +73,8 @@ class BrokerLink:
         """How often a broker failed during this term."""
         self._fallback: Broker | None = None
         self._waiters: dict[str, _Waiter] = {}
+        self._busy_until: dict[str, int] = {}
+        """The schedulers that have not returned since their grant, with the end of `LINGER`."""
         self._readers: list[asyncio.Future[None]] = []
         self._has_new_credit = self._is_calling = self._is_over = False
         self._due = asyncio.Event()
@@ -97,6 +103,7 @@ class BrokerLink:
             raise NoLeader
         loop = asyncio.get_running_loop()
         self._respond(scheduler, [])
+        self._busy_until.pop(scheduler, None)
         waiter = self._waiters[scheduler] = _Waiter(credit, loop.create_future())
         self._has_new_credit = True
         self.wake()
@@ -129,27 +136,36 @@ class BrokerLink:
 
     def wake(self) -> None:
         """The proxy may have changed: call the broker if a scheduler could get work."""
-        if not self._is_calling and self._is_due():
+        if not self._is_calling and self._is_due(self._now()):
             self._due.set()
 
     async def flush(self) -> None:
         """Return when the proxy's queue sizes reflect every change so far."""
-        if not self._is_over and (self._is_calling or not self._proxy.is_current):
+        if not self._is_over:
             self._readers.append(reader := asyncio.get_running_loop().create_future())
             self._due.set()
             await reader
 
-    def _is_due(self) -> bool:
+    def _is_due(self, now: int) -> bool:
         if self._readers or self._proxy.is_behind:
             return True
-        return bool(self._waiters) and self._proxy.may_deliver(has_new_credit=self._has_new_credit, now=self._now())
+        if not (self._waiters and self._proxy.may_deliver(has_new_credit=self._has_new_credit, now=now)):
+            return False
+        batch = min(waiter.credit.limit for waiter in self._waiters.values())
+        return self._linger_end() <= now or self._proxy.undelivered >= batch
+
+    def _linger_end(self) -> int:
+        return max(self._busy_until.values(), default=0)
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
         while not self._is_over:
-            if not self._is_due():
+            heartbeat = self._now() + int(HEARTBEAT_SECONDS * SECOND)
+            while (now := self._now()) < heartbeat and not self._is_due(now):
+                moments = (heartbeat, self._proxy.next_ready or 0, self._linger_end())
+                pause = min(moment - now for moment in moments if moment > now)
                 self._due.clear()
-                timer = loop.call_later(self._idle_seconds(), self._due.set)
+                timer = loop.call_later(max(pause, MILLISECOND) / SECOND, self._due.set)
                 await self._due.wait()
                 timer.cancel()
             self._is_calling = True
@@ -163,10 +179,6 @@ class BrokerLink:
                 await asyncio.sleep(HEARTBEAT_SECONDS)
             self._is_calling = False
 
-    def _idle_seconds(self) -> float:
-        due = self._proxy.next_ready
-        return HEARTBEAT_SECONDS if due is None else min(max((due - self._now()) / SECOND, 0.001), HEARTBEAT_SECONDS)
-
     async def _sync(self) -> None:
         readers, self._has_new_credit = len(self._readers), False
         request = self._proxy.request(tuple(waiter.credit for waiter in self._waiters.values()), now=self._now())
@@ -179,6 +191,7 @@ class BrokerLink:
         granted = self._proxy.receive(request.session, _RESPONSES.decode(response), waiting, now=self._now())
         for holder, given in granted.items():
             self._respond(waiting[holder], given)
+            self._busy_until[waiting[holder]] = self._now() + LINGER
         if self._proxy.has_cancelable or self._proxy.has_failed:
             self._on_clean_up()
         if is_complete:
