@@ -18,7 +18,7 @@ def timed(request: Request, took: int) -> Request:
             number = sum(map(len, request.node_allocation.values()))
             each = max(took // max(number, 1), 1)
             found = {
-                node_id: tuple(_timed_alloc(alloc, each) for alloc in allocs)
+                node_id: tuple([_timed_alloc(alloc, each) for alloc in allocs])
                 for node_id, allocs in request.node_allocation.items()
             }
             return replace(request, node_allocation=found)
@@ -43,7 +43,7 @@ def _timed_metrics(failed: Mapping[str, AllocMetric], each: int) -> Mapping[str,
 def _timed_alloc(alloc: Allocation, took: int) -> Allocation:
     if alloc.metrics is None or alloc.metrics.allocation_time:
         return alloc
-    return replace(alloc, metrics=_timed(alloc.metrics, took))
+    return replace(alloc, metrics=replace(alloc.metrics, allocation_time=took))
 
 
 def _timed(metric: AllocMetric, took: int) -> AllocMetric:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import chain
 from typing import Any, Final, NamedTuple, TypeVar, final
 
 import numpy as np
@@ -243,8 +244,7 @@ class ClusterView:
         unchanged.
         """
         if result.alloc_index > self.index:
-            for allocs in result.node_allocation.values():
-                self._upsert_allocs(allocs)
+            self._upsert_allocs(chain.from_iterable(result.node_allocation.values()))
             self._add_up()
 
     def take_back(self, allocs: Iterable[Allocation]) -> None:
@@ -386,7 +386,8 @@ class ClusterView:
                 self._orphans += 1
                 continue
             version = (alloc.namespace, alloc.job_id, alloc.job_version)
-            if alloc.allocated_resources is not last.resources or version != last.version:
+            held = alloc.allocated_resources
+            if version != last.version or not (held is last.resources or _differ_in_ports(held, last.resources)):
                 facts = self.job_facts(alloc)
                 level = facts.priority if facts else UNKNOWN_PRIORITY
                 last = _Alike(alloc.allocated_resources, version, level, self._rows_for(alloc, level, 1))
@@ -447,6 +448,18 @@ class ClusterView:
         if level not in self._by_priority:
             self._by_priority[level] = np.zeros_like(self.used)
         return self._by_priority[level]
+
+
+def _differ_in_ports(one: AllocatedResources | None, other: AllocatedResources | None) -> bool:
+    """Whether both have ports, and are known to have the same amounts."""
+    return (
+        one is not None
+        and other is not None
+        and one.tasks is other.tasks
+        and one.task_lifecycles is other.task_lifecycles
+        and one.shared.disk_mb == other.shared.disk_mb
+        and bool(one.shared.ports and other.shared.ports)
+    )
 
 
 def _holds_the_same(known: Allocation, alloc: Allocation) -> bool:

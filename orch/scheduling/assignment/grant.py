@@ -169,10 +169,12 @@ def _as_network(model: AllocatedNetwork, ask: NetworkResource, ports: tuple[Port
 
 
 def _as_ports(asked: tuple[Port, ...], given: tuple[PortMapping, ...]) -> tuple[AllocatedPort, ...]:
-    return tuple([
-        AllocatedPort(
-            label=port.label, value=port.value, to=port.to, host_network=ask.host_network,
-            ignore_collision=port.ignore_collision,
-        )
-        for ask, port in zip(asked, given, strict=True)
-    ])  # fmt: skip
+    ports: tuple[AllocatedPort, ...] = ()
+    for at, port in enumerate(given):
+        ports += (
+            AllocatedPort(
+                label=port.label, value=port.value, to=port.to, host_network=asked[at].host_network,
+                ignore_collision=port.ignore_collision,
+            ),
+        )  # fmt: skip
+    return ports

@@ -81,10 +81,10 @@ class NodeUse:
 
 
 def _cores_of(allocs: Iterable[Allocation]) -> tuple[int, ...]:
-    held = (alloc.allocated_resources for alloc in allocs)
-    return tuple(
-        core
-        for resources in held
-        if resources is not None and any(task.cpu.reserved_cores for task in resources.tasks.values())
-        for core in usage_of(resources).cores
-    )
+    cores: tuple[int, ...] = ()
+    for alloc in allocs:
+        for task in alloc.allocated_resources.tasks.values() if alloc.allocated_resources is not None else ():
+            if task.cpu.reserved_cores:
+                cores += tuple(usage_of(alloc.allocated_resources).cores)
+                break
+    return cores

@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import partial
-from typing import TypeAlias, final
+from itertools import islice
+from typing import Final, TypeAlias, final
 
 import numpy as np
 
 from orch.scheduling.arrays import Floats, Ints
 from orch.scheduling.ask import Grant
-from orch.scheduling.assignment.grant import Exhausted
+from orch.scheduling.assignment.grant import Exhausted, grant
+from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.feasibility.property_set import PropertySet
 from orch.scheduling.ranking.buckets import Buckets
 from orch.scheduling.ranking.fit_column import NO_ROOM, score_fit, score_one
@@ -21,6 +23,8 @@ from orch.scheduling.ranking.select import Placer
 
 Pick: TypeAlias = tuple[int, float, Grant]
 """A row, its final score, and its resource grant."""
+MANY_PICKS: Final = 16
+"""From this many picks on, scoring a second allocation on all rows is faster than scoring the picked rows singly."""
 
 
 def can_choose_many(placer: Placer) -> bool:
@@ -75,6 +79,11 @@ def _ask_in_order(placer: Placer, pairs: Iterable[tuple[int, float]], count: int
     """Up to `count` grants of these rows. Omitting a row without a grant does not affect the other rows' scores."""
     batch: dict[int, Pick] = {}
     cpu = 0
+    if _PortGrants.serves(placer):
+        grants = _PortGrants(placer)
+        picks = ((row, score, answer) for row, score in pairs if isinstance(answer := grants.ask(row), Grant))
+        yield list(islice(picks, count))
+        return
     for row, score in pairs:
         if row in batch:  # its next grant depends on its previous grant
             yield list(batch.values())
@@ -98,19 +107,56 @@ def _choose_by_bucket(placer: Placer, limits: tuple[tuple[PropertySet, int], ...
     if not len(heads.rows):
         return
     is_plain, plain = placer.gives_plain(heads.rows), placer.ask.plain_grant
-    later = _NextFit(placer, waits=is_plain)
+    is_one_batch = is_plain or _PortGrants.serves(placer)
+    ask = _PortGrants(placer).ask if is_one_batch else placer.ask_node
+    later = _NextFit(placer, count, waits=is_one_batch)
     buckets = Buckets(heads, placer.spreads, limits, later.after_one_more)
     batch: list[Pick] = []
     for row, score in buckets.pick(count):
-        if is_plain:
-            batch.append((row, score, plain))
-            continue
-        answer = placer.ask_node(row)
+        answer = plain if is_plain else ask(row)
         if isinstance(answer, Exhausted):
             buckets.refuse()
+        elif is_one_batch:
+            batch.append((row, score, answer))
         else:
             yield [(row, score, answer)]
     yield batch
+
+
+@final
+class _PortGrants:
+    """The grants of one batch, for a group whose allocations differ at most in the ports of the group's network.
+
+    The overlay does not have the batch yet, so the ports of earlier picks are tracked here.
+    """
+
+    def __init__(self, placer: Placer) -> None:
+        self._placer = placer
+        self._last: dict[int, Grant] = {}
+        self._uses: dict[int, NodeUse] = {}
+
+    @staticmethod
+    def serves(placer: Placer) -> bool:
+        """Whether the placer's group needs no devices, cores or task networks."""
+        return placer.ask.tasks_are_plain and not placer.ask.devices
+
+    def ask(self, row: int) -> Grant | Exhausted:
+        """The grant for one more pick of the row."""
+        placer, last = self._placer, self._last.get(row)
+        if last is None:
+            answer = placer.ask_node(row)
+        elif placer.ask.is_plain:
+            return last
+        else:
+            use = self._uses.get(row)
+            if use is None:
+                use = self._uses[row] = placer.overlay.use_of(row).copy()
+            assert use.ports is not None, "a node that granted ports has a valid network"
+            use.ports.take_mapped(last.resources.shared.ports)
+            answer = grant(use.node, use, placer.ask, placer.draw)
+        if isinstance(answer, Grant):
+            self._last[row] = answer
+        return answer
 
 
 @final
@@ -120,9 +166,9 @@ class _NextFit:
     `waits`: the earlier picks are not placed yet.
     """
 
-    def __init__(self, placer: Placer, *, waits: bool) -> None:
+    def __init__(self, placer: Placer, count: int, *, waits: bool) -> None:
         self._placer, self._waits = placer, waits
-        self._second = placer.fit(2)
+        self._second = placer.fit(2) if count >= MANY_PICKS and placer.hosts is None else None
         self._taken: Counter[int] = Counter()
 
     def after_one_more(self, row: int) -> float | None:
@@ -131,7 +177,7 @@ class _NextFit:
         if placer.hosts is not None:
             return None
         self._taken[row] += 1
-        if self._taken[row] == 1:
+        if self._taken[row] == 1 and self._second is not None:
             fit = float(self._second[row])
             return fit if fit > NO_ROOM else None
         count, used = placer.overlay.use_in(row)
@@ -188,8 +234,6 @@ def _later_fits(placer: Placer, rows: Ints, numbers: Ints) -> Floats:
     overlay, size = placer.overlay, placer.size
     if placer.hosts is not None:
         return np.full((len(rows), len(numbers)), NO_ROOM)
-    if len(numbers) == 1 and not placer.ask.cores:
-        return placer.fit(int(numbers[0]) + 1)[rows, None]
     capacity = overlay.view.capacity[:, rows, None]
     each = np.empty((3, len(rows), 1), np.int64)
     each[0, :, 0], each[1], each[2] = placer.cpu_on(rows), size.memory, size.disk
