@@ -6,13 +6,13 @@ decode, and the common fields share one object in memory.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from itertools import groupby
-from operator import attrgetter
+from operator import itemgetter
 from sys import intern
 from typing import Any, Final
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from orch.model.alloc import Allocation, AllocMetric, NodeScore
 from orch.model.record import Record
@@ -21,8 +21,14 @@ from orch.model.resources import AllocatedResources
 OWN: Final = frozenset({"id", "name", "node_id", "node_name", "allocated_resources", "metrics"})
 """Fields that may differ within a block."""
 
-_common: Final = attrgetter(*(name for name in Allocation.__struct_fields__ if name not in OWN))
-_common_metrics: Final = attrgetter(*(name for name in AllocMetric.__struct_fields__ if name != "score_meta_data"))
+
+def _all_but(kind: type[Record], names: Container[str]) -> Callable[[tuple[Any, ...]], Any]:
+    """Selects the other fields from `astuple` of a record, which is several times faster than reading them by name."""
+    return itemgetter(*(at for at, name in enumerate(kind.__struct_fields__) if name not in names))
+
+
+_common: Final = _all_but(Allocation, OWN)
+_common_metrics: Final = _all_but(AllocMetric, ("score_meta_data",))
 
 
 class AllocBlock(Record):
@@ -49,7 +55,7 @@ def to_blocks(allocs: Iterable[Allocation]) -> tuple[AllocBlock, ...]:
 
 
 def _likeness(alloc: Allocation) -> tuple[Any, Any]:
-    return _common(alloc), None if alloc.metrics is None else _common_metrics(alloc.metrics)
+    return _common(astuple(alloc)), None if alloc.metrics is None else _common_metrics(astuple(alloc.metrics))
 
 
 def _block(alike: tuple[Allocation, ...]) -> AllocBlock:
@@ -88,7 +94,7 @@ def _norm_scores(first: Allocation, rest: Iterable[Allocation]) -> tuple[float, 
 
 def in_common(metrics: AllocMetric, model: AllocMetric) -> AllocMetric:
     """The same metrics, made of the parts of `model` if only the scores differ."""
-    if _common_metrics(metrics) != _common_metrics(model):
+    if _common_metrics(astuple(metrics)) != _common_metrics(astuple(model)):
         return metrics
     return replace(model, score_meta_data=metrics.score_meta_data)
 

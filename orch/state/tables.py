@@ -131,7 +131,7 @@ class Table(Rows[K, R]):
         self.rows[key] = record
         if not quiet:
             self.modified = journal.index
-        journal.changes.append(Change(self, key, before, record))
+        journal.changes.append(tuple.__new__(Change, (self, key, before, record)))
         for follower in self._followers:
             follower.follow(key, before, record, journal.index)
 
@@ -324,19 +324,19 @@ class Tables:
         self.held_children = self.job_holds.by(attrgetter("parent"))
         self.slot_queue = self.job_holds.by(lambda r: None if r.waiting_for else r.parent)
 
-    def begin(self, index: int) -> dict[str, int]:
+    def begin(self, index: int) -> list[int]:
         """Open the journal for the command at `index`; returns the marks that `undo` needs."""
         self.journal.index = index
         self.journal.changes = []
         self.journal.kept = 0
         self.reservations.take_changed()  # from a rollback
-        return {name: table.modified for name, table in self.all.items()}
+        return [table.modified for table in self.all.values()]
 
     def keep(self) -> None:
         """Keep the writes so far, even if the command is rejected later."""
         self.journal.kept = len(self.journal.changes)
 
-    def undo(self, marks: dict[str, int], *, everything: bool = False) -> None:
+    def undo(self, marks: list[int], *, everything: bool = False) -> None:
         """Roll back the current command's writes since the last `keep`, or `everything`."""
         changes = self.journal.changes
         if everything:
@@ -345,9 +345,9 @@ class Tables:
             change = changes.pop()
             change.table.restore(change.key, change.before)
         kept = {change.table.name for change in changes}
-        for name, table in self.all.items():
-            if name not in kept:
-                table.modified = marks[name]
+        for table, mark in zip(self.all.values(), marks, strict=True):
+            if table.name not in kept:
+                table.modified = mark
 
 
 def scaling_target(policy: ScalingPolicy) -> tuple[str, ...]:

@@ -91,15 +91,13 @@ class NodeEndpoint:
     def applied(self, events: tuple[Event, ...]) -> None:
         """Wake the nodes whose allocations the servers changed."""
         for event in events:
-            alloc = event.payload
-            if event.deleted and isinstance(alloc, Allocation) and (caller := self._callers.get(alloc.node_id)):
+            if event.topic != "Allocation":
+                continue
+            alloc: Allocation = event.payload
+            if event.deleted and (caller := self._callers.get(alloc.node_id)):
                 caller.forget(event.index, alloc.id)
-            if (
-                isinstance(alloc, Allocation)
-                and (alloc.alloc_modify_index == event.index or event.deleted)
-                and (listener := self._listeners.get(alloc.node_id)) is not None
-            ):
-                listener.ring(event.index)
+            if (alloc.alloc_modify_index == event.index or event.deleted) and alloc.node_id in self._listeners:
+                self._listeners[alloc.node_id].ring(event.index)
 
     async def register(self, request: RegisterNode) -> NodeAnswer:
         """Register a node, or update its fingerprint."""

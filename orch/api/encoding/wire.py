@@ -156,7 +156,7 @@ def _record(record: msgspec.Struct, part: Callable[[str, Any], Any] | None = Non
         if form is not None:
             value = form(value)
         elif type(value) not in _PLAIN:
-            if value or not isinstance(value, Mapping | tuple):
+            if value or not isinstance(value, (dict, tuple, Mapping)):
                 value = full(value) if part is None else part(name, value)
             else:
                 value = {} if is_kept else None

@@ -85,9 +85,11 @@ class Batch:
         """The batch as a subscriber receives it; empty if no event matches."""
         topics = {topic for topic, _ in wish.topics}
         joined = b",".join(
-            self._text(number)
-            for number, event in enumerate(self.events)
-            if (event.topic in topics or ALL in topics) and is_wanted(event, wish)
+            [
+                self._text(number)
+                for number, event in enumerate(self.events)
+                if (event.topic in topics or ALL in topics) and is_wanted(event, wish)
+            ]
         )
         return b'{"Index":%d,"Events":[%b]}\n' % (self.index, joined) if joined else b""
 
@@ -139,7 +141,7 @@ class Hub:
 
     def hear(self, index: int, events: tuple[Event, ...]) -> None:
         """Add what a command changed."""
-        public = tuple(event for event in events if not event.internal)
+        public = tuple([event for event in events if not event.internal])
         if public:
             batch = Batch(index, public, self.newest.serial + 1)
             self.newest.next = batch
@@ -294,7 +296,9 @@ def is_wanted(event: Event, wish: Wish) -> bool:
     if event.namespace and wish.namespace not in (ALL, event.namespace):
         return False
     keys = (ALL, event.key, *event.filter_keys)
-    is_asked = any((topic, key) in wish.topics for topic in (event.topic, ALL) for key in keys)
+    is_asked = any(
+        (topic, key) in wish.topics for topic in (event.topic, ALL) for key in keys
+    )
     return is_asked and (wish.rights is MANAGEMENT or hears(wish.rights, event))
 
 
