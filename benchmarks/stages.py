@@ -1,11 +1,11 @@
 """CPU microseconds per placed allocation, stage by stage, in one process without Ray.
 
-    python -m benchmarks.stages [--nodes 2000] [--jobs 5] [--count 100] [--rounds 60] [--kind service] [--reports]
+    python -m benchmarks.stages [--nodes 10000] [--jobs 50] [--count 100] [--rounds 3] [--identical]
 
-A server with a real disk, a scheduler and fake nodes share one event loop, so that every stage can be timed, with
-garbage collection counted separately. Each round submits the jobs and waits until all evaluations are complete; with
-`--reports`, also until the nodes have reported all allocations as running. The best round of each stage is shown, to
-exclude other load. `total` is the sum of those stages, and `whole` is the best complete round.
+A server with a real disk, a broker, schedulers and fake nodes share one event loop, so that every stage can be timed.
+Garbage collection is a stage of its own. Each round submits mixed jobs, and lasts until the nodes have reported all
+allocations as running. Every round submits the same jobs under new names, and the best round of each stage is shown, to
+exclude other load. The HTTP API and Ray are not included: `benchmarks.mixed` has the CPU time of whole processes.
 """
 
 from __future__ import annotations
@@ -16,55 +16,60 @@ import gc
 import shutil
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
 from typing import Any, Final
 
-from benchmarks.support import job, report
+from benchmarks.support import report
+from benchmarks.workload import identical_job, mixed_job
 from orch.actors import fake_nodes, scheduler, server
+from orch.actors.broker import Broker
 from orch.actors.consensus import replica
-from orch.actors.leadership import leader, node_endpoint, plan_apply
+from orch.actors.leadership import fake_node_endpoint, plan_apply, view_feed
 from orch.actors.rpc.transport import LocalPeers
 from orch.agent.fake_nodes import open_fake_nodes
 from orch.agent.scheduler import open_scheduler
 from orch.agent.server import open_server
 from orch.agent.settings import FakeNodeSettings, SchedulerSettings, ServerSettings
+from orch.broker.job_queue import JobQueue
+from orch.broker.proxy import BrokerProxy
+from orch.broker.queues import LeaderQueues
+from orch.broker.session import FencedBroker
 from orch.lifecycle.fake_nodes import FakeNodes
 from orch.raft.core import RaftCore
-from orch.scheduling.view import ClusterView
+from orch.state import store
+from orch.state.reservations import Reservations
 from orch.state.store import StateStore
 from orch.storage.wal import WriteAheadLog
 from orch.watch import clients
 
-NEVER: Final = 10**13
-STAGES: tuple[tuple[str, Any, str], ...] = (
-    ("decide the request", server, "carry_out"),
-    ("scheduler: evaluate", scheduler, "_measured"),
-    ("scheduler: encode", scheduler, "pack"),
-    ("scheduler: decode", scheduler, "unpack"),
-    ("scheduler: learn what changed", ClusterView, "apply"),
-    ("leader: decode", server, "unpack"),
-    ("leader: encode", server, "pack"),
-    ("leader: gather evaluations", leader, "eval_bundle"),
-    ("leader: gather changes", StateStore, "view_delta"),
-    ("leader: check plans", plan_apply.PlanApplier, "_check"),
-    ("log: encode", replica, "encode_command"),
-    ("log: decode", replica, "decode_command"),
-    ("state: apply", StateStore, "apply"),
-    ("leader: follow", server.Server, "on_applied"),
-    ("nodes: gather changes", node_endpoint.NodeEndpoint, "changes"),
-    ("nodes: decode", fake_nodes, "unpack"),
-    ("nodes: play", FakeNodes, "sync"),
-    ("nodes: play", FakeNodes, "reports"),
-    ("nodes: encode", fake_nodes, "pack"),
-    ("leader: take reports", clients, "update_allocs"),
-    ("raft", RaftCore, "ready"),
-    ("raft", RaftCore, "advance"),
-    ("raft", RaftCore, "propose"),
-    ("log: write", WriteAheadLog, "append"),
-)
+CLIENTS: Final = 16
+STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
+    "server: prepare jobs": ((server, "carry_out"),),
+    "server: encode and decode messages": ((server, "pack"), (server, "unpack")),
+    "server: encode and decode log entries": ((replica, "encode_command"), (replica, "decode_command")),
+    "server: raft and log": (
+        *((RaftCore, name) for name in ("ready", "advance", "propose")),
+        (WriteAheadLog, "append"),
+    ),
+    "server: apply to the state": ((StateStore, "apply"),),
+    "server: usage accounting": ((store, "account"), (Reservations, "add"), (Reservations, "exchange")),
+    "server: job queue": tuple((JobQueue, name) for name in ("terms", "untrack", "release", "tick")),
+    "server: watchers and event fan-out": ((server.Server, "on_applied"),),
+    "server: deliver evaluations": ((BrokerProxy, "request"), (BrokerProxy, "receive"), (LeaderQueues, "bundle")),
+    "server: view changes": ((view_feed.ViewFeed, "since"),),
+    "server: verify plans": ((plan_apply, "_plan_of"), (plan_apply.PlanApplier, "_check")),
+    "server: serve nodes": ((fake_node_endpoint.FakeNodeEndpoint, "_answer"), (clients, "update_allocs")),
+    "broker": ((FencedBroker, "sync"),),
+    "scheduler: evaluate": ((scheduler, "_measured"),),
+    "scheduler: messages and view": ((scheduler.Scheduler, "_learn"), (scheduler, "_in_columns"), (scheduler, "pack")),
+    "fake nodes": (
+        *((fake_nodes, name) for name in ("pack", "unpack")),
+        (fake_nodes.FakeNodeAgent, "_learn"),
+        (FakeNodes, "reports"),
+    ),
+}
 
 
 class Stopwatch:
@@ -84,19 +89,13 @@ class Stopwatch:
 
         @wraps(function)
         def run(*arguments: Any, **named: Any) -> Any:
-            with self.stage(name):
+            self._begin()
+            try:
                 return function(*arguments, **named)
+            finally:
+                self._end(name)
 
         return run
-
-    @contextmanager
-    def stage(self, name: str) -> Iterator[None]:
-        """Count the time within for a stage."""
-        self._begin()
-        try:
-            yield
-        finally:
-            self._end(name)
 
     def _begin(self) -> None:
         self._open.append(0.0)
@@ -118,87 +117,66 @@ class Stopwatch:
 async def measure(wanted: argparse.Namespace, folder: Path) -> None:
     """Run all rounds and print the best one."""
     watch = Stopwatch()
-    for name, owner, attribute in STAGES:
-        setattr(owner, attribute, watch.timed(name, getattr(owner, attribute)))
+    for name, functions in STAGES.items():
+        for owner, attribute in functions:
+            setattr(owner, attribute, watch.timed(name, getattr(owner, attribute)))
     local = LocalPeers()
+    local.add("broker-1", Broker())
     peers = local.seen_from("benchmark")
     here = open_server(ServerSettings(id=1, voters=(1,), data_dir=str(folder)), peers)
     local.add("server-1", here)
-    nodes = open_fake_nodes(
-        FakeNodeSettings(
-            actor="fleet", servers=("server-1",), size=wanted.nodes, start_after=0 if wanted.reports else NEVER
-        ),
-        peers,
-    )
+    nodes = open_fake_nodes(FakeNodeSettings(actor="fleet", servers=("server-1",), size=wanted.nodes), peers)
     while sum(node.status == "ready" for node in here.state().nodes()) < wanted.nodes:
         await asyncio.sleep(0.1)
-    schedulers = [
-        open_scheduler(SchedulerSettings(name=f"s{number}", servers=("server-1",)), peers)
-        for number in range(wanted.schedulers)
-    ]
-    for number, one in enumerate(schedulers):
-        local.add(f"s{number}", one)
+    worker = open_scheduler(SchedulerSettings(name="scheduler-1", servers=("server-1",)), peers)
+    local.add("scheduler-1", worker)
+    await place(here, [identical_job("warm-up", 1)])
     gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)  # as in `orch.entry`
-    rounds, walls = [], []
+    rounds = []
     for number in range(wanted.rounds):
+        names = [f"job-{number}-{seed}" for seed in range(wanted.jobs)]
+        jobs = [
+            identical_job(name, wanted.count) if wanted.identical else mixed_job(name, wanted.count, seed)
+            for seed, name in enumerate(names)
+        ]
         watch.clear()
-        began, wall = time.process_time(), time.perf_counter()
-        await place(here, number, wanted)
-        total, wall = time.process_time() - began, time.perf_counter() - wall
-        rounds.append({**watch.spent, "all else": max(total - sum(watch.spent.values()), 0.0), "whole": total})
-        walls.append(wall)
+        began = time.process_time()
+        await place(here, jobs)
+        rounds.append({**watch.spent, "event loop and rest": time.process_time() - began - sum(watch.spent.values())})
+    config = {name: getattr(wanted, name) for name in ("nodes", "jobs", "count", "identical")}
     allocs = wanted.jobs * wanted.count
-    config = {
-        "nodes": wanted.nodes,
-        "jobs": wanted.jobs,
-        "count": wanted.count,
-        "kind": wanted.kind,
-        "reports": wanted.reports,
-    }
     best = {name: min(spent.get(name, 0.0) for spent in rounds) / allocs * 1e6 for name in rounds[0]}
-    whole = best.pop("whole")
-    for name, each in sorted(best.items(), key=lambda item: -item[1]):
+    for name, each in sorted(best.items()):
         report(f"stage.{name}", each, "us/allocation", **config)
     report("stages.total", sum(best.values()), "us/allocation", **config)
-    report("stages.whole", whole, "us/allocation", **config)
-    report("stages.throughput", allocs / min(walls), "1/s", **config)
-    for actor in (*schedulers, nodes, here):
+    for actor in (worker, nodes, here):
         await actor.close()
 
 
-async def place(here: server.Server, number: int, wanted: argparse.Namespace) -> None:
-    """Submit the jobs of one round, and wait until all are placed."""
+async def place(here: server.Server, jobs: list[dict[str, Any]]) -> None:
+    """Submit jobs, and wait until all their allocations are running."""
+    unsent = iter(jobs)
 
-    async def submit(position: int) -> str:
-        document = job(f"{wanted.kind}-{number}-{position}", count=wanted.count, kind=wanted.kind)
-        answer = await here.ask("job.register", {"Job": document})
-        return str(answer["EvalID"])
+    async def submit() -> None:
+        for job in unsent:
+            await here.ask("job.register", {"Job": job, "JobID": job["ID"]})
 
-    waiting = set(await asyncio.gather(*map(submit, range(wanted.jobs))))
-    while waiting:
-        await asyncio.sleep(0.01)
-        waiting = {one for one in waiting if (found := here.state().eval(one)) and not found.is_terminal}
-    jobs = [f"{wanted.kind}-{number}-{position}" for position in range(wanted.jobs)]
-    placed = sum(len(here.state().allocs_by_job("default", job_id)) for job_id in jobs)
-    assert placed == wanted.jobs * wanted.count, f"only {placed} allocations were placed: use more nodes"
-    while wanted.reports and any(_starting(here, job_id) for job_id in jobs):
-        await asyncio.sleep(0.01)
-
-
-def _starting(here: server.Server, job_id: str) -> int:
-    summary = here.state().job_summary("default", job_id)
-    return 0 if summary is None else summary.summary["g"].starting
+    await asyncio.gather(*(submit() for _ in range(CLIENTS)))
+    for job in jobs:
+        while here.state().job_summary("default", job["ID"]).summary["g"].running < job["TaskGroups"][0]["Count"]:
+            evaluations = here.state().evals_by_job("default", job["ID"])
+            assert not any(one.failed_tg_allocs for one in evaluations), f"{job['ID']} does not fit: use more nodes"
+            await asyncio.sleep(0.02)
 
 
 def main() -> None:
     """Measure in a temporary directory."""
     parser = argparse.ArgumentParser(description=__doc__)
-    for name, default in (("nodes", 2000), ("jobs", 5), ("count", 100), ("rounds", 60), ("schedulers", 1)):
+    for name, default in (("nodes", 10_000), ("jobs", 50), ("count", 100), ("rounds", 3)):
         parser.add_argument(f"--{name}", type=int, default=default)
-    parser.add_argument("--kind", default="service")
-    parser.add_argument("--reports", action="store_true", help="include the nodes' work and status updates")
+    parser.add_argument("--identical", action="store_true", help="jobs that differ only in their IDs")
     folder = Path(tempfile.mkdtemp(prefix="orch-stages-"))
     try:
         asyncio.run(measure(parser.parse_args(), folder))

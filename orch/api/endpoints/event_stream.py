@@ -296,9 +296,7 @@ def is_wanted(event: Event, wish: Wish) -> bool:
     if event.namespace and wish.namespace not in (ALL, event.namespace):
         return False
     keys = (ALL, event.key, *event.filter_keys)
-    is_asked = any(
-        (topic, key) in wish.topics for topic in (event.topic, ALL) for key in keys
-    )
+    is_asked = any((topic, key) in wish.topics for topic in (event.topic, ALL) for key in keys)
     return is_asked and (wish.rights is MANAGEMENT or hears(wish.rights, event))
 
 
