@@ -208,7 +208,7 @@ class NodeEndpoint:
         strange = len(request.allocs) - sum(len(update.alloc) for update in taken)
         if strange:
             text = f"node {request.node_id} reports {strange} allocation(s) that are not placed on it"
-            self._refusals.count("node.report", "NotItsOwn", text, strange)
+            self._refusals.count("node.report", "ForeignAllocation", text, strange)
 
     # --- details ---------------------------------------------------------------------------------------------------
 
