@@ -56,7 +56,7 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
 
         assert await refused(server) == {
             ("node.poll", "NotFound"): 1,
-            ("node.report", "NotItsOwn"): 1,
+            ("node.report", "ForeignAllocation"): 1,
             ("plan.submit", "StaleToken"): 1,
             ("job.dispatch", "UserError"): 1,
             ("job.evaluate", "NotFound"): 1,
