@@ -3,13 +3,14 @@ import { isConflict, refresh } from "../lib/api.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/html.js";
 import { app, notify, update } from "../lib/state.js";
 
-const CONFLICT = "Nothing was changed, because someone else changed this object first. Close the dialog and review its current state.";
+const conflict = (subject) => `Nothing was changed: ${subject} changed after you loaded it. Close this dialog and review its current state.`;
 
 /**
  * `denied` is the reason why the button is disabled. `dialog` returns the confirmation, or a promise of it:
  *   title    the question                     effect   what will happen, in numbers; a function of the field values
  *   fields   [{ name, label, type, value }]   typed    a name that the user must type; a function of the values
  *   details  more content                     run      (values, progress) => the message of success
+ *   subject  the object that `run` checks and sets, for the message of a conflict
  * The dialog keeps the objects that were on screen when it opened, so `run` checks against what the user confirmed.
  */
 export function Action({ label, denied, danger, primary, dialog }) {
@@ -45,7 +46,7 @@ function Field({ field: { label, type = "text", options, value: _, ...rest }, va
 }
 
 export function Confirmation({ spec }) {
-  const { title, label, danger, effect, details, fields = [], typed, run } = spec;
+  const { title, label, danger, effect, details, fields = [], typed, subject, run } = spec;
   const [values, setValues] = useState(() => Object.fromEntries(fields.map(({ name, value = "" }) => [name, value])));
   const [progress, setProgress] = useState("");
   const [error, setError] = useState("");
@@ -63,7 +64,7 @@ export function Confirmation({ spec }) {
       closeModal();
       notify(message);
     } catch (failure) {
-      setError(isConflict(failure) ? CONFLICT : failure.message);
+      setError(isConflict(failure) && subject ? conflict(subject) : failure.message);
       setProgress("");
     }
     refresh();

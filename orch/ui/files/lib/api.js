@@ -157,10 +157,5 @@ export const lacksManagement = () => (app.session.Management ? "" : "Needs a man
 /** The namespace that lists show. */
 export const listedNamespace = () => param("namespace") || "*";
 
-/** The check of check-and-set, for writes whose API has none: fail if `field` differs from the object that was shown. */
-export async function ensureUnchanged(path, params, shown, ...fields) {
-  const current = await get(path, params);
-  if (fields.some((field) => JSON.stringify(current[field]) !== JSON.stringify(shown[field]))) throw new ApiError(409, "");
-}
-
-export const isConflict = (error) => error.status === 409 || /enforcing (job modify index|version)/i.test(error.message);
+/** Whether a check-and-set write was rejected: `if_match` and `cas` get status 409, and `EnforceIndex` gets 500. */
+export const isConflict = (error) => error.status === 409 || /enforcing job modify index/i.test(error.message);

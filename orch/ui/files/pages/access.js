@@ -1,7 +1,7 @@
 // ACL tokens, policies and roles.
 import { Action } from "../components/action.js";
 import { Header, Load, Table, Tabs } from "../components/basic.js";
-import { ensureUnchanged, get, lacksManagement, put, remove, useApi } from "../lib/api.js";
+import { get, isConflict, lacksManagement, put, remove, useApi } from "../lib/api.js";
 import { ago, count, encode, short } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { app, href } from "../lib/state.js";
@@ -33,9 +33,10 @@ function Tokens() {
   });
   const revoke = (token) => () => ({
     title: `Delete the token ${token.Name}?`,
+    subject: `the token ${token.Name}`,
     effect: `This revokes 1 token at once.${token.AccessorID === app.session.Token?.AccessorID ? " You are signed in with this token." : ""}`,
     typed: () => token.Name || short(token.AccessorID),
-    run: async () => (await remove(`acl/token/${token.AccessorID}`), `Deleted ${token.Name}.`),
+    run: async () => (await remove(`acl/token/${token.AccessorID}`, { if_match: token.Hash }), `Deleted ${token.Name}.`),
   });
   return html`
     <div class="toolbar"><${Action} label="Create token" primary denied=${denied} dialog=${create} /></div>
@@ -72,8 +73,9 @@ function Policies() {
     fields: [{ name: "Name", label: "Name", required: true }, ...fields({ Rules: EXAMPLE_RULES })],
     effect: ({ Name }) => (Name === "anonymous" ? "This policy applies to every request without a token." : "This creates 1 policy. It applies to the tokens and roles that name it."),
     async run(values) {
-      if ((await get("acl/policies")).some((policy) => policy.Name === values.Name)) throw new Error(`The policy ${values.Name} already exists.`);
-      await put(`acl/policy/${encode(values.Name)}`, {}, values);
+      await put(`acl/policy/${encode(values.Name)}`, { if_match: "none" }, values).catch((error) => {
+        throw isConflict(error) ? new Error(`The policy ${values.Name} already exists.`) : error;
+      });
       return `Created ${values.Name}.`;
     },
   });
@@ -83,22 +85,22 @@ function Policies() {
     return {
       label: "Save",
       title: `Edit the policy ${Name}`,
+      subject: `the policy ${Name}`,
       fields: fields(policy),
       effect: `This changes the permissions of ${await usersOfPolicy(Name)}.`,
       async run(values) {
-        await ensureUnchanged(path, {}, policy, "ModifyIndex");
-        await put(path, {}, { Name, JobACL: policy.JobACL, ...values });
+        await put(path, { if_match: policy.Hash }, { Name, JobACL: policy.JobACL, ...values });
         return `Saved ${Name}.`;
       },
     };
   };
   const destroy = (policy) => async () => ({
     title: `Delete the policy ${policy.Name}?`,
+    subject: `the policy ${policy.Name}`,
     effect: `This removes its permissions from ${await usersOfPolicy(policy.Name)}.`,
     typed: () => policy.Name,
     async run() {
-      await ensureUnchanged(`acl/policy/${encode(policy.Name)}`, {}, policy, "ModifyIndex");
-      await remove(`acl/policy/${encode(policy.Name)}`);
+      await remove(`acl/policy/${encode(policy.Name)}`, { if_match: policy.Hash });
       return `Deleted ${policy.Name}.`;
     },
   });

@@ -20,20 +20,24 @@ function Actions({ alloc }) {
   const running = tasksOf(alloc).filter((task) => task.State === "running").map((task) => task.Name);
   const denied = lacks(alloc.Namespace, "alloc-lifecycle");
   const idle = running.length ? "" : "No task is running.";
-  const ask = async (path, body, message) => (await put(path, { namespace: alloc.Namespace }, body), message);
+  const subject = `the allocation ${alloc.Name}`;
+  const ask = async (path, body, message) => (await put(path, { namespace: alloc.Namespace, if_match: alloc.AllocModifyIndex }, body), message);
   const restart = () => ({
     title: `Restart ${alloc.Name}?`,
+    subject,
     effect: `This restarts ${count(running.length, "task")} in place on ${alloc.NodeName}.`,
     run: () => ask(`client/allocation/${alloc.ID}/restart`, {}, "Restarted the allocation."),
   });
   const signal = () => ({
     title: `Send a signal to ${alloc.Name}?`,
+    subject,
     fields: [{ name: "Task", label: "Task", options: running, value: running[0] }, { name: "Signal", label: "Signal", options: SIGNALS, value: SIGNALS[0] }],
     effect: (values) => `This sends ${values.Signal} to 1 task.`,
     run: (values) => ask(`client/allocation/${alloc.ID}/signal`, values, `Sent ${values.Signal}.`),
   });
   const stop = () => ({
     title: `Stop ${alloc.Name}?`,
+    subject,
     effect: `This stops ${count(running.length, "running task")} on ${alloc.NodeName}. The scheduler places 1 replacement.`,
     run: () => ask(`allocation/${alloc.ID}/stop`, {}, "Stopped the allocation."),
   });

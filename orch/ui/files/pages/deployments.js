@@ -21,17 +21,20 @@ function Actions({ job, deployment }) {
   const isPaused = deployment.Status === "paused";
   const left = count(Math.max(0, total(groups, "DesiredTotal") - total(groups, "PlacedAllocs")), "allocation");
   const denied = (verb) => lacks(job.Namespace, "submit-job", `${verb}-deployment`);
+  const subject = "the deployment's status";
   const ask = (verb, body, message) => async () => {
-    await put(`deployment/${verb}/${deployment.ID}`, { namespace: job.Namespace }, { DeploymentID: deployment.ID, ...body });
+    await put(`deployment/${verb}/${deployment.ID}`, { namespace: job.Namespace, if_match: deployment.Status }, { DeploymentID: deployment.ID, ...body });
     return message;
   };
   const promote = () => ({
     title: `Promote version ${deployment.JobVersion} of ${job.ID}?`,
+    subject,
     effect: `This promotes ${count(wanted, "canary", "canaries")} and replaces ${count(total(canaries, "DesiredTotal") - wanted, "more allocation")}.`,
     run: ask("promote", { All: true }, "Promoted the canaries."),
   });
   const pause = () => ({
     title: `${isPaused ? "Resume" : "Pause"} the deployment of version ${deployment.JobVersion}?`,
+    subject,
     effect: `This ${isPaused ? "resumes" : "holds back"} the update of ${left}.`,
     run: ask("pause", { Pause: !isPaused }, isPaused ? "Resumed the deployment." : "Paused the deployment."),
   });
@@ -40,6 +43,7 @@ function Actions({ job, deployment }) {
     const stable = groups.some((group) => group.AutoRevert) && Versions.find((one) => one.Stable && one.Version !== deployment.JobVersion);
     return {
       title: `Fail the deployment of version ${deployment.JobVersion}?`,
+      subject,
       effect: `This ends the rollout with ${left} not updated. ${stable ? `The job reverts to version ${stable.Version}.` : "The job does not revert by itself."}`,
       run: ask("fail", {}, "Failed the deployment."),
     };

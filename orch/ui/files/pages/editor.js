@@ -84,6 +84,7 @@ export function Editor({ job, source = { Source: EXAMPLE } }) {
   const { plan, Job, namespace, Submission } = result;
   const dialog = () => ({
     title: `Run ${Job.ID} in namespace ${namespace}?`,
+    subject: `the job ${Job.ID}`,
     effect: planEffect(plan),
     async run() {
       await put("jobs", { namespace }, { Job, Submission, EnforceIndex: true, JobModifyIndex: plan.JobModifyIndex });

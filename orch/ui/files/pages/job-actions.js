@@ -1,18 +1,19 @@
 // The actions on a job: start, stop, restart, scale, revert, dispatch and launch.
 import { Action } from "../components/action.js";
 import { Diff, planEffect } from "../components/diff.js";
-import { ensureUnchanged, get, lacks, put, remove, sleep } from "../lib/api.js";
+import { get, isConflict, lacks, put, remove, sleep } from "../lib/api.js";
 import { count, encode, jobHref, number, sum, toBase64 } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { go, href } from "../lib/state.js";
 import { isInProgress } from "./deployments.js";
 
-const RESTART_PATIENCE_MS = 120000;
+const RESTART_TIMEOUT_MS = 120000;
 
 export const isParent = (job) => Boolean(job.Periodic || (job.ParameterizedJob && !job.Dispatched));
 const pathOf = (job, part = "") => `job/${encode(job.ID)}${part && `/${part}`}`;
 const scope = (job) => ({ namespace: job.Namespace });
-const unchanged = (job) => ensureUnchanged(pathOf(job), scope(job), job, "JobModifyIndex");
+const checked = (job) => ({ ...scope(job), if_match: job.JobModifyIndex });
+const subjectOf = (job) => `the job ${job.ID}`;
 const footprint = (health) => `${count(sum(Object.values(health.Live)), "allocation")} on ${count(health.Nodes, "node")}`;
 
 /** What registering `wanted` would do. A token that may not plan gets the group counts instead. */
@@ -25,10 +26,10 @@ async function preview(wanted) {
 function Stop({ job, health }) {
   const dialog = () => ({
     title: `Stop ${job.ID}?`,
+    subject: subjectOf(job),
     effect: `This stops ${footprint(health)}.${isParent(job) ? " No more child jobs are launched; running child jobs continue." : ""}`,
     async run() {
-      await unchanged(job);
-      await remove(pathOf(job), scope(job));
+      await remove(pathOf(job), checked(job));
       return `Stopped ${job.ID}.`;
     },
   });
@@ -38,11 +39,11 @@ function Stop({ job, health }) {
 function Purge({ job, health }) {
   const dialog = () => ({
     title: `Purge ${job.ID}?`,
+    subject: subjectOf(job),
     effect: `This deletes the job with all its versions, and stops ${footprint(health)}. It cannot be undone.`,
     typed: () => job.ID,
     async run() {
-      await unchanged(job);
-      await remove(pathOf(job), { ...scope(job), purge: "true" });
+      await remove(pathOf(job), { ...checked(job), purge: "true" });
       go(href("jobs"));
       return `Purged ${job.ID}.`;
     },
@@ -54,6 +55,7 @@ function Start({ job }) {
   const wanted = { ...job, Stop: false };
   const dialog = async () => ({
     title: `Start version ${job.Version} of ${job.ID}?`,
+    subject: subjectOf(job),
     ...(await preview(wanted)),
     async run() {
       const source = await get("ui/source", { job: job.ID, ...scope(job) });
@@ -65,12 +67,17 @@ function Start({ job }) {
   return html`<${Action} label="Start" primary denied=${lacks(job.Namespace, "submit-job", "register-job")} dialog=${dialog} />`;
 }
 
-/** Restart an allocation, and wait until the tasks that were running run again. */
+/** Restart an allocation if it still runs the listed job version, and wait until its running tasks run again. */
 async function restartAndWait(alloc, namespace) {
-  const before = (await get(`allocation/${alloc.ID}`, { namespace })).TaskStates ?? {};
+  const { TaskStates, Job, DesiredStatus, AllocModifyIndex } = await get(`allocation/${alloc.ID}`, { namespace });
+  const changed = new Error(`${alloc.Name} changed after you loaded the job. It and the remaining allocations were not restarted.`);
+  if (Job.Version !== alloc.JobVersion || DesiredStatus !== "run") throw changed;
+  const before = TaskStates ?? {};
   const tasks = Object.keys(before).filter((name) => before[name].State === "running");
-  await put(`client/allocation/${alloc.ID}/restart`, { namespace }, {});
-  for (const deadline = Date.now() + RESTART_PATIENCE_MS; Date.now() < deadline; await sleep(500)) {
+  await put(`client/allocation/${alloc.ID}/restart`, { namespace, if_match: AllocModifyIndex }, {}).catch((error) => {
+    throw isConflict(error) ? changed : error;
+  });
+  for (const deadline = Date.now() + RESTART_TIMEOUT_MS; Date.now() < deadline; await sleep(500)) {
     const { TaskStates: states, ClientStatus } = await get(`allocation/${alloc.ID}`, { namespace });
     if (tasks.every((name) => states[name].Restarts > before[name].Restarts && states[name].State === "running")) return;
     if (!["running", "pending"].includes(ClientStatus)) break;
@@ -86,7 +93,6 @@ function Restart({ job }) {
       title: `Restart ${job.ID}?`,
       effect: `This restarts ${count(allocs.length, "running allocation")} in place, one at a time. Keep this tab open until it finishes.`,
       async run(_, progress) {
-        await unchanged(job);
         for (const [at, alloc] of allocs.entries()) {
           progress(`Restarting ${number(at + 1)} of ${number(allocs.length)}…`);
           await restartAndWait(alloc, job.Namespace);
@@ -105,13 +111,13 @@ function Dispatch({ job }) {
   const field = (key) => ({ name: `meta.${key}`, label: key, value: job.Meta?.[key], required: MetaRequired?.includes(key) });
   const dialog = (token = crypto.getRandomValues(new Uint32Array(4)).join("-")) => ({
     title: `Dispatch ${job.ID}?`,
+    subject: subjectOf(job),
     fields: [...keys.map(field), ...(Payload === "forbidden" ? [] : [{ name: "payload", label: "Payload", type: "textarea", rows: 4, required: Payload === "required" }])],
     effect: `This creates 1 child job with ${count(sum(job.TaskGroups.map((group) => group.Count)), "allocation")}.`,
     async run(values) {
-      await unchanged(job);
       const Meta = Object.fromEntries(keys.map((key) => [key, values[`meta.${key}`]]).filter(([, value]) => value));
       const body = { Meta, Payload: toBase64(new TextEncoder().encode(values.payload ?? "")) };
-      const { DispatchedJobID } = await put(pathOf(job, "dispatch"), { ...scope(job), idempotency_token: token }, body);
+      const { DispatchedJobID } = await put(pathOf(job, "dispatch"), { ...checked(job), idempotency_token: token }, body);
       go(jobHref(DispatchedJobID, job.Namespace));
       return `Dispatched ${DispatchedJobID}.`;
     },
@@ -122,10 +128,10 @@ function Dispatch({ job }) {
 function Launch({ job }) {
   const dialog = () => ({
     title: `Launch ${job.ID} now?`,
+    subject: subjectOf(job),
     effect: `This creates 1 child job with ${count(sum(job.TaskGroups.map((group) => group.Count)), "allocation")}, outside the schedule.`,
     async run() {
-      await unchanged(job);
-      await put(pathOf(job, "periodic/force"), scope(job));
+      await put(pathOf(job, "periodic/force"), checked(job));
       return `Launched ${job.ID}.`;
     },
   });
@@ -136,11 +142,12 @@ export function Scale({ job, group, deployment }) {
   const describe = (change) => (change < 0 ? `stops ${count(-change, "allocation")}` : `adds ${count(change, "allocation")}`);
   const dialog = () => ({
     title: `Scale group ${group.Name} of ${job.ID}?`,
+    subject: subjectOf(job),
     fields: [{ name: "count", label: "Count", type: "number", value: group.Count, required: true, min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max }],
     effect: (values) => `This ${describe(values.count - group.Count)}: from ${number(group.Count)} to ${number(Number(values.count))}.`,
     async run(values) {
-      const body = { Count: Number(values.count), Target: { Group: group.Name }, Message: "Scaled in the web UI", JobModifyIndex: job.JobModifyIndex };
-      await put(pathOf(job, "scale"), scope(job), body);
+      const body = { Count: Number(values.count), Target: { Group: group.Name }, Message: "Scaled in the web UI" };
+      await put(pathOf(job, "scale"), checked(job), body);
       return `Scaled ${group.Name} to ${values.count}.`;
     },
   });
@@ -151,9 +158,10 @@ export function Scale({ job, group, deployment }) {
 export function Revert({ job, version }) {
   const dialog = async () => ({
     title: `Revert ${job.ID} from version ${job.Version} to version ${version.Version}?`,
+    subject: subjectOf(job),
     ...(await preview(version)),
     async run() {
-      await put(pathOf(job, "revert"), scope(job), { JobID: job.ID, JobVersion: version.Version, EnforcePriorVersion: job.Version });
+      await put(pathOf(job, "revert"), checked(job), { JobID: job.ID, JobVersion: version.Version });
       go(jobHref(job.ID, job.Namespace));
       return `Reverted ${job.ID} to version ${version.Version}.`;
     },

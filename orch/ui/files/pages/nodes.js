@@ -3,7 +3,7 @@ import { Action } from "../components/action.js";
 import { AllocationList } from "../components/allocations.js";
 import { Facts, Header, Load, Meter, Pager, Search, StatusFilter, Table, chip, isFiltered, listParams } from "../components/basic.js";
 import { Chart, SAMPLE_MS, UNITS } from "../components/chart.js";
-import { ensureUnchanged, lacksLevel, put, useApi } from "../lib/api.js";
+import { lacksLevel, put, useApi } from "../lib/api.js";
 import { ago, count, encode, mhz, mib, nodeLink, number, short } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href } from "../lib/state.js";
@@ -37,13 +37,14 @@ export function Nodes() {
 function Actions({ node, load }) {
   const denied = lacksLevel("node:write");
   const isEligible = node.SchedulingEligibility === "eligible";
+  const subject = `the node ${node.Name}`;
   async function ask(verb, body, message) {
-    await ensureUnchanged(`node/${node.ID}`, {}, node, "SchedulingEligibility", "DrainStrategy");
-    await put(`node/${node.ID}/${verb}`, {}, { NodeID: node.ID, ...body });
+    await put(`node/${node.ID}/${verb}`, { if_match: node.ModifyIndex }, { NodeID: node.ID, ...body });
     return message;
   }
   const drain = () => ({
     title: `Drain ${node.Name}?`,
+    subject,
     fields: [
       { name: "minutes", label: "Deadline in minutes (0: none)", type: "number", value: 60, min: 0, max: 100000, required: true },
       { name: "keepsSystem", label: "Leave system jobs running", type: "checkbox", value: false },
@@ -55,12 +56,14 @@ function Actions({ node, load }) {
   });
   const cancel = () => ({
     title: `Cancel the drain of ${node.Name}?`,
+    subject,
     effect: `This marks the node eligible. It still has ${count(load.Allocations, "allocation")}; those that have moved do not return.`,
     run: () => ask("drain", { DrainSpec: null, MarkEligible: true }, "Cancelled the drain."),
   });
   const wanted = isEligible ? "ineligible" : "eligible";
   const toggle = () => ({
     title: `Mark ${node.Name} ${wanted}?`,
+    subject,
     effect: `The node ${isEligible ? "gets no" : "can get"} new allocations. This stops none of its ${count(load.Allocations, "allocation")}.`,
     run: () => ask("eligibility", { Eligibility: wanted }, `${node.Name} is ${wanted}.`),
   });

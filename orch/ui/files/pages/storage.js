@@ -1,18 +1,18 @@
 // Dynamic host volumes, CSI volumes and CSI plugins.
 import { Action } from "../components/action.js";
 import { Header, Load, NamespaceSelect, Table, chip } from "../components/basic.js";
-import { ensureUnchanged, lacks, lacksLevel, listedNamespace, remove, useApi } from "../lib/api.js";
+import { lacks, lacksLevel, listedNamespace, remove, useApi } from "../lib/api.js";
 import { ago, bytes, count, encode, nodeLink } from "../lib/format.js";
 import { html } from "../lib/html.js";
 
 function deleteHostVolume(volume) {
-  const [path, scope] = [`volume/host/${volume.ID}`, { namespace: volume.Namespace }];
+  const [path, scope] = [`volume/host/${volume.ID}`, { namespace: volume.Namespace, if_match: volume.ModifyIndex }];
   const dialog = () => ({
     title: `Delete the volume ${volume.Name}?`,
+    subject: `the volume ${volume.Name}`,
     effect: `This deletes 1 volume${volume.CapacityBytes ? ` of ${bytes(volume.CapacityBytes)}` : ""} with its data. It cannot be undone.`,
     typed: () => volume.Name,
     async run() {
-      await ensureUnchanged(path, scope, volume, "ModifyIndex");
       await remove(path, scope);
       return `Deleted ${volume.Name}.`;
     },
@@ -21,14 +21,14 @@ function deleteHostVolume(volume) {
 }
 
 function deregisterCsiVolume(volume) {
-  const [path, scope] = [`volume/csi/${encode(volume.ID)}`, { namespace: volume.Namespace }];
+  const [path, scope] = [`volume/csi/${encode(volume.ID)}`, { namespace: volume.Namespace, if_match: volume.ModifyIndex }];
   const claims = volume.CurrentReaders + volume.CurrentWriters;
   const dialog = () => ({
     title: `Deregister the volume ${volume.ID}?`,
+    subject: `the volume ${volume.ID}`,
     effect: "This removes 1 volume, which has 0 claims, from orch. Its data stays with the storage provider.",
     typed: () => volume.ID,
     async run() {
-      await ensureUnchanged(path, scope, volume, "ModifyIndex");
       await remove(path, scope);
       return `Deregistered ${volume.ID}.`;
     },

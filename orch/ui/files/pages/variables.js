@@ -90,12 +90,14 @@ export function Variable({ name }) {
   const edit = () => ({
     label: "Save",
     title: `Edit ${path}`,
+    subject: `the variable ${path}`,
     fields: [itemsField(variable.Items)],
     effect: (values) => describeChange(variable.Items, values.items),
     run: async (values) => (await write(path, namespace, values.items, variable.ModifyIndex), `Saved ${path}.`),
   });
   const destroy = () => ({
     title: `Delete ${path}?`,
+    subject: `the variable ${path}`,
     effect: `This deletes ${count(Object.keys(variable.Items).length, "item")}. It cannot be undone.`,
     typed: () => path,
     async run() {

@@ -1,0 +1,45 @@
+"""Steps and values that several journeys use."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import pytest
+
+from tests.support.secured import Secured
+from tests.ui.chromium import BINARY, Page
+
+JOURNEY: Final = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not BINARY, reason="Chromium is not installed"),
+    pytest.mark.asyncio(loop_scope="package"),
+]
+SLEEP: Final = "exec sleep 3000"
+QUICK_UPDATE: Final = {"MinHealthyTime": 10**8}
+CPU_ONLY: Final = {"Datacenters": ["dc1"]}
+NO_GPUS: Final = {"nvidia.ignored_gpu_ids": "GPU-0,GPU-1,GPU-2,GPU-3"}
+
+
+async def sign_in(page: Page, secret: str, path: str) -> None:
+    await page.open(path)
+    await page.fill("secret", secret)
+    await page.click("Sign in")
+    await page.see_no("Sign in with an ACL token")
+
+
+async def conflicts(page: Page, label: str, subject: str) -> None:
+    """Submit the open dialog after its object has changed, read the message, and close the dialog."""
+    page.expected.append("409")
+    await page.click(label)
+    await page.see(f"Nothing was changed: {subject} changed after you loaded it")
+    await page.audit("dialog-conflict")
+    await page.click("Cancel")
+
+
+async def run(api: Secured, job: dict[str, Any]) -> None:
+    await api.ok("PUT", "/v1/jobs", {"Job": {**CPU_ONLY, **job}})
+
+
+def running(api: Secured, job_id: str) -> list[Any]:
+    found = api.state.allocs_by_job("default", job_id)
+    return [alloc for alloc in found if alloc.client_status == "running" and not alloc.is_terminal]
