@@ -26,6 +26,11 @@ def has_supervisor(state: Mapping[str, Any]) -> bool:
     return is_alive({**state, "pid": state.get("supervisor", 0), "start": state.get("supervisor_start", 0)})
 
 
+def is_supervised(folder: Path) -> bool:
+    """Whether a supervisor has yet to record the exit. After the main process's exit it first cleans up."""
+    return has_supervisor(read_state(folder)) and not (folder / "exit.json").exists()
+
+
 def is_alive(state: Mapping[str, Any]) -> bool:
     """Whether the recorded main process still runs: same pid, same start time, same boot of the host.
 
