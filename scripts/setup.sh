@@ -81,7 +81,10 @@ install_prometheus() {
 tier=${1:-}
 if [ "${1:-}" = --extended ]; then
     install_packages "debootstrap debootstrap
-mkfs.ext4 e2fsprogs"
+mkfs.ext4 e2fsprogs
+/usr/lib/wine/wine64 wine64
+/usr/lib/wine/wineapploader wine
+ld binutils"
     set -- --test
 fi
 
@@ -139,6 +142,8 @@ if [ "${1:-}" = --test ]; then
     if [ "$tier" = --extended ]; then
         install_program nomad
         install_program tofu opentofu
+        say "installing Windows Python"
+        tests/windows/setup.sh || say "Windows Python could not be installed: its tests are skipped"
     fi
     install_prometheus  # last: micromamba creates no environment in a directory that has other files
 fi

@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh              static checks, the manual, the fast tests and the slow tests
 #   scripts/test.sh --fast       without the slow tests, which need Ray, docker or other daemons
-#   scripts/test.sh --extended   only the extended tests: a qemu guest, peers, torch, long runs and new simulation seeds
+#   scripts/test.sh --extended   only the extended tests: a qemu guest, wine, peers, torch, long runs and new simulation seeds
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tier=${1:-}
@@ -19,6 +19,8 @@ export CI=1  # property tests use fixed seeds
 ruff check
 ruff format --check
 mypy
+mypy --platform darwin --cache-dir .mypy_cache/darwin
+mypy --platform win32 --cache-dir .mypy_cache/win32
 lint-imports
 mkdocs build --strict --quiet --site-dir .venv/manual
 pytest -m "not slow and not extended" -n 2
