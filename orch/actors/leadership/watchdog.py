@@ -22,7 +22,7 @@ async def has_pulse(peers: Peers, actor: str, within: float, method: str = PULSE
     try:
         await peers.call(actor, method, timeout=within)
     except Timeout:
-        return clock() < asked + within
+        return clock() < asked + 0.99 * within  # under uvloop, which Ray uses if it is installed, timers fire early
     except Exception:
         log.debug("%s responded to the liveness check with an error", actor)
     return True
