@@ -15,17 +15,16 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, final
+from typing import final
 
 from msgspec.structs import replace
 
 from orch.interfaces import Driver, TaskHandle, Write
-from orch.lifecycle import events
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.effects import Effect
 from orch.model.alloc import Allocation, NetworkStatus
 from orch.model.errors import NotFound
-from orch.model.job import EphemeralDisk, Job
+from orch.model.job import Job
 from orch.runtime.alloc_control import AllocControl
 from orch.runtime.alloc_hooks.chain import HookChain
 from orch.runtime.alloc_recovery import AllocRecovery
@@ -34,7 +33,7 @@ from orch.runtime.config import Shared
 from orch.runtime.consul.records import is_canary
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.health.checks import CheckResult
-from orch.runtime.prepare_lock import take_turn
+from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.run_state import RunState, job_key
 from orch.runtime.setup import TaskSetup
 from orch.runtime.task_coordinator import TaskCoordinator
@@ -102,7 +101,7 @@ class AllocRunner:
     def run(self, predecessor: AllocDir | None = None) -> None:
         """Run the hooks and start the tasks. A sticky disk is taken from `predecessor`."""
         self.context.predecessor = predecessor
-        with take_turn():
+        with hold_prepare_lock():
             if not self.state.is_terminal and self._hooks.prerun():
                 self.state.step(AllocMachine.begin, is_starter=True)
 
@@ -210,29 +209,3 @@ class AllocRunner:
         with suppress(TimeoutError):
             self._finished.result(timeout)
         return self.is_finished
-
-    def __getattr__(self, name: str) -> Any:
-        """Forward the calls that have not moved to the collaborators yet."""
-        if name not in _MOVED:
-            raise AttributeError(name)
-        return _MOVED[name](self)
-
-
-_MOVED: Mapping[str, Callable[[AllocRunner], Any]] = {
-    "is_dead": lambda one: one.state.is_dead,
-    "recover": lambda one: one.recovery.run,
-    "confirm": lambda one: one.recovery.confirm,
-    "has_run": lambda one: one.recovery.has_run,
-    "reconnected": lambda one: lambda: one.state.note("", events.reconnected()),
-    "patience_without_servers": lambda one: getattr(one.context.group.disconnect, "stop_on_client_after", None),
-    "has_ended": lambda one: one.state.is_terminal,
-    "end_is_known": lambda one: one.acknowledge,
-    "restart": lambda one: one.control.restart,
-    "signal": lambda one: one.control.signal,
-    "states": lambda one: one.state.tasks,
-    "is_migrating": lambda one: one.context.is_migrating,
-    "ended_at": lambda one: one.state.finished_at,
-    "disk_mb": lambda one: (one.context.group.ephemeral_disk or EphemeralDisk()).size_mb,
-    "fail": lambda one: one.state.fail,
-    "task_note": lambda one: one.state.note,
-}

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from orch.client.sync_client import Client
-from orch.model.errors import Forbidden, OrchError
+from orch.model.errors import BadRequest, Forbidden, OrchError
 from orch.sdk.handle import register
 from tests.multiregion.conftest import Federation, Ran, found
 from tests.support.wait import PATIENCE, wait_until
@@ -223,5 +223,7 @@ def test_every_region_checks_the_submission(federation: Federation, run: Run, tm
     assert rollout(local, "acl")["Regions"][1]["DeploymentID"] == "", "us does not show its state to this token"
     with pytest.raises(Forbidden, match='region "us"'):
         local.delete("/v1/job/acl", **{"global": True})
+    with pytest.raises(BadRequest, match="if_match checks only this region"):
+        everywhere.delete("/v1/job/acl", if_match=eu.get("/v1/job/acl").data["JobModifyIndex"], **{"global": True})
     assert not eu.get("/v1/job/acl").data["Stop"]
     everywhere.delete("/v1/job/acl", purge=True, **{"global": True})

@@ -27,12 +27,13 @@ async def sign_in(page: Page, secret: str, path: str) -> None:
     await page.see_no("Sign in with an ACL token")
 
 
-async def conflicts(page: Page, label: str, subject: str) -> None:
+async def conflicts(page: Page, label: str, subject: str, *, audit: str = "") -> None:
     """Submit the open dialog after its object has changed, read the message, and close the dialog."""
     page.expected.append("409")
     await page.click(label)
     await page.see(f"Nothing was changed: {subject} changed after you loaded it")
-    await page.audit("dialog-conflict")
+    if audit:
+        await page.audit(audit)
     await page.click("Cancel")
 
 

@@ -102,7 +102,7 @@ async def test_scale_restart_stop_and_dispatch_check_and_set(page: Page, api: Se
     await page.fill("count", "3")
     await run(api, {**service, "Priority": 60})
     await until(lambda: api.state.job("default", "cache").stable)
-    await conflicts(page, "Scale", "the job cache")
+    await conflicts(page, "Scale", "the job cache", audit="dialog-conflict")
     assert api.state.job("default", "cache").task_groups[0].count == 1
     await page.see("Version v1")
     await page.click("Scale")
