@@ -79,12 +79,12 @@ def hears(rights: ACL, event: Event) -> bool:
 class VisibleState(Snapshot):
     """A snapshot with only the records that a caller with these privileges may see."""
 
-    __slots__ = ("_capabilities", "_rights", "_spaces")
+    __slots__ = ("_acl", "_capabilities", "_spaces")
 
     def __init__(self, state: Snapshot, rights: ACL, capabilities: tuple[str, ...]) -> None:
         """`capabilities`: any one of them shows jobs and all that belongs to jobs."""
         super().__init__(state._tables, state.index)
-        self._rights = rights
+        self._acl = rights
         self._capabilities = capabilities
         self._spaces: dict[str, bool] = {}
 
@@ -92,17 +92,17 @@ class VisibleState(Snapshot):
         """Whether jobs of the namespace are there."""
         answer = self._spaces.get(namespace)
         if answer is None:
-            answer = self._spaces[namespace] = self._rights.allows(namespace, *self._capabilities)
+            answer = self._spaces[namespace] = self._acl.allows(namespace, *self._capabilities)
         return answer
 
     def shows(self, record: Any) -> bool:
         """Whether a record is there."""
         if isinstance(record, QuotaSpec):
             users = (namespace.name for namespace in self.namespaces_by_quota(record.name))
-            return self._rights.allows_level("quota", "read") or any(map(self._rights.knows, users))
+            return self._acl.allows_level("quota", "read") or any(map(self._acl.knows, users))
         special = OTHERWISE.get(type(record))
         if special is not None:
-            return special(self._rights, record)
+            return special(self._acl, record)
         if isinstance(record, ScalingPolicy):
             return self.sees(record.target.get("Namespace", ""))
         namespace = getattr(record, "namespace", None)

@@ -98,10 +98,10 @@ class Blobs:
         """A call that continues after its caller has a quorum."""
         task = asyncio.create_task(self._server.ask_server(server_id, method, payload, timeout=CALL_SECONDS))
         self._calls.add(task)
-        task.add_done_callback(self._forget)
+        task.add_done_callback(self._drop)
         return task
 
-    def _forget(self, task: asyncio.Task[bytes]) -> None:
+    def _drop(self, task: asyncio.Task[bytes]) -> None:
         self._calls.discard(task)
         if not task.cancelled():
             task.exception()  # a server that failed copies the blob later

@@ -56,7 +56,7 @@ class FakeNodeAgent:
         self._index = 0
         self._due: TimerHeap[str] = TimerHeap()
         self._absent = dict.fromkeys(self._nodes)
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._tasks: tuple[asyncio.Task[None], ...] = ()
         self.started = self.ended = 0
 
@@ -149,21 +149,21 @@ class FakeNodeAgent:
         if answer.work is not None:
             self._played.sync(replace(answer.work, allocs=tuple(from_blocks(answer.allocs))), now=now)
             self._index = answer.work.index
-            self._news.set()
+            self._changed.set()
 
     async def _report(self) -> None:
         """Send allocation status updates as they become due."""
         now = self._clock.now()
         due = self._played.next_wake()
         if due is None or due > now:
-            self._news.clear()
+            self._changed.clear()
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._news.wait(), WAIT_MS / 1000 if due is None else (due - now) / SECOND)
+                await asyncio.wait_for(self._changed.wait(), WAIT_MS / 1000 if due is None else (due - now) / SECOND)
             await asyncio.sleep(GATHER_SECONDS)
         if reports := self._played.reports(now=self._clock.now(), limit=REPORTS_PER_CALL):
-            await self._tell(reports)
+            await self._send_reports(reports)
 
-    async def _tell(self, reports: Iterable[Allocation]) -> None:
+    async def _send_reports(self, reports: Iterable[Allocation]) -> None:
         by_node: dict[str, list[Allocation]] = {}
         for alloc in reports:
             by_node.setdefault(alloc.node_id, []).append(alloc)

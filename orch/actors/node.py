@@ -42,12 +42,12 @@ PARKED_ATTRIBUTE: Final = "unique.orch.parked"
 """Node attribute of an idle host whose agent has exited, so that Ray's autoscaler can remove the host."""
 WAIT_MS: Final = 30_000
 """How long a poll blocks; at most half of the heartbeat TTL."""
-PATIENCE: Final = 3.0
+RESPONSE_GRACE: Final = 3.0
 """Seconds that a response may be late before another server is tried. It doubles after each timeout."""
 RETRY_SECONDS: Final = 0.2
 LEAVE_SECONDS: Final = 5.0
 """How long one `leave` call blocks."""
-LOOK_SECONDS: Final = 0.1
+POLL_SECONDS: Final = 0.1
 REPORT_SECONDS: Final = 300.0
 """How long a report is retried before it is rebuilt from newer state."""
 
@@ -70,7 +70,7 @@ class NodeAgent:
     client: Client
     ledger: RayLedger | None = None
     _recovery: asyncio.Task[None]
-    _desk: HostEndpoint
+    _endpoint: HostEndpoint
     _lock: int
 
     def __init__(self, name: str, servers: Servers, *, clock: Clock | None = None) -> None:
@@ -82,7 +82,7 @@ class NodeAgent:
         self._has_polled = False
         """Whether the leader has answered a heartbeat, and so knows this node as ready."""
         self._ttl_ms = 0
-        self._patience = PATIENCE
+        self._grace = RESPONSE_GRACE
         self._loop = asyncio.get_running_loop()
         self._task: asyncio.Task[None] | None = None
         self._registered = asyncio.Event()
@@ -91,7 +91,7 @@ class NodeAgent:
         self._changes: set[asyncio.Task[None]] = set()
         self._reports = Reports()
         self._later: asyncio.Task[None] | None = None
-        self._turn = asyncio.Lock()
+        self._sync_lock = asyncio.Lock()
         self._registering = asyncio.Lock()
         self._is_ray_usage_stale = False
         self._parking: asyncio.Task[None] | None = None
@@ -113,7 +113,7 @@ class NodeAgent:
         """
         self.client = client
         self._lock = lock
-        self._desk = HostEndpoint(client, self._host_changed)
+        self._endpoint = HostEndpoint(client, self._host_changed)
         self._recovery = asyncio.create_task(asyncio.to_thread(client.recover))
         self._task = asyncio.create_task(self._run())
 
@@ -125,7 +125,7 @@ class NodeAgent:
     async def close(self, *, stop_tasks: bool = False) -> None:
         """Stop the agent. Tasks keep running unless `stop_tasks`."""
         await asyncio.wait((self._recovery,))  # the tasks to stop are known only after recovery
-        self._desk.close()
+        self._endpoint.close()
         self._mouths.close()
         await end_tasks([task for task in (self._task, self._keeping, *self._changes) if task is not None])
         if not self._registered.is_set():  # or pending reports would block forever
@@ -167,7 +167,7 @@ class NodeAgent:
         await self._registered.wait()
         if self._is_unknown:
             raise SystemFailure("this agent stopped before it registered")
-        async with self._turn:
+        async with self._sync_lock:
             await self._send(allocs, after_restore)
 
     async def _send(self, allocs: tuple[Allocation, ...], after_restore: bool) -> None:
@@ -230,9 +230,9 @@ class NodeAgent:
         """Register again. If that fails, the next registration carries the change."""
         task = asyncio.create_task(self._register())
         self._changes.add(task)
-        task.add_done_callback(self._change_told)
+        task.add_done_callback(self._change_reported)
 
-    def _change_told(self, task: asyncio.Task[None]) -> None:
+    def _change_reported(self, task: asyncio.Task[None]) -> None:
         self._changes.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.warning("cannot update the node record yet: %s", error)
@@ -245,13 +245,13 @@ class NodeAgent:
                 self._is_ray_usage_stale = True
                 task = asyncio.create_task(self._report_ray_usage())
                 self._changes.add(task)
-                task.add_done_callback(self._change_told)
+                task.add_done_callback(self._change_reported)
 
         self._loop.call_soon_threadsafe(begin)
 
     async def _report_ray_usage(self) -> None:
         """Retry until the leader has the report: a declined allocation waits for it."""
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)
         self._is_ray_usage_stale = False
         try:
             await self._register(fingerprint=False)
@@ -276,14 +276,14 @@ class NodeAgent:
         )
         self._ttl_ms = 0  # do not block again until a server has responded
         try:
-            answer = await self._servers.call("node.poll", pack(request), timeout=wait_ms / 1000 + self._patience)
+            answer = await self._servers.call("node.poll", pack(request), timeout=wait_ms / 1000 + self._grace)
         except Timeout as error:
             log.info("trying another server: %s", error)
-            self._patience = min(2 * self._patience, WAIT_MS / 1000)
+            self._grace = min(2 * self._grace, WAIT_MS / 1000)
             await asyncio.sleep(RETRY_SECONDS)
             return
         work = unpack(answer, NodeWork)
-        self._ttl_ms, self._patience = work.ttl_ms, PATIENCE
+        self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
         self._has_polled = True
         if work.allocs is not None:
             allocs = await asyncio.to_thread(self.client.rewind, work.allocs) if work.is_restored else work.allocs
@@ -313,7 +313,7 @@ class NodeAgent:
         while left := self.client.count_unfinished(with_system=not how.ignore_system_jobs):
             if self._loop.time() > deadline:
                 return left
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
         await asyncio.to_thread(self.client.note_leaving, self._was_eligible)
         await self.close()
         return 0
@@ -357,4 +357,4 @@ class NodeAgent:
         if method == "ping":
             status = {"node_id": self.client.node_id, "pid": os.getpid(), "epoch": self._epoch}
             return pack({**status, "is_ready": self._has_polled})
-        return await self._desk.handle(method, payload)
+        return await self._endpoint.handle(method, payload)

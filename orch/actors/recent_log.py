@@ -24,7 +24,7 @@ LEVELS: Final = {
     "error": logging.ERROR,
 }
 LONGEST_WAIT: Final = 10.0
-LOOK_SECONDS: Final = 0.25
+POLL_SECONDS: Final = 0.25
 
 
 class ReadLog(Record):
@@ -78,4 +78,4 @@ async def read_log(wanted: ReadLog) -> tuple[LogLine, ...]:
         found = tuple(one for one in tuple(lines) if one.number > after and one.level >= LEVELS[wanted.level])
         if found or loop.time() >= deadline:
             return found
-        await asyncio.sleep(LOOK_SECONDS)
+        await asyncio.sleep(POLL_SECONDS)

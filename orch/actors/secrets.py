@@ -98,7 +98,7 @@ class Secrets:
         Raises: Forbidden for a variable that the task may not read; submitting a job must not reveal every secret.
         """
         _check_node(request.node_id, request.secret_id, state)
-        rights = self._rights_of(request, state) if self._has_acl else MANAGEMENT
+        rights = self._acl_of(request, state) if self._has_acl else MANAGEMENT
         if request.path:
             found = state.variable(request.namespace, request.path)
             is_allowed = rights.allows_variable(request.namespace, request.path, "read")
@@ -127,7 +127,7 @@ class Secrets:
         }  # fmt: skip
         self.audit.write(self._clock.now(), entry)
 
-    def _rights_of(self, request: ReadVariables, state: Snapshot) -> ACL:
+    def _acl_of(self, request: ReadVariables, state: Snapshot) -> ACL:
         alloc = state.alloc(request.alloc_id)
         if alloc is None or alloc.node_id != request.node_id:
             raise Forbidden(f"allocation {request.alloc_id} does not run on node {request.node_id}")

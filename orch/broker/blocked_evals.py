@@ -60,7 +60,7 @@ class BlockedEvals:
         self._key_changes: dict[str, int] = {}
         # Changes that already unblocked all they can, until another evaluation blocks: a burst costs one
         # search.
-        self._answered: set[tuple[str, str]] = set()
+        self._responded: set[tuple[str, str]] = set()
 
     def __len__(self) -> int:
         return len(self._jobs)
@@ -86,12 +86,12 @@ class BlockedEvals:
             self._jobs.pop(job, None)
             return (Woken(evaluation, token),)
         self._jobs[job] = _Blocked(evaluation, token, nodes)
-        self._answered.clear()
+        self._responded.clear()
         return ()
 
     def _missed_change(self, evaluation: Evaluation, now: int) -> bool:
         """Whether a relevant change happened after the evaluation's snapshot (R-717)."""
-        self._forget_changes(now)
+        self._drop_changes(now)
         seen = evaluation.snapshot_index
         if evaluation.waiting is not None:
             if any(seen < self._key_changes.get(key, 0) for key in evaluation.waiting.keys):
@@ -111,9 +111,9 @@ class BlockedEvals:
         """Record a change to a node class, quota or volume. Evaluations with an older snapshot will not block."""
         self._changes.pop(what, None)
         self._changes[what] = (index, now)
-        self._forget_changes(now)
+        self._drop_changes(now)
 
-    def _forget_changes(self, now: int) -> None:
+    def _drop_changes(self, now: int) -> None:
         while self._changes:
             what, (_, since) = next(iter(self._changes.items()))
             if now - since <= CHANGE_MEMORY:
@@ -131,9 +131,9 @@ class BlockedEvals:
 
     def _unblock_once(self, computed_class: str, quota: str) -> tuple[Woken, ...]:
         change = (computed_class, quota)
-        if change in self._answered:
+        if change in self._responded:
             return ()
-        self._answered.add(change)
+        self._responded.add(change)
         return self._wake(lambda blocked: _may_help(blocked.evaluation, computed_class, quota))
 
     def unblock_key(self, key: str, *, index: int) -> tuple[Woken, ...]:

@@ -14,19 +14,19 @@ from orch.cluster.connection import KNOCK_SECONDS, MAX_PORT, connect
 from orch.cluster.development import dev
 from orch.cluster.fake_nodes import FAKE_NODES_PER_ACTOR, start_fake_nodes
 from orch.cluster.inventory import Places
-from orch.cluster.readiness import LOADING_SECONDS, READY_SECONDS, SILENCE_SECONDS, TROUBLE_SECONDS
+from orch.cluster.readiness import ERROR_SECONDS, LOADING_SECONDS, READY_SECONDS, UNREACHABLE_SECONDS
 from orch.cluster.recovery import Survivor, recover
 from orch.cluster.shutdown import down, leave
 from orch.cluster.startup import Running, check_settings, log, up
 
 __all__ = [
+    "ERROR_SECONDS",
     "FAKE_NODES_PER_ACTOR",
     "KNOCK_SECONDS",
     "LOADING_SECONDS",
     "MAX_PORT",
     "READY_SECONDS",
-    "SILENCE_SECONDS",
-    "TROUBLE_SECONDS",
+    "UNREACHABLE_SECONDS",
     "Changes",
     "ClusterSettings",
     "FakeNodeSettings",

@@ -14,9 +14,9 @@ from orch.model.errors import OrchError, SystemFailure, UserError
 READY_SECONDS: Final = 60.0
 LOADING_SECONDS: Final = 300.0
 """How long `up` waits for a server that is alive but does not answer yet, because it is loading a large state."""
-SILENCE_SECONDS: Final = 20.0
+UNREACHABLE_SECONDS: Final = 20.0
 """How long `up` waits for a server that does not answer, once the others are ready."""
-TROUBLE_SECONDS: Final = 3.0
+ERROR_SECONDS: Final = 3.0
 """How long an error of most servers may last before `up` fails."""
 TRANSIENT_SECONDS: Final = 12.0
 """How long an error of a new actor may last: its predecessor may still hold the directory or the port."""
@@ -101,7 +101,7 @@ def wait_for_servers(servers: tuple[str, ...], progress: Callable[[str], None]) 
             except (ray.exceptions.RayError, ValueError) as error:
                 troubles[name] = last_line(error)
         errors = [f"{name}: {trouble}" for name, trouble in troubles.items() if trouble]
-        is_complete = len(answers) == len(servers) or time.monotonic() > begun + SILENCE_SECONDS
+        is_complete = len(answers) == len(servers) or time.monotonic() > begun + UNREACHABLE_SECONDS
         serving = tuple(name for name, answer in answers.items() if answer["is_open"])
         is_open = serving and all(answer["is_open"] or answer["trouble"] for answer in answers.values())
         if is_complete and is_open and any(answer["leader"] for answer in answers.values()):
@@ -110,7 +110,7 @@ def wait_for_servers(servers: tuple[str, ...], progress: Callable[[str], None]) 
             return serving
         if len([name for name in answers if answers[name]["trouble"]]) <= len(servers) // 2:
             trouble_since = math.inf
-        elif (trouble_since := min(trouble_since, time.monotonic())) < time.monotonic() - TROUBLE_SECONDS:
+        elif (trouble_since := min(trouble_since, time.monotonic())) < time.monotonic() - ERROR_SECONDS:
             raise UserError("\n".join(errors))
         time.sleep(POLL_SECONDS)
     reason = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items() if trouble)

@@ -18,7 +18,7 @@ from typing import Any, Final, final
 
 METADATA_URL: Final = "http://169.254.169.254"
 TIMEOUT: Final = 2.0
-MAX_ANSWER: Final = 1 << 20
+MAX_RESPONSE: Final = 1 << 20
 
 AMAZON: Final = {
     "ami-id": "", "instance-life-cycle": "", "instance-type": "", "placement/availability-zone": "",
@@ -117,7 +117,7 @@ def _get(url: str, headers: Mapping[str, str], *, method: str = "GET", proof: st
         name, _, value = proof.partition(": ")
         if proof and answer.headers.get(name) != value:
             raise ValueError(f"{url} is not the expected cloud metadata service")
-        text: str = answer.read(MAX_ANSWER).decode()
+        text: str = answer.read(MAX_RESPONSE).decode()
         return text
 
 

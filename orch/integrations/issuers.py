@@ -27,7 +27,7 @@ PAUSE: Final = 5.0
 USUAL: Final = 600.0
 """Seconds for which a response is cached."""
 LONGEST: Final = 3600.0
-MAX_ANSWER: Final = 1 << 20
+MAX_RESPONSE: Final = 1 << 20
 MAX_KNOWN: Final = 1000
 DISCOVERY: Final = "/.well-known/openid-configuration"
 
@@ -69,7 +69,7 @@ class Issuers:
         def fitting(known: _Known) -> tuple[jwk.Key, ...]:
             return tuple(key for key in known.keys if suits(key, head))
 
-        keys = fitting(await self._told(address, authorities, lambda known: bool(fitting(known))))
+        keys = fitting(await self._describe(address, authorities, lambda known: bool(fitting(known))))
         if not keys:
             raise Unauthorized(
                 f"the login token is signed by a key that {address} does not know: {head.key_id[:100]!r}"
@@ -79,7 +79,7 @@ class Issuers:
     async def provider(self, settings: LoginSettings) -> Json:
         """The discovery document of an OpenID provider. Raises: SystemFailure."""
         issuer = settings.discovery_url.removesuffix(DISCOVERY).rstrip("/")
-        known = await self._told(f"{issuer}{DISCOVERY}", "\n".join(settings.discovery_ca), lambda _: True)
+        known = await self._describe(f"{issuer}{DISCOVERY}", "\n".join(settings.discovery_ca), lambda _: True)
         found = known.answer or {}
         if str(found.get("issuer", "")).rstrip("/") != issuer:
             raise SystemFailure(
@@ -87,7 +87,7 @@ class Issuers:
             )
         return found
 
-    async def _told(self, address: str, authorities: str, is_enough: Callable[[_Known], bool]) -> _Known:
+    async def _describe(self, address: str, authorities: str, is_enough: Callable[[_Known], bool]) -> _Known:
         if len(self._known) >= MAX_KNOWN:
             self._known.clear()
         known = self._known.setdefault((address, authorities), _Known())
@@ -132,8 +132,8 @@ async def ask(
             data = b""
             async for piece in answer.content.iter_chunked(64 << 10):
                 data += piece
-                if len(data) > MAX_ANSWER:
-                    raise SystemFailure(f"the response from {address} is larger than {MAX_ANSWER >> 20} MiB")
+                if len(data) > MAX_RESPONSE:
+                    raise SystemFailure(f"the response from {address} is larger than {MAX_RESPONSE >> 20} MiB")
     except TimeoutError as error:
         raise SystemFailure(f"the issuer did not respond within {DEADLINE:.0f} s: {address}") from error
     except (aiohttp.ClientError, ssl.SSLError, OSError, ValueError) as error:

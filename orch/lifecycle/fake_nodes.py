@@ -55,7 +55,7 @@ ATTRIBUTES: Final = {
 """The attributes that the implicit constraints of services, signals and bridge networks require."""
 NETWORKS: Final = (AllocatedNetwork(mode="host"), AllocatedNetwork(mode="bridge"))
 MILLION: Final = 1_000_000
-MAX_ENDED: Final = 100_000
+MAX_TERMINAL: Final = 100_000
 """How many terminal allocations are remembered, so that a stale update does not start them again."""
 
 
@@ -146,7 +146,7 @@ class FakeNodes:
         for alloc in wanted.allocs:
             known = self._played.get(alloc.id)
             if alloc.is_client_terminal or alloc.id in self._ended:
-                self._forget(alloc.id)
+                self._drop(alloc.id)
             elif alloc.is_server_terminal:
                 self._stop(alloc, known, now)
             elif known is None:
@@ -181,7 +181,7 @@ class FakeNodes:
             known.is_stopping, known.then = True, COMPLETE
             self._due.put(alloc.id, now + known.part.stop_after)
 
-    def _forget(self, alloc_id: str) -> None:
+    def _drop(self, alloc_id: str) -> None:
         self._ended.pop(alloc_id, None)
         if self._played.pop(alloc_id, None) is not None:
             self._due.drop(alloc_id)
@@ -206,7 +206,7 @@ class FakeNodes:
             else:
                 del self._played[alloc_id]
                 self._ended[alloc_id] = None
-                if len(self._ended) > MAX_ENDED:
+                if len(self._ended) > MAX_TERMINAL:
                     del self._ended[next(iter(self._ended))]
         return tuple(found)
 

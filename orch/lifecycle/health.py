@@ -33,7 +33,7 @@ class HealthTracker:
     ) -> None:
         self._group = group
         self._min_healthy = min_healthy
-        self._patience = healthy_deadline
+        self._healthy_deadline = healthy_deadline
         self._end = now + healthy_deadline
         self._uses_checks = uses_checks
         self._healthy_since: int | None = None
@@ -93,7 +93,7 @@ class HealthTracker:
         if self._uses_checks and desired and passing < desired:
             return f"Only {passing} out of {desired} checks registered and passing"
         # Nomad uses this message also when the missing check belongs to a group service.
-        times = f"{format_duration(self._min_healthy)} by healthy_deadline of {format_duration(self._patience)}"
+        times = f"{format_duration(self._min_healthy)} by healthy_deadline of {format_duration(self._healthy_deadline)}"
         return f"Task not running for min_healthy_time of {times}"
 
 
@@ -174,7 +174,7 @@ class OverdueRestart:
 
     def __init__(self, check: ServiceCheck, *, now: int) -> None:
         assert check.check_restart is not None
-        self._patience = check.interval * (check.check_restart.limit - 1)
+        self._healthy_deadline = check.interval * (check.check_restart.limit - 1)
         self._grace = check.check_restart.grace or DEFAULT_GRACE
         self._fine = ("passing", "warning") if check.check_restart.ignore_warnings else ("passing",)
         self._failing_since: int | None = None
@@ -194,7 +194,7 @@ class OverdueRestart:
             return False
         if self._failing_since is None:
             self._failing_since = now
-        if now < self._failing_since + self._patience:
+        if now < self._failing_since + self._healthy_deadline:
             return False
         self.task_started(now)
         return True

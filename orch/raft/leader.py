@@ -57,7 +57,7 @@ class Leadership:
         self._ticks = 0
         self.successor = NOBODY
         """The target of the leadership transfer in progress."""
-        self._has_called = False
+        self._has_sent_timeout_now = False
         """Whether TIMEOUT_NOW was ever sent. Its receiver may campaign at any later time, regardless of leases."""
 
     @property
@@ -150,7 +150,7 @@ class Leadership:
             return  # ignore an acknowledgement of entries that were never sent
         progress.is_active = True
         if message.reject:
-            self._on_refused_append(message, progress)
+            self._on_rejected_append(message, progress)
             return
         is_probe_answer = progress.state is ProgressState.PROBE and progress.match == message.index
         if not progress.accepted(message.index) and not is_probe_answer:
@@ -327,7 +327,9 @@ class Leadership:
     def _holds_lease(self) -> bool:
         # One heartbeat interval shorter than the followers' timeout, to allow for clock drift.
         ticks = self._config.election_ticks - self._config.heartbeat_ticks
-        return self._config.lease_reads and not self._has_called and self._reads.lease_holds(self._ticks, ticks)
+        return (
+            self._config.lease_reads and not self._has_sent_timeout_now and self._reads.lease_holds(self._ticks, ticks)
+        )
 
     def _serve_read(self, request: Message, index: int) -> None:
         if request.sender in (NOBODY, self._id):
@@ -341,7 +343,7 @@ class Leadership:
     def _max_uncommitted(self) -> int:
         return self._config.max_uncommitted_bytes
 
-    def _on_refused_append(self, message: Message, progress: Progress) -> None:
+    def _on_rejected_append(self, message: Message, progress: Progress) -> None:
         hint = message.reject_hint
         if message.log_term:
             hint, _ = self._log.last_agreement(hint, message.log_term)
@@ -368,7 +370,7 @@ class Leadership:
     def _call_successor(self, server: int, progress: Progress) -> None:
         """Send TIMEOUT_NOW to the transfer target once its log is up to date."""
         if server == self.successor and progress.match == self._log.last:
-            self._has_called = True
+            self._has_sent_timeout_now = True
             self._send(MessageKind.TIMEOUT_NOW, server)
 
     def _send_append(self, server: int, *, even_empty: bool) -> bool:

@@ -35,7 +35,7 @@ FORCED = b"transfer"
 OUTSIDERS_WAIT = 4
 """Factor by which a non-voter's election timeout exceeds a voter's."""
 
-MOST_PATIENCE = 8
+MAX_BACKOFF = 8
 """Maximum backoff factor of the election timeout after repeated failed elections."""
 
 Draw = Callable[[int], int]
@@ -98,7 +98,7 @@ class Member:
         self._doubtful_ticks = max(0, self._doubtful_ticks - 1)
         if self.leadership is not None:
             self._tick_leader(self.leadership)
-        elif self.silent_ticks >= self.election_timeout * self._patience * (1 if self._is_voter else OUTSIDERS_WAIT):
+        elif self.silent_ticks >= self.election_timeout * self._backoff * (1 if self._is_voter else OUTSIDERS_WAIT):
             # otherwise candidates that cannot win would reset the backoff
             self._fruitless += self._was_backed and self.config.pre_vote
             self._was_backed = False
@@ -106,18 +106,18 @@ class Member:
             self.silent_ticks = 0
 
     @property
-    def _patience(self) -> int:
+    def _backoff(self) -> int:
         """The backoff factor for this server's timeouts.
 
         Split votes are common, and randomized timeouts soon resolve them. When elections keep failing, replies from
         busy processes or slow disks take longer than the timeout.
         """
-        return int(min(2 ** max(self._fruitless - 2, 0), MOST_PATIENCE))
+        return int(min(2 ** max(self._fruitless - 2, 0), MAX_BACKOFF))
 
     def _tick_leader(self, leadership: Leadership) -> None:
         leadership.tick()
         self._ticks_since_heartbeat += 1
-        if self.silent_ticks >= self.config.election_ticks * self._patience:
+        if self.silent_ticks >= self.config.election_ticks * self._backoff:
             self.silent_ticks = 0
             if self.config.check_quorum and not leadership.has_quorum():
                 self._become_follower(self.term, NOBODY)
@@ -152,7 +152,7 @@ class Member:
         """Start an election; `forced` during a leadership transfer."""
         if self.role is Role.LEADER or not self._can_campaign or self.log.has_unapplied_conf_change():
             return  # the voters are known only once committed membership changes are applied
-        if self.config.lease_reads and self._is_loyal and not forced:
+        if self.config.lease_reads and self._has_recent_leader and not forced:
             return  # the leader may still serve lease reads, and a candidate is free to vote for others
         if not self._is_voter or (self.config.pre_vote and not forced):
             self._become_pre_candidate()  # a non-voter is rarely needed as leader, and must not disrupt the voters
@@ -299,7 +299,7 @@ class Member:
         if message.term == self.term:
             return True
         if message.kind in (MessageKind.VOTE, MessageKind.PRE_VOTE):
-            if self._is_loyal and message.context != FORCED:
+            if self._has_recent_leader and message.context != FORCED:
                 return False
             if message.kind is MessageKind.PRE_VOTE:
                 return True
@@ -314,7 +314,7 @@ class Member:
         return True
 
     @property
-    def _is_loyal(self) -> bool:
+    def _has_recent_leader(self) -> bool:
         """Leader stickiness: whether the last leader contact is too recent to vote for another server."""
         if self._doubtful_ticks:
             return True

@@ -58,34 +58,34 @@ def apply_change(conf: ConfState, change: ConfChange) -> Changed | Refusal:
 def simple(conf: ConfState, changes: Iterable[Change]) -> Changed | Refusal:
     """Apply changes that add or remove at most one voter, and any number of learners."""
     if conf.voters_outgoing:
-        return _refuse("can't apply simple config change in joint config")
+        return _reject("can't apply simple config change in joint config")
     draft = _Draft(conf)
     draft.apply(changes)
     if not draft.voters:
-        return _refuse("removed all voters")
+        return _reject("removed all voters")
     if len(draft.voters ^ set(conf.voters)) > 1:
-        return _refuse("more than one voter changed without entering joint config")
+        return _reject("more than one voter changed without entering joint config")
     return draft.freeze(auto_leave=False)
 
 
 def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool) -> Changed | Refusal:
     """Keep the current voters as the outgoing half, and apply `changes` to the incoming half."""
     if conf.voters_outgoing:
-        return _refuse("config is already joint")
+        return _reject("config is already joint")
     if not conf.voters:
-        return _refuse("can't make a zero-voter config joint")
+        return _reject("can't make a zero-voter config joint")
     draft = _Draft(conf)
     draft.outgoing = frozenset(conf.voters)
     draft.apply(changes)
     if not draft.voters:
-        return _refuse("removed all voters")
+        return _reject("removed all voters")
     return draft.freeze(auto_leave=auto_leave)
 
 
 def leave_joint(conf: ConfState) -> Changed | Refusal:
     """Drop the outgoing half. Its voters that were demoted become learners."""
     if not conf.voters_outgoing:
-        return _refuse("can't leave a non-joint config")
+        return _reject("can't leave a non-joint config")
     learners = tuple(sorted({*conf.learners, *conf.learners_next}))
     return Changed(ConfState(voters=conf.voters, learners=learners))
 
@@ -161,7 +161,7 @@ class _Draft:
         self.learners_next.discard(server)
 
 
-def _refuse(message: str) -> Refusal:
+def _reject(message: str) -> Refusal:
     return Refusal(RefusalReason.MEMBERSHIP, message)
 
 

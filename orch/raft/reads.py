@@ -31,7 +31,7 @@ class ReadRounds:
         self._round = 0
         self._began: deque[tuple[int, int]] = deque()
         self._waiting: deque[WaitingRead] = deque()
-        self._answered: dict[int, int] = {}
+        self._acks: dict[int, int] = {}
         self._proven_at: int | None = None
 
     def __len__(self) -> int:
@@ -46,7 +46,7 @@ class ReadRounds:
         """Start a new round at tick `now`. Later heartbeats belong to this round."""
         self._round += 1
         self._began.append((self._round, now))
-        self._answered[self._own_id] = self._round
+        self._acks[self._own_id] = self._round
 
     def mark(self) -> bytes:
         """The round number, encoded for a heartbeat."""
@@ -60,8 +60,8 @@ class ReadRounds:
         """Record a heartbeat reply. Returns the reads that may now be served."""
         if len(mark) != 8:
             return ()
-        self._answered[server] = max(self._answered.get(server, 0), int.from_bytes(mark, "big"))
-        proven = min(joint_commit(conf, self._answered), self._round)
+        self._acks[server] = max(self._acks.get(server, 0), int.from_bytes(mark, "big"))
+        proven = min(joint_commit(conf, self._acks), self._round)
         while self._began and self._began[0][0] <= proven:
             self._proven_at = self._began.popleft()[1]
         served = []

@@ -50,7 +50,7 @@ class ClassifiedAllocs(Record):
     """Some lost allocations may still run on their silent node; until they must have ended, nothing is placed."""
 
 
-NO_STOCK: Final = ClassifiedAllocs()
+NO_ALLOCS: Final = ClassifiedAllocs()
 
 
 def drop_stopped(allocs: AllocSet, view: GroupView) -> AllocSet:
@@ -110,7 +110,7 @@ def cancel_unneeded_canaries(
 def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
     """Classify each allocation, and handle reconnects, disconnects, failures and losses."""
     if not allocs:
-        return NO_STOCK
+        return NO_ALLOCS
     steady, others = tell_steady(allocs, view)
     buckets = classify(others, view)
     into.ignore(buckets.ignored, because="it needs no action")
@@ -188,7 +188,7 @@ def disconnecting_updates(allocs: AllocSet, followup_of: Mapping[str, str], now:
             replace(
                 with_status_noted(alloc, UNKNOWN, now),
                 client_status=UNKNOWN,
-                client_description=descriptions.NODE_SILENT,
+                client_description=descriptions.NODE_DISCONNECTED,
                 followup_eval_id=followup_of.get(alloc.id, alloc.followup_eval_id),
             )
             for alloc in allocs

@@ -28,7 +28,7 @@ from orch.reconcile.facts import (
 )
 from orch.reconcile.group import GroupView
 
-NO_WISH: Final = Allocation().desired_transition
+NO_TRANSITION: Final = Allocation().desired_transition
 """The shared empty desired transition, so that an identity check suffices."""
 
 UNTAINTED: Final = "untainted"
@@ -40,7 +40,7 @@ EXPIRED: Final = "expired"
 IGNORED: Final = "ignored"
 
 
-class Sight(Record):
+class RuleInput(Record):
     """One allocation with the inputs of the rules. `group` is from the job version that the allocation runs."""
 
     alloc: Allocation
@@ -81,7 +81,7 @@ class Rule(Record):
 
     bucket: str
     because: str
-    holds: Callable[[Sight], bool]
+    holds: Callable[[RuleInput], bool]
 
 
 RULES: Final = (
@@ -161,7 +161,7 @@ NO_BUCKETS: Final = Buckets()
 def rule_for(alloc: Allocation, view: GroupView) -> Rule:
     """The first rule of the table that holds."""
     returns = alloc.client_status in (UNKNOWN, RUNNING, FAILED) and needs_to_reconnect(alloc)
-    sight = Sight(
+    sight = RuleInput(
         alloc=alloc,
         group=view.group_of(alloc),
         is_tainted=alloc.node_id in view.tainted,
@@ -184,7 +184,7 @@ def tell_steady(allocs: AllocSet, view: GroupView) -> tuple[AllocSet, AllocSet]:
         if alloc.client_status != RUNNING
         or alloc.desired_status != RUN
         or alloc.alloc_states
-        or alloc.desired_transition is not NO_WISH
+        or alloc.desired_transition is not NO_TRANSITION
         or alloc.node_id in tainted
     ]
     return allocs - others, AllocSet(others)

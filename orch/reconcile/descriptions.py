@@ -8,7 +8,7 @@ NOT_NEEDED: Final = "alloc not needed due to job update"
 MIGRATING: Final = "alloc is being migrated"
 UPDATING: Final = "alloc is being updated due to job update"
 NODE_DOWN: Final = "alloc is lost since its node is down"
-NODE_SILENT: Final = "alloc is unknown since its node is disconnected"
+NODE_DISCONNECTED: Final = "alloc is unknown since its node is disconnected"
 RESCHEDULED: Final = "alloc was rescheduled because it failed"
 CLIENT_BACK: Final = "alloc not needed due to disconnected client reconnect"
 

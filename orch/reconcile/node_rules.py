@@ -10,7 +10,7 @@ from orch.model.job import SYSBATCH, TaskGroup
 from orch.model.node import DISCONNECTED, DOWN, Node
 from orch.model.record import Record
 from orch.reconcile.allocs import AllocSet
-from orch.reconcile.classify import NO_WISH
+from orch.reconcile.classify import NO_TRANSITION
 from orch.reconcile.facts import is_expired, needs_to_reconnect, ran_successfully
 from orch.reconcile.view import NodeReconcileInput, is_outdated, version_of
 
@@ -40,7 +40,7 @@ class Fleet(Record):
         return self.ready - self.view.tainted.keys()
 
 
-class NodeSight(Record):
+class NodeRuleInput(Record):
     """One live allocation with the inputs of the rules."""
 
     alloc: Allocation
@@ -62,7 +62,7 @@ class NodeRule(Record):
 
     outcome: str
     because: str
-    holds: Callable[[NodeSight], bool]
+    holds: Callable[[NodeRuleInput], bool]
 
 
 RULES: Final = (
@@ -101,7 +101,7 @@ def rule_for(alloc: Allocation, fleet: Fleet) -> NodeRule:
     """The first rule of the table that holds (R-311)."""
     view, node_id = fleet.view, alloc.node_id
     version = version_of(alloc, view.job, view.versions)
-    sight = NodeSight(
+    sight = NodeRuleInput(
         alloc=alloc,
         is_wanted=alloc.name in fleet.wanted,
         is_outdated=is_outdated(alloc, view.job, view.versions),
@@ -134,7 +134,7 @@ def _steady(fleet: Fleet) -> AllocSet:
             alloc
             for alloc in fleet.live
             if alloc.client_status == RUNNING
-            and alloc.desired_transition is NO_WISH
+            and alloc.desired_transition is NO_TRANSITION
             and not alloc.alloc_states
             and alloc.node_id in usable
             and alloc.name in fleet.wanted

@@ -31,9 +31,9 @@ UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.I)
 MAX_DESCRIPTION: Final = 256
 ONE_TIME: Final = 10 * MINUTE
 """How long a one-time token can be exchanged."""
-FORGOTTEN_AFTER: Final = HOUR
+EXPIRED_GC_AFTER: Final = HOUR
 """How long an expired token is still listed."""
-FORGOTTEN_AT_ONCE: Final = 100
+EXPIRED_GC_BATCH: Final = 100
 
 
 def refuse(what: str, problems: Iterable[str]) -> None:
@@ -105,7 +105,7 @@ def upsert_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Cont
     if is_upload:
         token = replace(token, accessor_id=wanted.accessor_id, secret_id=wanted.secret_id)
     token = with_hash(token)
-    commands = (*forget_expired(snapshot, context), ACLTokenUpsert(tokens=(token,)))
+    commands = (*delete_expired(snapshot, context), ACLTokenUpsert(tokens=(token,)))
     return Decision(commands, written("Token", token, existing))
 
 
@@ -143,11 +143,11 @@ def new_token(token: ACLToken, context: Context) -> ACLToken:
     )
 
 
-def forget_expired(snapshot: Snapshot, context: Context) -> tuple[ACLTokenDelete, ...]:
+def delete_expired(snapshot: Snapshot, context: Context) -> tuple[ACLTokenDelete, ...]:
     """The command that deletes long-expired tokens, written whenever tokens are created."""
-    latest = context.now - FORGOTTEN_AFTER
+    latest = context.now - EXPIRED_GC_AFTER
     old = [one.accessor_id for one in snapshot.acl_tokens() if 0 < one.expiration_time < latest]
-    return (ACLTokenDelete(accessor_ids=tuple(old[:FORGOTTEN_AT_ONCE])),) if old else ()
+    return (ACLTokenDelete(accessor_ids=tuple(old[:EXPIRED_GC_BATCH])),) if old else ()
 
 
 def _roles(token: ACLToken, snapshot: Snapshot) -> Iterator[Mapping[str, str]]:

@@ -21,7 +21,7 @@ from orch.model.command_access import (
 from orch.model.errors import BadRequest, UserError
 from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLRole, ACLToken
 from orch.model.values import SECOND
-from orch.requests.acl import MAX_DESCRIPTION, NAME, forget_expired, new_token, refuse, with_hash, written
+from orch.requests.acl import MAX_DESCRIPTION, NAME, delete_expired, new_token, refuse, with_hash, written
 from orch.requests.base import Context, Decision, operation
 from orch.spec.durations import format_duration, parse_duration
 from orch.state.snapshot import Snapshot
@@ -180,4 +180,4 @@ def log_in(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
         expiration_ttl=method.max_token_ttl,
     )
     token = with_hash(new_token(token, context))
-    return Decision((*forget_expired(snapshot, context), ACLTokenUpsert(tokens=(token,))), written("Token", token))
+    return Decision((*delete_expired(snapshot, context), ACLTokenUpsert(tokens=(token,))), written("Token", token))

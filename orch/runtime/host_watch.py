@@ -41,12 +41,12 @@ class HostWatch:
         self._shared = shared
         self._devices = devices
         self._changed = changed
-        repeat(shared, TIMER, int(period * 1e9), self._look)
+        repeat(shared, TIMER, int(period * 1e9), self._poll)
         grace = parse_duration(shared.config.options.get("nvidia.share_grace", "30s"))
         shares = ShareWatch(shared.devices, devices.runners, grace / SECOND)
         repeat(shared, "host/gpu-shares", min(grace // 4, SHARE_PERIOD), shares.check)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         known = _known(self._shared.node())
         groups, silent = probe_devices(self._shared)
         self._devices.look(groups, silent)

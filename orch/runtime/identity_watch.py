@@ -55,11 +55,11 @@ class IdentityWatch:
 
     def _plan(self, identity: Identity, delay: int) -> None:
         def look() -> None:
-            self._shared.workers.submit(self._look, identity)
+            self._shared.workers.submit(self._poll, identity)
 
         self._shared.timers.set(f"{self._name}/{identity.name}", time.time_ns() + delay, look)
 
-    def _look(self, identity: Identity) -> None:
+    def _poll(self, identity: Identity) -> None:
         try:
             driver, handle = self._running()
         except OrchError:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-PATIENCE: Final = 0.1
+LOCK_TIMEOUT: Final = 0.1
 """Seconds after which a thread continues without the lock."""
 
 _turn: Final = threading.Lock()
@@ -20,9 +20,9 @@ _own: Final = threading.local()
 
 
 @contextmanager
-def take_turn() -> Iterator[None]:
+def hold_prepare_lock() -> Iterator[None]:
     """Hold the lock for short work."""
-    _own.has_turn = _turn.acquire(timeout=PATIENCE)
+    _own.has_turn = _turn.acquire(timeout=LOCK_TIMEOUT)
     try:
         yield
     finally:

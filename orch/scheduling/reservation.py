@@ -167,7 +167,7 @@ class _Search:
         self._bundle, self._job, self._rows, self._preferred = bundle, job, rows, preferred
         self._overlay = Overlay(view, job)
         self._endings = iter(endings)
-        self._ended: dict[int, list[int]] = {}
+        self._finished: dict[int, list[int]] = {}
         self._grants: dict[int, list[Grant]] = {}
         self._awaited: dict[int, list[int]] = {}  # the ends on each row up to its last grant
 
@@ -187,7 +187,7 @@ class _Search:
         yield from free
         for end, row, alloc in self._endings:
             self._overlay.remove(alloc)
-            self._ended.setdefault(row, []).append(end)
+            self._finished.setdefault(row, []).append(end)
             yield row
 
     def _place_on(self, placer: Placer, row: int) -> bool:
@@ -207,7 +207,7 @@ class _Search:
         )
         self._overlay.add_new((alloc,), (row,))
         grants.append(grant)
-        self._awaited[row] = list(self._ended.get(row, ()))
+        self._awaited[row] = list(self._finished.get(row, ()))
         return True
 
     def _has_amounts(self, placer: Placer, row: int) -> bool:

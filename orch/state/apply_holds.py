@@ -61,7 +61,7 @@ def _follow(key: JobKey, before: Job | None, job: Job | None, view: Snapshot, no
         _write(key, _new_hold(job, before, view), view, into=into)
     job = view.job(*key)
     if job is None or job.status == DEAD:
-        _tell_dependants(key, job, view, now, into=into)
+        _settle_dependants(key, job, view, now, into=into)
     if (child := job or before) is not None and child.parent_id:
         _admit((child.namespace, child.parent_id), view, now, into=into)
     if is_new_version:
@@ -119,7 +119,7 @@ def _failed(hold: JobHold, name: str, why: str, view: Snapshot) -> JobHold:
     return replace(hold, failure=f'dependency "{name}" failed: {why}', cause=f'job "{name}" failed: {why}')
 
 
-def _tell_dependants(key: JobKey, job: Job | None, view: Snapshot, now: int, *, into: Tables) -> None:
+def _settle_dependants(key: JobKey, job: Job | None, view: Snapshot, now: int, *, into: Tables) -> None:
     """Release or fail the jobs that wait for a job that is dead or purged."""
     dependants = view.dependants(*key)
     if not dependants:

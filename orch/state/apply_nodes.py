@@ -31,7 +31,7 @@ from orch.state.tables import Tables
 
 MAX_NODE_EVENTS: Final = 10
 """How many events of a node are kept, newest last (R-184)."""
-SILENT: Final = frozenset({states.DOWN, states.DISCONNECTED})
+UNREACHABLE: Final = frozenset({states.DOWN, states.DISCONNECTED})
 BUILT_IN_POOLS: Final = frozenset({"all", "default"})
 CLUSTER: Final = "Cluster"
 
@@ -55,7 +55,7 @@ def register_node(command: NodeRegister, view: Snapshot, *, into: Tables) -> Non
 
 def _register_again(node: Node, existing: Node, index: int) -> Node:
     missed = max(node.last_missed_heartbeat_index, existing.last_missed_heartbeat_index)
-    if existing.status not in SILENT and node.status in SILENT:
+    if existing.status not in UNREACHABLE and node.status in UNREACHABLE:
         missed = index
     events = existing.events
     if existing.status == states.DOWN and node.status != states.DOWN:
@@ -104,7 +104,7 @@ def update_status(command: NodeUpdateStatus, view: Snapshot, *, into: Tables) ->
     """A node became ready, down, disconnected or initializing (R-185)."""
     existing = _known(command.node_id, view)
     missed = existing.last_missed_heartbeat_index
-    if existing.status not in SILENT and command.status in SILENT:
+    if existing.status not in UNREACHABLE and command.status in UNREACHABLE:
         missed = view.index
     elif existing.status != states.READY and command.status == states.READY:
         missed = 0

@@ -22,7 +22,7 @@ def apply_variable(command: VarApplyState, view: Snapshot, *, into: Tables) -> N
     wanted = command.var
     existing = view.variable(wanted.namespace, wanted.path)
     if command.op in ("cas", "delete-cas") and wanted.modify_index != _modified(existing):
-        _refuse(existing, wanted)
+        _reject(existing, wanted)
     if command.op in ("set", "cas"):
         _check_lock(existing, wanted)
         _write(wanted if existing is None else replace(wanted, lock=existing.lock), existing, view, into=into)
@@ -31,11 +31,11 @@ def apply_variable(command: VarApplyState, view: Snapshot, *, into: Tables) -> N
         into.variables.delete((wanted.namespace, wanted.path))
     elif command.op == "lock-acquire":
         if existing is not None and existing.lock is not None and existing.lock.id != _lock_id(wanted):
-            _refuse(existing, wanted)
+            _reject(existing, wanted)
         _write(wanted, existing, view, into=into)
     elif command.op == "lock-release":
         if existing is None or existing.lock is None or existing.lock.id != _lock_id(wanted):
-            _refuse(existing, wanted)
+            _reject(existing, wanted)
         _write(replace(existing, lock=None, modify_time=wanted.modify_time), existing, view, into=into)
     else:
         raise UserError(
@@ -53,10 +53,10 @@ def _lock_id(variable: StoredVariable) -> str:
 
 def _check_lock(existing: StoredVariable | None, wanted: StoredVariable) -> None:
     if existing is not None and existing.lock is not None and existing.lock.id != _lock_id(wanted):
-        _refuse(existing, wanted)
+        _reject(existing, wanted)
 
 
-def _refuse(existing: StoredVariable | None, wanted: StoredVariable) -> NoReturn:
+def _reject(existing: StoredVariable | None, wanted: StoredVariable) -> NoReturn:
     current = existing or StoredVariable(namespace=wanted.namespace, path=wanted.path)
     raise Conflict(f'variable "{wanted.path}" was modified or locked concurrently: read it again', current=current)
 

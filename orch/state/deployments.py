@@ -108,7 +108,7 @@ def count_progress(changes: Iterable[tuple[Allocation, Allocation]], view: Snaps
     """Count allocations that joined a deployment or changed health, given as (before, after) pairs (R-174)."""
     news: dict[tuple[str, str], list[tuple[Allocation, Allocation]]] = {}
     for before, after in changes:
-        if after.deployment_id and _news(before, after) != NO_NEWS:
+        if after.deployment_id and _count_changes(before, after) != NO_CHANGE:
             news.setdefault((after.deployment_id, after.task_group), []).append((before, after))
     for found in news.values():
         last = found[-1][1]
@@ -120,7 +120,7 @@ def count_progress(changes: Iterable[tuple[Allocation, Allocation]], view: Snaps
 
 
 def _counted(group: GroupDeployment, before: Allocation, after: Allocation) -> GroupDeployment:
-    placed, healthy, unhealthy = _news(before, after)
+    placed, healthy, unhealthy = _count_changes(before, after)
     if healthy < 0 and not group.healthy_allocs:
         return group  # an intermediate recovery is not counted: the allocation is treated as never healthy
     return replace(
@@ -142,22 +142,22 @@ def _with_group(found: Deployment, name: str, group: GroupDeployment, now: int, 
     return replace(found, task_groups={**found.task_groups, name: group}, modify_index=index, modify_time=now)
 
 
-NO_NEWS: Final = (0, 0, 0)
+NO_CHANGE: Final = (0, 0, 0)
 
 
-def _news(before: Allocation, after: Allocation) -> tuple[int, int, int]:
+def _count_changes(before: Allocation, after: Allocation) -> tuple[int, int, int]:
     """The changes to the counts of placed, healthy and unhealthy allocations."""
     if before.deployment_id != after.deployment_id:
         return 1, 0, 0
     if before.deployment_status is after.deployment_status:
-        return NO_NEWS
+        return NO_CHANGE
     was = None if before.deployment_status is None else before.deployment_status.healthy
     now = None if after.deployment_status is None else after.deployment_status.healthy
     if was is None and now is not None:
         return (0, 1, 0) if now else (0, 0, 1)
     if was and now is False:
         return 0, -1, 1
-    return NO_NEWS
+    return NO_CHANGE
 
 
 def _with_canaries(group: GroupDeployment, allocs: Iterable[Allocation]) -> tuple[str, ...]:

@@ -113,10 +113,10 @@ def failure_of(view: Snapshot, job: Job) -> str:
         return ""
     if job.stop:
         return "the job was stopped"
-    return _trouble(min(failed, key=lambda one: one.is_server_terminal)) if failed else "not all allocations ran"
+    return _failure(min(failed, key=lambda one: one.is_server_terminal)) if failed else "not all allocations ran"
 
 
-def _trouble(alloc: Allocation) -> str:
+def _failure(alloc: Allocation) -> str:
     name = f"allocation {alloc.name}"
     if has_timed_out(alloc):
         return f"{name} exceeded max_run_duration"

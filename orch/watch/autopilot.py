@@ -21,12 +21,12 @@ from orch.raft.messages import Change, ChangeKind, ConfState
 
 DEAD_AFTER: Final = 30 * SECOND
 """Time without contact after which a voter counts as dead: longer than Ray needs to restart the server."""
-FORGOTTEN_AFTER: Final = 72 * HOUR
+REMOVED_AFTER: Final = 72 * HOUR
 """Time without contact after which a non-voter is removed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class HealthSample:
     """A server's status at the last health poll. `last_contact`: how late its heartbeat is, in ns."""
 
     id: int
@@ -53,7 +53,7 @@ class Autopilot:
 
     def __init__(self) -> None:
         self._verdicts: dict[int, Verdict] = {}
-        self._sightings: dict[int, Sighting] = {}
+        self._sightings: dict[int, HealthSample] = {}
 
     @property
     def verdicts(self) -> Mapping[int, Verdict]:
@@ -61,7 +61,7 @@ class Autopilot:
         return self._verdicts
 
     def observe(
-        self, sightings: Iterable[Sighting], config: AutopilotConfig, *, term: int, index: int, now: int
+        self, sightings: Iterable[HealthSample], config: AutopilotConfig, *, term: int, index: int, now: int
     ) -> None:
         """Record one health poll of all servers. `index` is the leader's last entry before the poll."""
         self._sightings = {one.id: one for one in sightings}
@@ -105,7 +105,7 @@ class Autopilot:
         lost = {one.id for one in self._sightings.values() if one.has_lost_disk}
         for learner in conf.learners:
             verdict = self._verdicts.get(learner)
-            is_forgotten = verdict is not None and now - verdict.seen >= FORGOTTEN_AFTER
+            is_forgotten = verdict is not None and now - verdict.seen >= REMOVED_AFTER
             if learner in lost or (is_forgotten and config.cleanup_dead_servers):
                 return Change(ChangeKind.REMOVE, learner)
         if not config.cleanup_dead_servers:

@@ -20,7 +20,7 @@ from orch.model.timer_heap import TimerHeap
 from orch.model.values import SECOND, Rng
 from orch.state.snapshot import Snapshot
 
-MAX_SILENT_AT_ONCE: Final = 256
+MAX_EXPIRED_AT_ONCE: Final = 256
 """Nodes reported per call: the loss of a whole site reaches the log in batches."""
 
 LONGEST_PAUSE: Final = 5 * SECOND
@@ -96,9 +96,9 @@ class Heartbeats:
         self._deadlines.drop(node_id)
 
     def silent(self, *, now: int) -> tuple[str, ...]:
-        """Expired nodes, oldest deadline first, each reported once, at most `MAX_SILENT_AT_ONCE` per call."""
+        """Expired nodes, oldest deadline first, each reported once, at most `MAX_EXPIRED_AT_ONCE` per call."""
         found: list[str] = []
-        while len(found) < MAX_SILENT_AT_ONCE and (node_id := self._deadlines.take(now - self._deaf)) is not None:
+        while len(found) < MAX_EXPIRED_AT_ONCE and (node_id := self._deadlines.take(now - self._deaf)) is not None:
             found.append(node_id)
         return tuple(found)
 

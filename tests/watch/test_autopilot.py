@@ -10,7 +10,7 @@ import pytest
 from orch.model.history import AutopilotConfig
 from orch.model.values import SECOND
 from orch.raft.messages import Change, ChangeKind, ConfState
-from orch.watch.autopilot import DEAD_AFTER, FORGOTTEN_AFTER, Autopilot, Sighting
+from orch.watch.autopilot import DEAD_AFTER, REMOVED_AFTER, Autopilot, HealthSample
 
 CONFIG = AutopilotConfig()
 DEMOTE, PROMOTE, REMOVE = ChangeKind.ADD_LEARNER, ChangeKind.ADD_VOTER, ChangeKind.REMOVE
@@ -20,7 +20,7 @@ def look(
     autopilot: Autopilot, servers: int, *, now: int, dead: Iterable[int] = (), lost: Iterable[int] = (), reader: int = 0
 ) -> None:
     sightings = [
-        Sighting(
+        HealthSample(
             id=server,
             is_alive=server not in (*dead, *lost),
             has_lost_disk=server in lost,
@@ -80,15 +80,15 @@ def test_a_server_without_a_vote_is_removed_after_days_and_only_if_wanted() -> N
     autopilot = Autopilot()
     conf = ConfState(voters=(1,), learners=(2,))
     look(autopilot, 2, now=0)
-    look(autopilot, 2, now=FORGOTTEN_AFTER, dead=(2,))
-    assert autopilot.next_change(conf, CONFIG, now=FORGOTTEN_AFTER - SECOND) is None
-    assert autopilot.next_change(conf, CONFIG, now=FORGOTTEN_AFTER) == Change(REMOVE, 2)
+    look(autopilot, 2, now=REMOVED_AFTER, dead=(2,))
+    assert autopilot.next_change(conf, CONFIG, now=REMOVED_AFTER - SECOND) is None
+    assert autopilot.next_change(conf, CONFIG, now=REMOVED_AFTER) == Change(REMOVE, 2)
     keep = AutopilotConfig(cleanup_dead_servers=False)
-    assert autopilot.next_change(conf, keep, now=FORGOTTEN_AFTER) is None
+    assert autopilot.next_change(conf, keep, now=REMOVED_AFTER) is None
 
 
 def test_health_asks_for_contact_term_and_log() -> None:
-    well = Sighting(id=1, last_term=3, last_index=100)
+    well = HealthSample(id=1, last_term=3, last_index=100)
     limit = CONFIG.last_contact_threshold
     cases = {
         well: True,

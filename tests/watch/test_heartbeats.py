@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from orch.model.node import DOWN
 from orch.model.values import SECOND
-from orch.watch.heartbeats import MAX_SILENT_AT_ONCE, HeartbeatPolicy, Heartbeats
+from orch.watch.heartbeats import MAX_EXPIRED_AT_ONCE, HeartbeatPolicy, Heartbeats
 from tests.broker.cluster import Cluster, make_node
 
 
@@ -29,7 +29,7 @@ def test_a_whole_site_that_falls_silent_comes_in_portions() -> None:
     portions = []
     while (due := beats.next_wake()) is not None:
         portions.append(beats.silent(now=due + 3600 * SECOND))
-    assert max(map(len, portions)) == MAX_SILENT_AT_ONCE
+    assert max(map(len, portions)) == MAX_EXPIRED_AT_ONCE
     assert sum(map(len, portions)) == 1000
 
 

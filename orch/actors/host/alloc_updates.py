@@ -20,7 +20,7 @@ class Reports:
     """Tracks the updates that were sent to the servers, and the delayed updates."""
 
     def __init__(self) -> None:
-        self._told: dict[str, tuple[object, ...]] = {}
+        self._reported: dict[str, tuple[object, ...]] = {}
         self._waiting: dict[str, Allocation] = {}
 
     def add(self, allocs: Iterable[Allocation]) -> tuple[Allocation, ...]:
@@ -28,15 +28,15 @@ class Reports:
         urgent = []
         for alloc in allocs:
             facts = _facts(alloc)
-            if facts == self._told.get(alloc.id, (PENDING, None)):
+            if facts == self._reported.get(alloc.id, (PENDING, None)):
                 self._waiting[alloc.id] = alloc
                 continue
             urgent.append(alloc)
             self._waiting.pop(alloc.id, None)
             if alloc.is_client_terminal:
-                self._told.pop(alloc.id, None)  # any later update of this allocation is sent at once
+                self._reported.pop(alloc.id, None)  # any later update of this allocation is sent at once
             else:
-                self._told[alloc.id] = facts
+                self._reported[alloc.id] = facts
         return tuple(urgent)
 
     @property

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from orch.actors.rpc.tunnels import CLIENTS, TunnelMouths
 
-LOOK_SECONDS: Final = 5.0
+RETRY_SECONDS: Final = 5.0
 """The interval between attempts to bind a port that is in use."""
 YIELD_SECONDS: Final = 15.0
 """How long a released port is left free for the server that requested it."""
@@ -36,7 +36,7 @@ class ApiPort:
                     pass  # a server on this host serves the port
                 else:
                     self._mouths.open(self._listener, CLIENTS)
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(RETRY_SECONDS)
 
     def give_up(self) -> bool:
         """Release the port for a server that starts on this host. Returns whether the port was held."""

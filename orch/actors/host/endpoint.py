@@ -45,13 +45,13 @@ CALLS: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
 }
 """Requests with a single response."""
 
-WISHES: Final = ("name", "plugin", "parameters", "namespace", "node_pool", "capacity_min", "capacity_max")
+VOLUME_FIELDS: Final = ("name", "plugin", "parameters", "namespace", "node_pool", "capacity_min", "capacity_max")
 """The fields of a request to create a host volume."""
 
 CHANGES: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
     "host.change_metadata": lambda does, client, a: does.change_metadata(a["meta"]),
     "host.create_volume": lambda does, client, a: client.volumes.create(
-        VolumeWish(id=a["volume_id"], node_id=client.node_id, **{name: a[name] for name in WISHES if name in a})
+        VolumeWish(id=a["volume_id"], node_id=client.node_id, **{name: a[name] for name in VOLUME_FIELDS if name in a})
     ),
     "host.register_volume": lambda does, client, a: client.volumes.register(a["volume_id"], a["name"], a["path"]),
     "host.delete_volume": lambda does, client, a: client.volumes.delete(a["volume_id"]),

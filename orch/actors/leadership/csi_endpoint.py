@@ -32,7 +32,7 @@ log: Final = logging.getLogger("orch.leader")
 
 CALL_SECONDS: Final = 70.0
 """A little longer than a node waits for its plugin."""
-LOOK_SECONDS: Final = 5.0
+POLL_SECONDS: Final = 5.0
 """How often claims are checked in the absence of events."""
 PAUSE: Final = 0.5
 LONGEST_PAUSE: Final = 30.0
@@ -50,11 +50,11 @@ class CSIEndpoint:
         self._replica = replica
         self._call = call
         self._now = now
-        self._turns = Turns()
+        self._locks = Turns()
         self._held: set[str] = set()
         """Allocations that had a claim at the last check."""
         self._busy: dict[VolumeKey, asyncio.Task[None]] = {}
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
@@ -67,12 +67,12 @@ class CSIEndpoint:
         for event in events:
             found = event.payload
             if isinstance(found, CSIVolume) or (isinstance(found, Allocation) and found.id in self._held):
-                self._news.set()
+                self._changed.set()
                 return
 
-    def _turn(self, key: VolumeKey) -> AbstractAsyncContextManager[None]:
+    def _lock_of(self, key: VolumeKey) -> AbstractAsyncContextManager[None]:
         """The lock that serializes attaching and detaching a volume."""
-        return self._turns.take(Subject(alone=" ".join(key)))
+        return self._locks.take(Subject(alone=" ".join(key)))
 
     # --- granting claims ----------------------------------------------------------------------------------------------
 
@@ -88,7 +88,7 @@ class CSIEndpoint:
         job = state.job_of(alloc)
         group = job.group(alloc.task_group) if job is not None else None
         wanted = volume_claims.requested(group, alloc, request.name)
-        async with self._turn((alloc.namespace, wanted.source)):
+        async with self._lock_of((alloc.namespace, wanted.source)):
             volume = self._replica.store.snapshot().csi_volume(alloc.namespace, wanted.source)
             if volume is None:
                 raise NotFound(f'there is no volume "{wanted.source}" in namespace "{alloc.namespace}"')
@@ -146,16 +146,16 @@ class CSIEndpoint:
 
     async def _run(self) -> None:
         while True:
-            self._news.clear()
+            self._changed.clear()
             try:
-                self._look()
+                self._poll()
             except Exception:  # a bug here must not stop the leader's other work
                 log.exception("cannot release volume claims; will retry")
             with suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_SECONDS):
-                    await self._news.wait()
+                async with asyncio.timeout(POLL_SECONDS):
+                    await self._changed.wait()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         state = self._replica.store.snapshot()
         self._held = {claim.allocation_id for volume in state.csi_volumes() for claim in volumes.claims_of(volume)}
         for volume in state.csi_volumes() if self._held else ():
@@ -172,7 +172,7 @@ class CSIEndpoint:
             await asyncio.sleep(LONGEST_PAUSE)
         finally:
             self._busy.pop(key, None)
-            self._news.set()
+            self._changed.set()
 
     async def _work_off(self, key: VolumeKey) -> None:
         pause = PAUSE
@@ -194,14 +194,14 @@ class CSIEndpoint:
         """Execute one step; returns the error, or ""."""
         try:
             key = (step.volume.namespace, step.volume.id)
-            async with self._turn(key):
+            async with self._lock_of(key):
                 if step in self._due(key):  # else something changed while it waited
-                    await self._carry_out(step)
+                    await self._execute(step)
         except OrchError as error:
             return str(error) or type(error).__name__
         return ""
 
-    async def _carry_out(self, step: Step) -> None:
+    async def _execute(self, step: Step) -> None:
         volume, claim = step.volume, step.claim
         if step.what == "take down":
             about = {"alloc_id": claim.allocation_id, "namespace": volume.namespace, "volume_id": volume.id}

@@ -56,7 +56,7 @@ class FakeNodeEndpoint:
     """Serves fake node agents during one leadership term."""
 
     def __init__(self, desk: NodeEndpoint, *, epoch: str) -> None:
-        self._desk = desk
+        self._endpoint = desk
         self._epoch = epoch
         self._fleets: dict[str, _Fleet] = {}
 
@@ -73,7 +73,7 @@ class FakeNodeEndpoint:
         """
         refused = await self._register(request.nodes)
         if request.reports:
-            refused |= await self._desk.report_all(request.reports)
+            refused |= await self._endpoint.report_all(request.reports)
         if not (request.polls or request.wait_ms):
             return FleetWork(epoch=self._epoch, refused=refused)
         is_new = request.epoch != self._epoch or request.agent not in self._fleets
@@ -84,10 +84,10 @@ class FakeNodeEndpoint:
         ttls = await self._hear(fleet, request.polls, refused=refused)
         if request.wait_ms and not (is_new or refused or fleet.open):
             await self._wait(request.agent, fleet, request.wait_ms / 1000)
-        return self._answer(fleet, FleetWork(epoch=self._epoch, ttl_ms=ttls, refused=refused, is_new=is_new))
+        return self._respond(fleet, FleetWork(epoch=self._epoch, ttl_ms=ttls, refused=refused, is_new=is_new))
 
     async def _register(self, nodes: tuple[RegisterNode, ...]) -> dict[str, str]:
-        answers = await asyncio.gather(*map(self._desk.register, nodes), return_exceptions=True)
+        answers = await asyncio.gather(*map(self._endpoint.register, nodes), return_exceptions=True)
         for answer in answers:
             if isinstance(answer, SystemFailure) or (
                 isinstance(answer, BaseException) and not isinstance(answer, OrchError)
@@ -101,7 +101,7 @@ class FakeNodeEndpoint:
         ttls, asleep = {}, []
         for poll in polls:
             try:
-                ttls[poll.node_id], is_ready = self._desk.hear(poll)
+                ttls[poll.node_id], is_ready = self._endpoint.hear(poll)
             except OrchError as error:
                 refused[poll.node_id] = str(error)
                 continue
@@ -109,9 +109,9 @@ class FakeNodeEndpoint:
                 asleep.append(poll.node_id)
             if poll.node_id not in fleet.nodes:
                 fleet.nodes.add(poll.node_id)
-                if self._desk.listen(poll.node_id, _Bell(fleet, poll.node_id)) > poll.index:
+                if self._endpoint.listen(poll.node_id, _Bell(fleet, poll.node_id)) > poll.index:
                     fleet.open.setdefault(poll.node_id, poll.index)
-        await asyncio.gather(*map(self._desk.make_ready, asleep))
+        await asyncio.gather(*map(self._endpoint.make_ready, asleep))
         return ttls
 
     async def _wait(self, agent: str, fleet: _Fleet, seconds: float) -> None:
@@ -123,12 +123,12 @@ class FakeNodeEndpoint:
         if self._fleets.get(agent) is not fleet:
             raise NoLeader
 
-    def _answer(self, fleet: _Fleet, answer: FleetWork) -> FleetWork:
+    def _respond(self, fleet: _Fleet, answer: FleetWork) -> FleetWork:
         """Add the changes for the agent's nodes, up to the size limit."""
         if not fleet.open:
             return answer
         for node_id in list(fleet.open)[:MAX_NODES]:
             fleet.told[node_id] = fleet.open.pop(node_id)
-        work = self._desk.changes(fleet.told)
+        work = self._endpoint.changes(fleet.told)
         fleet.told_index = work.index
         return replace(answer, work=replace(work, allocs=()), allocs=to_blocks(work.allocs))

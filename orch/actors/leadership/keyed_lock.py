@@ -16,44 +16,44 @@ class Turns:
     """The locks that are held or awaited, by key."""
 
     def __init__(self) -> None:
-        self._turns: WeakValueDictionary[str, _Turn] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[str, _SharedLock] = WeakValueDictionary()
 
     @asynccontextmanager
     async def take(self, subject: Subject) -> AsyncIterator[None]:
         """Acquire a request's lock, and hold it until the request is applied."""
         if not subject.beside:
-            async with self._turn(subject.alone).alone():
+            async with self._lock_of(subject.alone).alone():
                 yield
             return
-        async with self._turn(subject.beside).beside():
+        async with self._lock_of(subject.beside).beside():
             if not subject.alone:
                 yield
                 return
-            async with self._turn(subject.alone).alone():
+            async with self._lock_of(subject.alone).alone():
                 yield
 
-    def _turn(self, about: str) -> _Turn:
-        return self._turns.setdefault(about, _Turn())
+    def _lock_of(self, about: str) -> _SharedLock:
+        return self._locks.setdefault(about, _SharedLock())
 
 
-class _Turn:
+class _SharedLock:
     """One exclusive or many shared holders, in FIFO order."""
 
     def __init__(self) -> None:
-        self._door = asyncio.Lock()
+        self._queue = asyncio.Lock()
         self._inside = 0
         self._is_empty = asyncio.Event()
         self._is_empty.set()
 
     @asynccontextmanager
     async def alone(self) -> AsyncIterator[None]:
-        async with self._door:
+        async with self._queue:
             await self._is_empty.wait()
             yield
 
     @asynccontextmanager
     async def beside(self) -> AsyncIterator[None]:
-        async with self._door:
+        async with self._queue:
             self._inside += 1
             self._is_empty.clear()
         try:

@@ -21,12 +21,12 @@ from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
 from orch.model.history import AutopilotConfig
 from orch.raft.membership import members
 from orch.raft.messages import Change, ChangeKind, ConfChange, Refusal, RefusalReason
-from orch.watch.autopilot import Autopilot, Sighting
+from orch.watch.autopilot import Autopilot, HealthSample
 
 log: Final = logging.getLogger("orch.membership")
 
 PERIOD: Final = 1.0
-PATIENCE: Final = 10.0
+CHANGE_TIMEOUT: Final = 10.0
 """Seconds that a change waits for an earlier change to finish."""
 FIRST_FREE_ID: Final = 6
 """Lower IDs belong to the servers that founded the cluster."""
@@ -72,7 +72,7 @@ class Membership:
         self._suspect_host = suspect_host
         self._facts: dict[int, ServerFacts] = {}
         self._autopilot = Autopilot()
-        self._turn = asyncio.Lock()
+        self._change_lock = asyncio.Lock()
         self._leaving: set[asyncio.Task[None]] = set()
         self._task = asyncio.create_task(self._run())
 
@@ -104,7 +104,7 @@ class Membership:
         """Start a server on a host. It first replicates the log; autopilot then promotes it, unless it `is_reader`."""
         if self._fleet is None:
             raise Conflict("this cluster cannot start servers by itself")
-        async with self._turn:
+        async with self._change_lock:
             await self._fleet.check(host, self._members())
             server_id = await self._write(lambda: Change(ChangeKind.ADD_LEARNER, self._next_id()))
             log.info("starting server %d on %s", server_id, host)
@@ -124,7 +124,7 @@ class Membership:
             raise Conflict(f"server {server} is the only voter and cannot be removed")
         if server == self._replica.core.config.id:
             await self._hand_over(server)
-        async with self._turn:
+        async with self._change_lock:
             await self._write(lambda: Change(ChangeKind.REMOVE, server))
         log.info("server %d was removed", server)
         self._say_goodbye(server)
@@ -136,7 +136,7 @@ class Membership:
             raise Conflict(f"server {server} is already a voter")
         if server not in conf.learners:
             raise NotFound(f"server {server} is not a Raft peer: the peers are {_named(members(conf))}")
-        async with self._turn:
+        async with self._change_lock:
             await self._write(lambda: Change(ChangeKind.ADD_VOTER, server))
 
     def transfer(self, server: int) -> None:
@@ -150,7 +150,7 @@ class Membership:
         voters = [voter for voter in self._replica.core.status().conf.voters if voter != server]
         verdicts = self._autopilot.verdicts
         self.transfer(max(voters, key=lambda voter: voter in verdicts and verdicts[voter].is_healthy))
-        deadline = asyncio.get_running_loop().time() + PATIENCE
+        deadline = asyncio.get_running_loop().time() + CHANGE_TIMEOUT
         while self._replica.is_leader and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(0.02)
         raise NoLeader
@@ -163,12 +163,12 @@ class Membership:
 
     async def _write(self, decide: Callable[[], Change]) -> int:
         """Commit a change after any pending changes, and return its server's ID."""
-        deadline = asyncio.get_running_loop().time() + PATIENCE
+        deadline = asyncio.get_running_loop().time() + CHANGE_TIMEOUT
         while True:
             change = decide()
             answer = self._replica.offer_change(ConfChange((change,)))
             if not isinstance(answer, Refusal):
-                await asyncio.wait_for(answer, PATIENCE)
+                await asyncio.wait_for(answer, CHANGE_TIMEOUT)
                 return change.server
             if asyncio.get_running_loop().time() > deadline or not self._replica.is_leader:
                 raise _as_error(answer)
@@ -197,14 +197,14 @@ class Membership:
     async def _run(self) -> None:
         while True:
             try:
-                await self._look_after()
+                await self._maintain()
             except (Conflict, NoLeader, TimeoutError) as error:
                 log.info("the Raft peer set was not changed: %s", error)
             except Exception:
                 log.exception("autopilot failed; will retry")
             await asyncio.sleep(PERIOD)
 
-    async def _look_after(self) -> None:
+    async def _maintain(self) -> None:
         status, config = self._replica.core.status(), self._config()
         facts = await asyncio.gather(*(self._ask(server) for server in members(status.conf)))
         self._facts = {one.id: one for one in facts}
@@ -213,11 +213,11 @@ class Membership:
                 self._suspect(f"server-{one.id}")
                 self._suspect_host(one.host)
         now = self._clock.now()
-        self._autopilot.observe(map(_sighting, facts), config, term=status.term, index=status.last, now=now)
-        if self._turn.locked() or not self._replica.is_leader:
+        self._autopilot.observe(map(_health_sample, facts), config, term=status.term, index=status.last, now=now)
+        if self._change_lock.locked() or not self._replica.is_leader:
             return
         await self._replace_lost()
-        async with self._turn:
+        async with self._change_lock:
             change = self._autopilot.next_change(self._replica.core.status().conf, config, now=now)
             if change is not None:
                 log.warning("autopilot: %s", _WORDS[change.kind].format(change.server))
@@ -280,8 +280,8 @@ def _as_error(refusal: Refusal) -> OrchError:
     return NoLeader() if has_lost_leadership else Conflict(refusal.message)
 
 
-def _sighting(facts: ServerFacts) -> Sighting:
-    return Sighting(
+def _health_sample(facts: ServerFacts) -> HealthSample:
+    return HealthSample(
         id=facts.id,
         is_alive=facts.is_alive,
         is_reader=facts.is_reader,

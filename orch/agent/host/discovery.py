@@ -31,7 +31,7 @@ TIMEOUT: Final = 2.0
 MAX_LINE: Final = 16 << 10
 RECENT_SECONDS: Final = 10.0
 """For how long after its last message an agent keeps its name, and its address is passed on."""
-FORGET_SECONDS: Final = 600.0
+EXPIRY_SECONDS: Final = 600.0
 WRONG_TOKEN: Final = b"wrong token\n"
 
 
@@ -101,7 +101,7 @@ class Discovery:
     async def poll(self) -> tuple[list[Status], set[str]]:
         """The statuses of the reachable server hosts, and the reasons why others cannot be joined."""
         now = time.monotonic()
-        self._learned = {address: at for address, at in self._learned.items() if now - at < FORGET_SECONDS}
+        self._learned = {address: at for address, at in self._learned.items() if now - at < EXPIRY_SECONDS}
         resolved = await asyncio.gather(*map(_resolve, self._settings.join))
         targets = set(self._learned).union(*resolved) - {(self._settings.ip, self._settings.port)}
         results = await asyncio.gather(*map(self._ask, targets), return_exceptions=True)

@@ -20,7 +20,7 @@ from typing import Final, final
 
 from orch.model.record import Record
 
-TURN_SECONDS: Final = 5.0
+STAGGER_SECONDS: Final = 5.0
 """How long a candidate waits for each candidate ahead of it."""
 BACKOFF_SECONDS: Final = 15.0
 """How long a host whose head failed leaves the election to the others."""
@@ -104,7 +104,7 @@ class Election:
 
     def _term_to_start(self, others: Mapping[str, Vote], now: float) -> int | None:
         """The term in which to start a head now that none is known; None to keep waiting."""
-        turn = TURN_SECONDS * sum(vote.is_candidate and vote.host < self._host for vote in others.values())
+        turn = STAGGER_SECONDS * sum(vote.is_candidate and vote.host < self._host for vote in others.values())
         if self._vacant_since is None:
             self._vacant_since = now
         if len(others) + 1 < self._quorum:

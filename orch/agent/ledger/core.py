@@ -12,7 +12,7 @@ from orch.agent.ledger.cards import Cards
 from orch.agent.ledger.layout import ANCHOR, CPU, MEMORY, Card, Layout, Slot
 from orch.model.node import RayUsage
 
-PATIENCE: Final = 3.0
+RESERVATION_TIMEOUT: Final = 3.0
 """How long an allocation waits for CPU or memory that Ray's work holds before it is declined."""
 NOTICE_AFTER: Final = 1.0
 FAIL_OPEN_AFTER: Final = 10.0
@@ -201,7 +201,7 @@ class Ledger:
         return [
             name
             for name in lacking
-            if (name in self._blocks and self._blocks[name].is_contended(used[name], since + PATIENCE))
+            if (name in self._blocks and self._blocks[name].is_contended(used[name], since + RESERVATION_TIMEOUT))
             or (
                 name in self._cards
                 and self._cards[name].searched_at >= since

@@ -111,9 +111,9 @@ def _whole(text: str) -> int | float:
     return value if -(2**63) <= value < 2**64 else float(text)
 
 
-def _refuse(word: str) -> Any:
+def _reject(word: str) -> Any:
     raise ValueError(word)
 
 
-_EXACT: Final = json.JSONDecoder(parse_constant=_refuse)
-_FORGIVING: Final = json.JSONDecoder(parse_constant=_refuse, parse_int=_whole)
+_EXACT: Final = json.JSONDecoder(parse_constant=_reject)
+_FORGIVING: Final = json.JSONDecoder(parse_constant=_reject, parse_int=_whole)

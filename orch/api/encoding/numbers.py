@@ -15,7 +15,7 @@ class Unreadable(UserError):
     """A parameter is no number, or no boolean."""
 
 
-def _refuse(message: str, status: int) -> OrchError:
+def _reject(message: str, status: int) -> OrchError:
     error = Unreadable(message)
     error.status = status
     return error
@@ -27,7 +27,7 @@ def go_int(text: str, complaint: str, *, kind: str = "ParseInt", status: int = 4
     Raises: UserError.
     """
     if not _WHOLE.fullmatch(text) or (kind == "ParseUint" and not text.isdecimal()):
-        raise _refuse(f'{complaint}strconv.{kind}: parsing "{text}": invalid syntax', status)
+        raise _reject(f'{complaint}strconv.{kind}: parsing "{text}": invalid syntax', status)
     return int(text)
 
 
@@ -36,5 +36,5 @@ def go_bool(text: str, complaint: str, *, default: bool = False, status: int = 4
     if text == "":
         return default
     if text not in TRUE | FALSE:
-        raise _refuse(f'{complaint}strconv.ParseBool: parsing "{text}": invalid syntax', status)
+        raise _reject(f'{complaint}strconv.ParseBool: parsing "{text}": invalid syntax', status)
     return text in TRUE

@@ -73,7 +73,7 @@ def _packed(data: bytes) -> bytes:
     return packer.compress(data) + packer.flush()
 
 
-class LargeAnswer(web.Response):
+class LargeResponse(web.Response):
     """A response that is compressed on a thread, since compression takes 10 ms per megabyte."""
 
     async def prepare(self, request: web.BaseRequest) -> AbstractStreamWriter | None:
@@ -94,7 +94,7 @@ def answer(
     if "gzip" in request.headers.get("Accept-Encoding", "") and data:
         complete["Content-Encoding"] = "gzip"
         if len(data) > LARGE:
-            return LargeAnswer(body=data, headers=complete, status=status)
+            return LargeResponse(body=data, headers=complete, status=status)
         data = _packed_again(data) if len(data) < SMALL else _packed(data)
     elif complete["Content-Type"] == GUESSED:
         complete["Content-Type"] = TEXT

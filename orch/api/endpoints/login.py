@@ -40,7 +40,7 @@ log: Final = logging.getLogger("orch.login")
 
 BROWSER_TIME: Final = 10 * MINUTE
 """How long a user may take at the identity provider."""
-SEALED_FOR: Final = "login by OIDC"
+ENCRYPTION_CONTEXT: Final = "login by OIDC"
 AT_ONCE: Final = 10
 """Concurrent logins for which a server calls identity providers; further logins wait."""
 MAX_USED: Final = 10_000
@@ -185,7 +185,7 @@ async def auth_url(server: Server, query: Query) -> Any:
     asked = {
         "response_type": "code", "client_id": settings.client_id, "redirect_uri": redirect,
         "nonce": pending.public_nonce(),
-        "scope": " ".join(dict.fromkeys(("openid", *settings.scopes))), "state": await _sealed(server, pending),
+        "scope": " ".join(dict.fromkeys(("openid", *settings.scopes))), "state": await _encrypted(server, pending),
     }  # fmt: skip
     if _has_pkce(settings, provider):
         asked |= {"code_challenge": _digest(pending.verifier), "code_challenge_method": "S256"}
@@ -215,9 +215,9 @@ def _endpoint(provider: Mapping[str, Any], name: str) -> str:
     return place
 
 
-async def _sealed(server: Server, pending: Pending) -> str:
+async def _encrypted(server: Server, pending: Pending) -> str:
     key = await server.secrets.key(server.replica)
-    data = server.secrets.keyring.seal(key, SEALED_FOR, msgspec.json.encode(pending))
+    data = server.secrets.keyring.seal(key, ENCRYPTION_CONTEXT, msgspec.json.encode(pending))
     return f"{key.key_id}.{urlsafe_b64encode(data).rstrip(b'=').decode()}"
 
 
@@ -228,7 +228,7 @@ def _opened(server: Server, state: str) -> Pending:
     if key is None:
         raise Unauthorized(NO_LOGIN)
     try:
-        data = server.secrets.keyring.unseal(key, SEALED_FOR, urlsafe_b64decode(text + "=" * (-len(text) % 4)))
+        data = server.secrets.keyring.unseal(key, ENCRYPTION_CONTEXT, urlsafe_b64decode(text + "=" * (-len(text) % 4)))
         pending = msgspec.json.decode(data, type=Pending)
     except (ValueError, OrchError) as error:
         raise Unauthorized(NO_LOGIN) from error

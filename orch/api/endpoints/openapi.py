@@ -65,7 +65,7 @@ def document() -> Json:
         "security": [{}, {"token": []}],
         "paths": dict(sorted(paths.items())),
         "components": {
-            "schemas": {**_answers(schemas), **_job_schemas()},
+            "schemas": {**_body_schemas(schemas), **_job_schemas()},
             "responses": {code: _text(what) for code, what in ERRORS.items()} | {"409": {"description": CONFLICT}},
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Nomad-Token"}},
         },
@@ -125,7 +125,7 @@ def _plain_names(shown: Any, schemas: Json) -> tuple[Any, Json]:
     return plain
 
 
-def _answers(schemas: Mapping[str, Any]) -> Json:
+def _body_schemas(schemas: Mapping[str, Any]) -> Json:
     """Schemas of requests and responses. Empty fields may be omitted, and null equals omitted."""
     shown = {}
     for name, schema in schemas.items():

@@ -15,7 +15,7 @@ from orch.api.endpoints import ui_data as ui_data  # registers the routes that t
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 
-FOLDER: Final = Path(__file__).parents[2] / "ui" / "files"
+DIRECTORY: Final = Path(__file__).parents[2] / "ui" / "files"
 TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
@@ -56,7 +56,7 @@ def _read(path: Path) -> File:
 
 
 FILES: Final = {
-    path.relative_to(FOLDER).as_posix(): _read(path) for path in sorted(FOLDER.rglob("*")) if path.suffix in TYPES
+    path.relative_to(DIRECTORY).as_posix(): _read(path) for path in sorted(DIRECTORY.rglob("*")) if path.suffix in TYPES
 }
 """Every file by name, read at import: a request never becomes a path on disk."""
 SHELL: Final = "index.html"

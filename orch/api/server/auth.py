@@ -25,7 +25,7 @@ from orch.api.server.routes import Call, Found, Raw, Route
 from orch.model.errors import BadRequest, Forbidden, Unauthorized
 from orch.state.snapshot import Snapshot
 
-LOOK_SECONDS: Final = 1.0
+RECHECK_SECONDS: Final = 1.0
 """How often a stream's token is re-checked."""
 LATE_SECONDS: Final = 10.0
 """How long a WebSocket client may take to send its token."""
@@ -183,7 +183,7 @@ class _Shown:
         if self._is_missing:
             await asyncio.sleep(LATE_SECONDS)
         while not self._is_missing:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(RECHECK_SECONDS)
             try:
                 holder = self._gate._allowed(self._need, self._gate._server.state(), self._query)
             except Forbidden:

@@ -49,7 +49,7 @@ class BlockingQueries:
         reader = _Reader(lookup, query, min_index, asyncio.get_running_loop().create_future())
         self._readers[id(reader)] = reader
         if self._round is None or self._round.done():
-            self._round = asyncio.create_task(self._look_after())
+            self._round = asyncio.create_task(self._watch())
         try:
             await asyncio.wait_for(reader.news, seconds)
         except TimeoutError:
@@ -57,7 +57,7 @@ class BlockingQueries:
         finally:
             del self._readers[id(reader)]
 
-    async def _look_after(self) -> None:
+    async def _watch(self) -> None:
         seen = -1  # a query that arrived during a change must not miss that change
         while self._readers:
             if self._server.state().index == seen:
@@ -67,13 +67,13 @@ class BlockingQueries:
             for start in range(0, len(waiting), BATCH):
                 state = self._server.state()
                 for reader in waiting[start : start + BATCH]:
-                    if not reader.news.done() and _has_news(reader, state):
+                    if not reader.news.done() and _has_changed(reader, state):
                         reader.news.set_result(None)
                 await asyncio.sleep(0)
             await asyncio.sleep(PAUSE_SECONDS)
 
 
-def _has_news(reader: _Reader, state: Snapshot) -> bool:
+def _has_changed(reader: _Reader, state: Snapshot) -> bool:
     """Whether to wake the query. After an error the query runs itself, and reports the error."""
     try:
         return reader.lookup(state, reader.query).index > reader.min_index

@@ -31,7 +31,7 @@ FIRST_REQUEST_SECONDS: Final = 20.0
 """How long a new connection may take to send its first request."""
 IDLE_SECONDS: Final = 120.0
 """How long a connection stays open between two requests."""
-REFUSED_PAUSE: Final = 0.005
+REJECTED_PAUSE: Final = 0.005
 """Seconds between two reads of data that follows a rejected request, multiplied by the number of such clients."""
 ORIGIN_HEADER: Final = "X-Orch-Origin"
 """The packed `Origin` of a request, in hexadecimal. The header is read only on a `RegionConnection`."""
@@ -79,13 +79,13 @@ class Passing(web.RequestHandler):
 class HTTPConnection(Passing):
     """One connection."""
 
-    __slots__ = ("_address", "_door", "_patience", "has_asked", "is_refused")
+    __slots__ = ("_address", "_limiter", "_timeout", "has_asked", "is_refused")
 
     def __init__(self, door: ConnectionLimiter, server: web.Server, **options: Any) -> None:
         super().__init__(server, **options)
-        self._door = door
+        self._limiter = door
         self._address = ""
-        self._patience: asyncio.TimerHandle | None = None
+        self._timeout: asyncio.TimerHandle | None = None
         self.has_asked = False
         self.is_refused = False
 
@@ -94,14 +94,14 @@ class HTTPConnection(Passing):
         super().connection_made(transport)
         peer = transport.get_extra_info("peername")
         self._address = str(peer[0]) if isinstance(peer, tuple) else "local"
-        self._door.inside[self._address] += 1
-        if self._door.inside[self._address] > self._door.max_per_client:
+        self._limiter.inside[self._address] += 1
+        if self._limiter.inside[self._address] > self._limiter.max_per_client:
             assert isinstance(transport, asyncio.WriteTransport), "a connection can be written to"
             transport.write(TOO_MANY)
             transport.close()
             return
         loop = asyncio.get_running_loop()
-        self._patience = loop.call_later(self._door.patience, self._send_away, transport)
+        self._timeout = loop.call_later(self._limiter.patience, self._send_away, transport)
 
     def data_received(self, data: bytes) -> None:
         """Parse the client's data. Data that follows invalid HTTP is discarded."""
@@ -119,27 +119,27 @@ class HTTPConnection(Passing):
     def _hand_to_grpc(self, data: bytes) -> bool:
         """Give the connection away if the peer is on loopback: without TLS no other host may federate."""
         transport = self.transport
-        if self._door.take_grpc is None or transport is None or not is_loopback(self._address):
+        if self._limiter.take_grpc is None or transport is None or not is_loopback(self._address):
             return False
         transport.pause_reading()
         transport.set_protocol(asyncio.Protocol())
         self.transport = None  # so that aiohttp does not close the connection
         self.connection_lost(None)
-        self._door.take_grpc(transport, data)
+        self._limiter.take_grpc(transport, data)
         return True
 
     def refuse_rest(self) -> None:
         """Discard further data. It must still be read, or many clients would never receive the error."""
         if not self.is_refused:
             self.is_refused = True
-            self._door.refused += 1
+            self._limiter.refused += 1
 
     def _have_wait(self) -> None:
         """Pause reading from this client, so that all rejected clients together get a small share of the time."""
         transport = self.transport
         if transport is not None:
             transport.pause_reading()
-            asyncio.get_running_loop().call_later(REFUSED_PAUSE * self._door.refused, transport.resume_reading)
+            asyncio.get_running_loop().call_later(REJECTED_PAUSE * self._limiter.refused, transport.resume_reading)
 
     def log_exception(self, *args: Any, **options: Any) -> None:
         """Log an error. Invalid HTTP gets one line, or any client could fill the disk; a disconnect is not logged."""
@@ -165,12 +165,12 @@ class HTTPConnection(Passing):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Stop counting the connection."""
-        if self._patience is not None:
-            self._patience.cancel()
-        self._door.refused -= self.is_refused
-        self._door.inside[self._address] -= 1
-        if not self._door.inside[self._address]:
-            del self._door.inside[self._address]
+        if self._timeout is not None:
+            self._timeout.cancel()
+        self._limiter.refused -= self.is_refused
+        self._limiter.inside[self._address] -= 1
+        if not self._limiter.inside[self._address]:
+            del self._limiter.inside[self._address]
         super().connection_lost(exc)
 
 

@@ -21,13 +21,13 @@ SHARED: Final = (
 READING: Final = ("GET", "HEAD", "OPTIONS")
 COLLECTING: Final = re.compile(r"/v1/client/(allocation/[^/]*/)?gc")
 """Routes that delete data even on GET, as in Nomad."""
-ANSWERED: Final = "/v1/client/"
+OPTIONS_AS_GET: Final = "/v1/client/"
 """Paths on which a plain OPTIONS request is served like a GET."""
 
 
 def is_shared(path: str) -> bool:
     """Whether an OPTIONS request that is not a preflight is served like a GET."""
-    return path.startswith(ANSWERED)
+    return path.startswith(OPTIONS_AS_GET)
 
 
 def is_preflight(request: web.Request) -> bool:

@@ -16,13 +16,13 @@ from orch.state.steps import Steps
 
 T = TypeVar("T")
 
-TURN_SECONDS: Final = 0.003
+SLICE_SECONDS: Final = 0.003
 """How long a list is worked on before yielding to other tasks."""
 
 
 async def in_turns(steps: Steps[T]) -> T:
     """The result of long work, done in slices."""
-    turns = _Turns()
+    turns = _TimeSlices()
     while True:
         try:
             next(steps)
@@ -32,7 +32,7 @@ async def in_turns(steps: Steps[T]) -> T:
         await turns.rest()
 
 
-class _Turns:
+class _TimeSlices:
     """Yields to other tasks at intervals."""
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class _Turns:
 
     async def rest(self) -> None:
         """Yield if the interval has passed."""
-        if self._clock() - self._since > TURN_SECONDS:
+        if self._clock() - self._since > SLICE_SECONDS:
             await asyncio.sleep(0)
             self._since = self._clock()
 
@@ -51,7 +51,7 @@ async def list_answer(request: web.Request, page: Page, headers: Mapping[str, st
 
     Raises: BadRequest for a filter that fits no record.
     """
-    turns, parts, size = _Turns(), list[bytes](), 0
+    turns, parts, size = _TimeSlices(), list[bytes](), 0
     is_plain = "filter" not in request.query and "pretty" not in request.query
     while True:
         try:
@@ -68,7 +68,7 @@ async def list_answer(request: web.Request, page: Page, headers: Mapping[str, st
 
 
 async def _send_long(
-    request: web.Request, page: Page, begun: bytes, headers: Mapping[str, str], turns: _Turns
+    request: web.Request, page: Page, begun: bytes, headers: Mapping[str, str], turns: _TimeSlices
 ) -> web.StreamResponse:
     """Stream a list while it is built, since a million items would take a gigabyte of memory."""
     complete = {"Content-Type": JSON, "Vary": "Accept-Encoding", **headers}

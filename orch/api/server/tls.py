@@ -151,7 +151,7 @@ class Certificates:
         self._seen = self._tried = self._marks()
         self.context = open_context(files)
         self._end = _certificates("tls.cert_file", files.cert)[0].not_valid_after_utc
-        self._told: datetime.date | None = None
+        self._logged: datetime.date | None = None
 
     async def keep(self) -> None:
         """Reload changed files until cancelled."""
@@ -162,8 +162,8 @@ class Certificates:
     def look(self) -> None:
         """Load new files once they have stopped changing; invalid files leave the old certificate in use."""
         now = datetime.datetime.now(datetime.UTC)
-        if self._end - now < SOON and self._told != now.date():
-            self._told = now.date()
+        if self._end - now < SOON and self._logged != now.date():
+            self._logged = now.date()
             log.warning("TLS certificate %s expires on %s; replace it before then", self._files.cert, self._end)
         marks, before = self._marks(), self._seen
         self._seen = marks

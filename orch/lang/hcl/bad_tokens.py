@@ -11,7 +11,7 @@ INVALID: Final = "Invalid character"
 SPLIT_STRING: Final = "Invalid multi-line string"
 _BITWISE: Final = "Bitwise operators are not supported."
 
-_TOLD: Final[dict[str, tuple[str, str, str, int]]] = {
+_MESSAGES: Final[dict[str, tuple[str, str, str, int]]] = {
     # kind: (group that is counted together, summary, detail, maximum reports)
     "&": ("bitwise", "Unsupported operator", f'{_BITWISE} Did you mean boolean AND ("&&")?', 4),
     "|": ("bitwise", "Unsupported operator", f'{_BITWISE} Did you mean boolean OR ("||")?', 4),
@@ -46,7 +46,7 @@ _CURLY: Final = (
     '"Curly quotes" are not valid here. These can sometimes be inadvertently introduced when sharing code via '
     'documents or discussion forums. It might help to replace the character with a "straight quote".'
 )
-_BAD_KINDS: Final = frozenset({*_TOLD, *_QUOTES, t.INVALID})
+_BAD_KINDS: Final = frozenset({*_MESSAGES, *_QUOTES, t.INVALID})
 _MAXINVALID: Final = 1_000
 
 
@@ -59,8 +59,8 @@ def report_bad_tokens(tokens: t.Tokens, *, into: Diagnostics) -> None:
         if kind not in _BAD_KINDS:
             continue
         where = Range(tokens.source, tokens.firsts[at], tokens.lasts[at])
-        if kind in _TOLD:
-            group, summary, detail, limit = _TOLD[kind]
+        if kind in _MESSAGES:
+            group, summary, detail, limit = _MESSAGES[kind]
             if told.setdefault(group, 0) < limit:
                 into.error(summary, detail, where)
                 told[group] += 1

@@ -107,10 +107,10 @@ def _read_static(body: Body, schema: BodySchema, *, into: Diagnostics, partial: 
             if _labels_fit(block, found, into=into):
                 blocks.append(_inherit(block, body.iterators))
         elif not partial:
-            _refuse_block(block, schema, into=into)
+            _reject_block(block, schema, into=into)
     if not partial:
         for attribute in given.values():
-            _refuse_attribute(attribute, schema, attributes, into=into)
+            _reject_attribute(attribute, schema, attributes, into=into)
     return Content(attributes, tuple(blocks), body.missing_range)
 
 
@@ -142,7 +142,7 @@ def _labels_fit(block: Block, rule: BlockRule, *, into: Diagnostics) -> bool:
     return False
 
 
-def _refuse_attribute(attribute: Attribute, schema: BodySchema, used: Iterable[str], *, into: Diagnostics) -> None:
+def _reject_attribute(attribute: Attribute, schema: BodySchema, used: Iterable[str], *, into: Diagnostics) -> None:
     name, taken = attribute.name, set(used)
     hint = did_you_mean(name, (rule.name for rule in schema.attributes if rule.name not in taken))
     if not hint and any(rule.type == name for rule in schema.blocks):
@@ -151,7 +151,7 @@ def _refuse_attribute(attribute: Attribute, schema: BodySchema, used: Iterable[s
     into.error("Unsupported argument", detail, attribute.name_range)
 
 
-def _refuse_block(block: Block, schema: BodySchema, *, into: Diagnostics) -> None:
+def _reject_block(block: Block, schema: BodySchema, *, into: Diagnostics) -> None:
     name = block.type
     near = near_miss(name, (rule.type for rule in schema.blocks))
     hint = f' Did you mean "{near}"?' if near else ""

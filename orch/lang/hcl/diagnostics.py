@@ -72,12 +72,12 @@ class Diagnostic(msgspec.Struct, frozen=True, gc=False):
 class Diagnostics:
     """Collects diagnostics. Steps only append, and the caller freezes the collection at the end."""
 
-    __slots__ = ("_effort", "_found", "_has_errors", "_told_exhausted")
+    __slots__ = ("_effort", "_found", "_has_errors", "_reported_exhausted")
 
     def __init__(self, effort: int = MAX_EFFORT) -> None:
         self._found: list[Diagnostic] = []
         self._has_errors = False
-        self._told_exhausted = False
+        self._reported_exhausted = False
         self._effort = [effort]  # one budget, shared with the collections from `aside`
 
     def error(self, summary: str, detail: str, subject: Range | None, context: Range | None = None) -> None:
@@ -89,9 +89,9 @@ class Diagnostics:
     def add(self, *diagnostics: Diagnostic) -> None:
         for one in diagnostics:
             if one.summary == _EXHAUSTED:
-                if self._told_exhausted:
+                if self._reported_exhausted:
                     continue
-                self._told_exhausted = True
+                self._reported_exhausted = True
             self._found.append(one)
             self._has_errors = self._has_errors or one.severity == "error"
 

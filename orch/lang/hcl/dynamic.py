@@ -43,7 +43,7 @@ def expand_block(
         if not into.spend(ROUND_EFFORT, block.range):
             return
         inner = {**iterators, name: object_value({"key": key, "value": value})}
-        texts = _label_texts(labels, scope.with_names(inner), into=into)
+        texts = _label_strings(labels, scope.with_names(inner), into=into)
         if texts is not None:
             yield Block(
                 block.range,
@@ -63,7 +63,7 @@ def _iterator_name(spec: Content, rule: BlockRule, *, into: Diagnostics) -> str 
         return rule.type
     reference = reference_of(given.expression)
     if reference is None:
-        _refuse_iterator(given.expression.range, into=into)
+        _reject_iterator(given.expression.range, into=into)
         return None
     if reference.steps:
         detail = "Dynamic iterator must be a single variable name."
@@ -72,7 +72,7 @@ def _iterator_name(spec: Content, rule: BlockRule, *, into: Diagnostics) -> str 
     return reference.root.name
 
 
-def _refuse_iterator(where: Range, *, into: Diagnostics) -> None:
+def _reject_iterator(where: Range, *, into: Diagnostics) -> None:
     detail = "A single static variable reference is required: only attribute access and indexing with constant keys. "
     into.error(
         "Invalid expression",
@@ -145,7 +145,7 @@ def _content(spec: Content, *, into: Diagnostics) -> Block | None:
     return spec.blocks[0]
 
 
-def _label_texts(labels: tuple[Expression, ...], scope: Scope, *, into: Diagnostics) -> tuple[str, ...] | None:
+def _label_strings(labels: tuple[Expression, ...], scope: Scope, *, into: Diagnostics) -> tuple[str, ...] | None:
     texts: list[str] = []
     summary = "Invalid dynamic block label"
     for label in labels:

@@ -152,7 +152,7 @@ def _condition_makes_sense(node: n.For, scope: Scope, value_of: Evaluator, *, in
     return not aside.has_errors
 
 
-class _Question(NamedTuple):
+class _LoopExpression(NamedTuple):
     """An expression that is evaluated for every element, and the errors to report when its result is invalid."""
 
     type: Type
@@ -161,13 +161,13 @@ class _Question(NamedTuple):
     is_invalid: str
 
 
-_CONDITION: Final = _Question(
+_CONDITION: Final = _LoopExpression(
     BOOL,
     "Invalid 'for' condition",
     "The value of the 'if' clause must not be null.",
     "The 'if' clause value is invalid",
 )
-_KEY: Final = _Question(
+_KEY: Final = _LoopExpression(
     STRING,
     "Invalid object key",
     "Key expression in 'for' expression must not produce a null value.",
@@ -176,7 +176,7 @@ _KEY: Final = _Question(
 
 
 def _ask(
-    question: _Question,
+    question: _LoopExpression,
     expression: n.Expression,
     loop: n.For,
     inner: Scope,

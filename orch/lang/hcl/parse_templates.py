@@ -60,7 +60,7 @@ class TemplateParser(Cursor):
     def _assemble(self, pieces: list[_Piece], whole: Range, *, flush: bool) -> Expression:
         if flush:
             pieces = strip_indent(pieces)
-        pieces = _join_texts(pieces)
+        pieces = _join_literals(pieces)
         first = pieces[0]
         if len(pieces) == 2 and first.kind == "value" and first.expression is not None:
             return Wrap(whole, first.expression)
@@ -223,7 +223,7 @@ def _split_lines(piece: _Piece) -> Iterator[_Piece]:
         yield _Piece("text", piece.range, rest)
 
 
-def _join_texts(pieces: list[_Piece]) -> list[_Piece]:
+def _join_literals(pieces: list[_Piece]) -> list[_Piece]:
     """Merge adjacent pieces of text."""
     joined: list[_Piece] = []
     run: list[_Piece] = []
@@ -264,9 +264,9 @@ class _TreeBuilder:
                 return self._if(piece) if piece.kind == "if" else self._for(piece)
             finally:
                 self._parser.ascend()
-        return self._refuse(e.unexpected_directive(piece.kind), piece)
+        return self._reject(e.unexpected_directive(piece.kind), piece)
 
-    def _refuse(self, problem: e.Problem, piece: _Piece) -> Expression:
+    def _reject(self, problem: e.Problem, piece: _Piece) -> Expression:
         self._parser.fail(problem, piece.range)
         return Unparsable(piece.range)
 
@@ -276,7 +276,7 @@ class _TreeBuilder:
         while True:
             piece = self._pieces[self._at]
             if piece.kind == "end":
-                return self._refuse(e.unexpected_end("if", where), piece)
+                return self._reject(e.unexpected_end("if", where), piece)
             if piece.kind not in ("else", "endif", "endfor"):
                 branches[-1].append(self._one())
                 continue
@@ -285,10 +285,10 @@ class _TreeBuilder:
                 break
             if piece.kind == "endfor":
                 detail = f"Expecting an endif directive for the if started at {where}."
-                return self._refuse(e.unexpected_directive("endfor", detail), piece)
+                return self._reject(e.unexpected_directive("endfor", detail), piece)
             if len(branches) == 2:
                 detail = f"Already in the else clause for the if started at {where}."
-                return self._refuse(e.unexpected_directive("else", detail), piece)
+                return self._reject(e.unexpected_directive("else", detail), piece)
             branches.append([])
         yes = _body(branches[0], Range(where.source, where.last, where.last))
         no = _body(branches[1] if len(branches) == 2 else [], Range(where.source, piece.range.first, piece.range.first))
@@ -301,7 +301,7 @@ class _TreeBuilder:
         while True:
             piece = self._pieces[self._at]
             if piece.kind == "end":
-                return self._refuse(e.unexpected_end("for", where), piece)
+                return self._reject(e.unexpected_end("for", where), piece)
             if piece.kind not in ("else", "endif", "endfor"):
                 content.append(self._one())
                 continue
@@ -311,7 +311,7 @@ class _TreeBuilder:
             detail = f"Expecting an endfor directive corresponding to the for directive at {where}."
             if piece.kind == "else":
                 detail = "An else clause is not expected for a for directive."
-            return self._refuse(e.unexpected_directive(piece.kind, detail), piece)
+            return self._reject(e.unexpected_directive(piece.kind, detail), piece)
         body = _body(content, Range(where.source, where.last, where.last))
         assert opening.expression is not None, "a for directive has its collection"
         whole = where.to(piece.range)

@@ -75,7 +75,7 @@ def unify(types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
     kinds = {one.kind for one in types}
     known = kinds - {Kind.DYNAMIC}
     if len(known) == 1 and not known <= {Kind.STRING, Kind.NUMBER, Kind.BOOL}:
-        return _unify_alike(next(iter(known)), types, unsafe=unsafe) if known == kinds else DYNAMIC
+        return _unify_same_kind(next(iter(known)), types, unsafe=unsafe) if known == kinds else DYNAMIC
     for collection, literal in ((Kind.MAP, Kind.OBJECT), (Kind.LIST, Kind.TUPLE)):
         if known == {collection, literal}:
             found = _unify_mixed(collection, literal, types, unsafe=unsafe)
@@ -89,7 +89,7 @@ def unify(types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
     return None
 
 
-def _unify_alike(kind: Kind, types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
+def _unify_same_kind(kind: Kind, types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
     """Unify types of the same kind, such as all lists or all objects, by their parts."""
     if all(one == types[0] for one in types):
         return types[0]

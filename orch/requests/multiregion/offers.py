@@ -73,12 +73,12 @@ def _is_present(snapshot: Snapshot, job: Job, message: Message, context: Context
         return False
     if existing.status == DEAD:
         return existing.asks_same(job)
-    if not _is_ours(existing, message, context):
+    if not _is_from_origin(existing, message, context):
         raise Conflict(f'another job with the ID "{job.id}" is running')
     return True
 
 
-def _is_ours(job: Job, message: Message, context: Context) -> bool:
+def _is_from_origin(job: Job, message: Message, context: Context) -> bool:
     return message.origin == own_region(context) or (job.orch is not None and bool(job.orch.regions))
 
 
@@ -114,7 +114,7 @@ def offer(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         return _repeat(snapshot, known, message)
     record = _fence(known, message, context)
     existing = snapshot.job(message.namespace, message.job_id)
-    is_live = existing is not None and existing.status != DEAD and _is_ours(existing, message, context)
+    is_live = existing is not None and existing.status != DEAD and _is_from_origin(existing, message, context)
     try:
         arguments = documents.authorized_arguments(snapshot, message, context)
         is_present = _is_present(snapshot, accept(arguments["Job"], snapshot, context).job, message, context)
@@ -140,7 +140,7 @@ def revoke(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         return _repeat(snapshot, known, message)
     record = replace(_fence(known, message, context), is_accepted=True)
     job = snapshot.job(message.namespace, message.job_id)
-    if job is None or message.stop is None or not _is_ours(job, message, context):
+    if job is None or message.stop is None or not _is_from_origin(job, message, context):
         return Outcome(Report(state=ACCEPTED), (OfferUpsert(record=record),))
     try:
         decision = documents.stopping(snapshot, message, message.stop, context)

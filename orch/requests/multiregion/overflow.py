@@ -91,7 +91,7 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         if away(snapshot, message.namespace, message.job_id) is not None:
             raise Conflict(f"Enforcing job modify index {request.get('JobModifyIndex') or 0}: job already exists")
         enforce_index(snapshot.job(message.namespace, message.job_id), request.get("JobModifyIndex") or 0)
-    holder = _holder(snapshot, previous, message, context)
+    holder = _current_region(snapshot, previous, message, context)
     if holder and holder not in message.regions:
         raise Conflict(f'job "{message.job_id}" is in region "{holder}", which is not listed: stop the job first')
     record = Overflow(
@@ -112,7 +112,7 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     return Outcome(Report(stamp=record.stamp), (OverflowUpsert(record=record),))
 
 
-def _holder(snapshot: Snapshot, previous: Overflow | None, message: Message, context: Context) -> str:
+def _current_region(snapshot: Snapshot, previous: Overflow | None, message: Message, context: Context) -> str:
     """The region that may be running the job, or that has finished the same job."""
     if previous is not None and previous.holder and is_away(snapshot, previous):
         jobs = [documents.request_of(request)["Job"] for request in (previous.request, message.request)]

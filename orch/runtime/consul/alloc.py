@@ -41,7 +41,7 @@ class AllocConsul:
         """The latest registration call of each task. A call that waited for a token may have been superseded."""
         self._tokens: dict[str, str] = {}
         """Tokens of services that are not registered yet."""
-        self._told = ""
+        self._reported = ""
         self._counting: dict[str, tuple[tuple[str, str], ...]] = {}
         """The id and `on_update` of each check that counts for deployments, by task."""
 
@@ -140,8 +140,8 @@ class AllocConsul:
 
     def _login_failed(self, task: str, problem: str, order: Callable[[], None]) -> None:
         """Report the error once, and retry later."""
-        if problem != self._told:
-            self._told = problem
+        if problem != self._reported:
+            self._reported = problem
             self._note(task, f"services cannot log in to Consul yet: {problem}")
         if self._orders.get(task) is order:
             name = f"{self._alloc_id}/consul-login/{task}"

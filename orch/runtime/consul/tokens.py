@@ -31,7 +31,7 @@ class TaskTokens:
 
     def __init__(self, alloc_id: str, folder_of: Callable[[str], Path], shared: Shared) -> None:
         self._alloc_id = alloc_id
-        self._folder_of = folder_of
+        self._directory_of = folder_of
         self._shared = shared
         self._known: dict[str, tuple[str, ConsulCluster]] = {}
 
@@ -67,7 +67,7 @@ class TaskTokens:
         """The token from an earlier login, possibly by an earlier agent; else ""."""
         _, cluster = self._login(task, group)
         if task.name not in self._known and cluster is not None:
-            files = Confined(self._folder_of(task.name), follow=False)
+            files = Confined(self._directory_of(task.name), follow=False)
             with suppress(OSError, UnicodeDecodeError, EscapesFolder):  # the task may have put anything there
                 if token := files.read_bytes(f"secrets/{FILE}").decode().strip():
                     self._known[task.name] = token, cluster

@@ -25,11 +25,11 @@ SELF_PERIOD: Final = 10.0
 """Seconds between fingerprints."""
 GONE_AFTER: Final = 15.0
 """Seconds without a response before the node drops its Consul attributes. A restart of Consul takes less."""
-FIRST_LOOK: Final = 3.0
+FIRST_SYNC_TIMEOUT: Final = 3.0
 """Seconds that the node's first fingerprint waits for Consul."""
-LAST_LOOK: Final = 5.0
+SHUTDOWN_TIMEOUT: Final = 5.0
 """Seconds that a node's shutdown waits for deregistration."""
-PATIENCE: Final = 1.0
+DEREGISTER_TIMEOUT: Final = 1.0
 """Seconds that stopping a task waits for deregistration."""
 
 Checks = Mapping[str, Mapping[str, Any]]
@@ -59,17 +59,17 @@ class Upkeep:
         self._store = store
         self._kind = f"consul/{cluster}"
         self._rows = store.read(self._kind, Registration)
-        self._refusals: dict[str, str] = {}
+        self._rejections: dict[str, str] = {}
         self._heard: Checks = {}
         self._spent: list[str] = []
-        self._refused_tokens: set[str] = set()
+        self._rejected_tokens: set[str] = set()
         self._listeners: dict[str, Listener] = {}
         self._on_change: Callable[[], None] = _nothing
         self._attributes: Mapping[str, str] = {}
         self._has_looked = threading.Event()
-        self._answered = self._described = -GONE_AFTER
+        self._responded_at = self._described = -GONE_AFTER
         self._condition = threading.Condition()
-        self._is_called = self._is_closed = self._is_failing = False
+        self._is_woken = self._is_closed = self._is_failing = False
         self._thread = threading.Thread(target=self._run, name=f"consul {cluster}", daemon=True)
         self._thread.start()
 
@@ -77,7 +77,7 @@ class Upkeep:
 
     def attributes(self) -> Mapping[str, str]:
         """The node's Consul attributes; empty while Consul is unreachable."""
-        self._has_looked.wait(FIRST_LOOK)
+        self._has_looked.wait(FIRST_SYNC_TIMEOUT)
         return self._attributes
 
     def when_changed(self, callback: Callable[[], None]) -> None:
@@ -95,7 +95,7 @@ class Upkeep:
     def token(self, service_id: str) -> str:
         """A service's token, possibly from an earlier node agent; "" if it has none."""
         row = self._rows.get(service_id)
-        return row.token if row is not None and not row.is_leaving and row.token not in self._refused_tokens else ""
+        return row.token if row is not None and not row.is_leaving and row.token not in self._rejected_tokens else ""
 
     def spend(self, token: str) -> None:
         """Revoke an unused token."""
@@ -129,7 +129,7 @@ class Upkeep:
                     or self._is_failing
                     or not any(one.is_leaving and one.alloc_id == alloc_id for one in self._rows.values())
                 ),
-                PATIENCE,
+                DEREGISTER_TIMEOUT,
             )
 
     def drop_unknown(self, allocs: Collection[str]) -> None:
@@ -142,7 +142,7 @@ class Upkeep:
         with self._condition:
             self._is_closed = True
             self._condition.notify_all()
-        self._thread.join(LAST_LOOK)
+        self._thread.join(SHUTDOWN_TIMEOUT)
 
     def _leaving(self, is_over: Callable[[Registration], bool]) -> dict[str, Registration]:
         return {
@@ -154,10 +154,10 @@ class Upkeep:
         if rows:
             self._rows = {**self._rows, **rows}
             self._store.put_later(*(Write(self._kind, key, row) for key, row in rows.items()))
-            self._is_called = True
+            self._is_woken = True
             self._condition.notify_all()
 
-    def _forget(self, row: Registration) -> None:
+    def _delete_row(self, row: Registration) -> None:
         """Delete a deregistered row, unless the service was registered again meanwhile."""
         with self._condition:
             if self._rows.get(row.id) is row:
@@ -170,9 +170,9 @@ class Upkeep:
     def _run(self) -> None:
         was_there = True
         while not self._is_closed or self._spent or any(row.is_leaving for row in self._rows.values()):
-            is_last, self._is_called = self._is_closed, False
+            is_last, self._is_woken = self._is_closed, False
             try:
-                self._look()
+                self._sync_once()
                 was_there, self._is_failing = True, False
             except OrchError as problem:
                 self._missed(problem, is_first=was_there)
@@ -186,7 +186,7 @@ class Upkeep:
                 return
             with self._condition:
                 period = PERIOD if self._rows else QUIET_PERIOD
-                self._condition.wait_for(lambda: self._is_called or self._is_closed, period)
+                self._condition.wait_for(lambda: self._is_woken or self._is_closed, period)
 
     def _missed(self, problem: OrchError, *, is_first: bool) -> None:
         with self._condition:
@@ -195,10 +195,10 @@ class Upkeep:
         if is_first:  # most hosts run no Consul, so that alone is not a warning
             expected = self._attributes or self._rows or isinstance(problem, UserError)
             log.log(logging.WARNING if expected else logging.INFO, "%s; retrying", problem)
-        if self._attributes and time.monotonic() - self._answered > GONE_AFTER:
+        if self._attributes and time.monotonic() - self._responded_at > GONE_AFTER:
             self._set_attributes({})
 
-    def _look(self) -> None:
+    def _sync_once(self) -> None:
         """One sync. Raises: SystemFailure while Consul is unreachable."""
         if time.monotonic() - self._described >= SELF_PERIOD or not self._attributes:
             self._describe()
@@ -215,8 +215,8 @@ class Upkeep:
         while self._spent:
             with suppress(UserError):  # the token has already expired
                 self.consul.logout(self._spent[0])
-            self._refused_tokens.discard(self._spent.pop(0))
-        self._answered = time.monotonic()
+            self._rejected_tokens.discard(self._spent.pop(0))
+        self._responded_at = time.monotonic()
 
     def _describe(self) -> None:
         answer = self.consul.read("agent/self").value
@@ -244,11 +244,11 @@ class Upkeep:
             for old in present - wanted:
                 if old.startswith(CHECK_PREFIX):  # others may have checks of their own there
                     self.consul.write(f"agent/check/deregister/{old}", token=row.token)
-            self._refusals.pop(row.id, None)
+            self._rejections.pop(row.id, None)
         except UserError as problem:
             if row.token and isinstance(problem, Forbidden):
-                self._refused_tokens.add(row.token)
-            self._refused(row, str(problem))
+                self._rejected_tokens.add(row.token)
+            self._report_rejection(row, str(problem))
 
     def _as_it_stood(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
         """The service with its checks' last known states, so that it stays healthy after Consul lost its state."""
@@ -264,14 +264,14 @@ class Upkeep:
                 if not row.token:
                     raise
                 self.consul.write(f"agent/service/deregister/{row.id}")  # its token expired; use the node's
-        self._forget(row)
+        self._delete_row(row)
         if row.token:
             self._spent.append(row.token)
 
-    def _refused(self, row: Registration, reason: str) -> None:
+    def _report_rejection(self, row: Registration, reason: str) -> None:
         """Report each reason once."""
-        if self._refusals.get(row.id) != reason:
-            self._refusals[row.id] = reason
+        if self._rejections.get(row.id) != reason:
+            self._rejections[row.id] = reason
             log.warning("service %s: %s", row.id, reason)
             listener = self._listeners.get(row.alloc_id)
             if listener is not None:

@@ -50,7 +50,7 @@ class StorageWatch:
         driver = self._shared.drivers.get(self._task.driver)
         self._shared.storage.begin(self._alloc_id, self._task, has_own_root=driver is not None and driver.has_own_root)
         self._wait_for_health()
-        self._shared.workers.submit(self._look)
+        self._shared.workers.submit(self._probe)
 
     def stop(self) -> None:
         """The task has exited."""
@@ -62,7 +62,7 @@ class StorageWatch:
         config = self._task.csi_plugin_config
         self._deadline = time.monotonic_ns() + (config.health_timeout if config else 0)
 
-    def _look(self) -> None:
+    def _probe(self) -> None:
         if self._is_over:
             return
         problem = self._shared.storage.look(self._alloc_id, self._task.name)
@@ -78,10 +78,10 @@ class StorageWatch:
         elif self._was_healthy:
             self._note(events.plugin_unhealthy(problem))
         self._was_healthy = not problem
-        self._shared.timers.set(self._timer, time.time_ns() + (SOON if problem else PERIOD), self._look_again)
+        self._shared.timers.set(self._timer, time.time_ns() + (SOON if problem else PERIOD), self._probe_again)
 
-    def _look_again(self) -> None:
-        self._shared.workers.submit(self._look)
+    def _probe_again(self) -> None:
+        self._shared.workers.submit(self._probe)
 
     def _give_up(self, problem: str) -> None:
         config = self._task.csi_plugin_config

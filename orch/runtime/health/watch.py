@@ -27,7 +27,7 @@ class HealthWatch:
     ) -> None:
         self._shared = shared
         self._observe = observe
-        self._on_verdict = on_verdict
+        self._on_result = on_verdict
         self._lock = threading.Lock()
         self._tracker: HealthTracker | None = None
         self._deployment = ""
@@ -78,7 +78,7 @@ class HealthWatch:
                 self._status = replace(self._status or AllocDeploymentStatus(), healthy=verdict.healthy, timestamp=now)
         self._shared.timers.set(self._timer, deadline, self.check)
         if verdict is not None:
-            self._on_verdict(verdict)
+            self._on_result(verdict)
 
     def end(self) -> None:
         """The allocation is stopping: there will be no result."""

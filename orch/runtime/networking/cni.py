@@ -35,7 +35,7 @@ class CniNetworks:
     """The host's CNI networks. `folder` records which allocations are attached to them."""
 
     def __init__(self, folder: Path, *, config_dir: str = CONFIG_DIR, plugin_dirs: str = PLUGIN_DIRS) -> None:
-        self._folder = folder
+        self._directory = folder
         self._config_dir = Path(config_dir)
         self._plugin_dirs = tuple(part for part in plugin_dirs.split(":") if part)
 
@@ -56,7 +56,7 @@ class CniNetworks:
         self, alloc_id: str, name: str, namespace: str, ports: PortMap, arguments: Mapping[str, str]
     ) -> NetworkStatus:
         """Attach a namespace to a network. Idempotent. Raises: DriverError, and leaves nothing behind."""
-        record = self._folder / f"{alloc_id}.json"
+        record = self._directory / f"{alloc_id}.json"
         if record.exists() and (known := json.loads(record.read_text())).get("result"):
             return _status(known["result"])
         network = self._described().get(name)
@@ -69,7 +69,7 @@ class CniNetworks:
             if ";" in key + value or "=" in key:
                 raise DriverError(f'the CNI argument "{key}" must not contain ";", or "=" in its name')
         task = {"network": network, "namespace": namespace, "ports": _mappings(ports), "arguments": dict(arguments)}
-        self._folder.mkdir(parents=True, exist_ok=True)
+        self._directory.mkdir(parents=True, exist_ok=True)
         record.write_text(json.dumps(task))
         result: dict[str, Any] | None = None
         try:
@@ -84,11 +84,11 @@ class CniNetworks:
 
     def used(self) -> tuple[str, ...]:
         """Allocations whose network is not torn down yet."""
-        return tuple(path.stem for path in self._folder.glob("*.json"))
+        return tuple(path.stem for path in self._directory.glob("*.json"))
 
     def remove(self, alloc_id: str) -> None:
         """Tear down an allocation's network. Idempotent; call again after a DriverError."""
-        record = self._folder / f"{alloc_id}.json"
+        record = self._directory / f"{alloc_id}.json"
         if not record.exists():
             return
         task = json.loads(record.read_text())
@@ -140,10 +140,10 @@ class CniNetworks:
             "CNI_PATH": ":".join(self._plugin_dirs),
             "CNI_ARGS": ";".join(f"{key}={value}" for key, value in arguments.items()),
         }
-        return _answer(f"CNI plugin {kind}", command, [str(program)], settings, environment)
+        return _response(f"CNI plugin {kind}", command, [str(program)], settings, environment)
 
 
-def _answer(
+def _response(
     who: str, command: str, program: Sequence[str], settings: Mapping[str, Any], environment: Mapping[str, str]
 ) -> dict[str, Any] | None:
     try:

@@ -24,7 +24,7 @@ from orch.runtime.templates.render import TemplateFailed, TemplateFile, Version
 log: Final = logging.getLogger("orch.runtime")
 RETRY_DELAY: Final = 0.25
 MAX_RETRY_DELAY: Final = 2.0
-SILENT_FOR: Final = 1.0
+MISSING_EVENT_DELAY: Final = 1.0
 """Seconds to wait for missing data before an event names it."""
 SAVED: Final = "private/templates"
 """The version of each file of which the task was notified, for the next node agent."""
@@ -129,7 +129,7 @@ class TaskTemplates:
             if not files:
                 return
             waited, message = time.monotonic() - began, _missing(files)
-            if message != reported and waited > SILENT_FOR:
+            if message != reported and waited > MISSING_EVENT_DELAY:
                 self._note(events.template_message(reported := message))
             cancelled.wait(min(RETRY_DELAY + waited / 20, MAX_RETRY_DELAY))
 

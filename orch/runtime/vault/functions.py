@@ -38,7 +38,7 @@ def vault_functions(secrets: Callable[[], VaultSecrets], into: Rendering) -> Fun
             into.missing.append(f"{name} ({error})")
             return None
         if not name.startswith("vault.list"):
-            into.hide([*_texts(answer.plain), *filter(None, (answer.token, answer.wrap_info.get("token")))])
+            into.hide([*_strings(answer.plain), *filter(None, (answer.token, answer.wrap_info.get("token")))])
         return answer
 
     def secret(*words: str) -> Struct | None:
@@ -129,10 +129,10 @@ def _pem(text: Any) -> str:
     return "".join(f"{found[0]}\n" for found in _PEM.finditer(text or ""))
 
 
-def _texts(value: Any) -> Iterator[str]:
+def _strings(value: Any) -> Iterator[str]:
     """All strings and numbers in a response."""
     if isinstance(value, dict | list | tuple):
         for one in value.values() if isinstance(value, dict) else value:
-            yield from _texts(one)
+            yield from _strings(one)
     elif value is not None and not isinstance(value, bool):
         yield str(value)

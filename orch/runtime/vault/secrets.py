@@ -59,7 +59,7 @@ class VaultSecrets:
                 raise NotFound("no secret exists at this path")
             return answer
 
-        return self._answer(f"read {path}", ask)
+        return self._response(f"read {path}", ask)
 
     def list(self, path: str) -> VaultAnswer:
         """The names below a path, as `keys`. Raises: OrchError until a read has succeeded."""
@@ -70,7 +70,7 @@ class VaultSecrets:
             except NotFound:
                 return VaultAnswer()
 
-        return self._answer(f"list {path}", ask)
+        return self._response(f"list {path}", ask)
 
     def write(self, path: str, data: Mapping[str, str]) -> VaultAnswer:
         """The response to writing this data. Raises: OrchError until a write has succeeded."""
@@ -79,9 +79,9 @@ class VaultSecrets:
             place, is_versioned = self._real_path(path, "data")
             return self._session.ask("PUT", place, {"data": data} if is_versioned else data)
 
-        return self._answer(f"write {path} {sorted(data.items())}", ask, is_write=True)
+        return self._response(f"write {path} {sorted(data.items())}", ask, is_write=True)
 
-    def _answer(self, key: str, ask: Callable[[], VaultAnswer], *, is_write: bool = False) -> VaultAnswer:
+    def _response(self, key: str, ask: Callable[[], VaultAnswer], *, is_write: bool = False) -> VaultAnswer:
         now = time.time_ns()
         known, failure = self._session.login.found.get(key), self._failures.get(key)
         if known is not None and now < (failure.due if failure else known.due):

@@ -204,7 +204,7 @@ class VaultSessions:
 
     def __init__(self, alloc_id: str, folders: AllocDir, shared: Shared) -> None:
         self._alloc_id = alloc_id
-        self._folders = folders
+        self._directories = folders
         self._shared = shared
         self._sessions: dict[str, VaultSession] = {}
 
@@ -242,7 +242,7 @@ class VaultSessions:
         return session
 
     def _files(self, task: Task) -> Confined:
-        return Confined(self._folders.task(task.name), follow=False)
+        return Confined(self._directories.task(task.name), follow=False)
 
     def leave(self, task: Task) -> None:
         """Revoke the token of a dead task, even one that exited while no agent was running. Idempotent."""

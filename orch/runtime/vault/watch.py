@@ -42,7 +42,7 @@ class VaultWatch:
         self._note = note
         self._restart = restart
         self._delay = FIRST_DELAY
-        self._told = ""
+        self._reported = ""
 
     def start(self, *, at_once: bool = False) -> None:
         """Renew the token at half of its TTL, or after a denied request.
@@ -59,11 +59,11 @@ class VaultWatch:
 
     def _plan(self, when: int | None) -> None:
         def look() -> None:
-            self._shared.workers.submit(self._look)
+            self._shared.workers.submit(self._poll)
 
         self._shared.timers.set(self._name, when, look)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         known = self._session.login
         try:
             driver, handle = self._running()
@@ -74,7 +74,7 @@ class VaultWatch:
         except (OSError, OrchError) as error:
             self._try_again(str(error))
             return
-        self._delay, self._told = FIRST_DELAY, ""
+        self._delay, self._reported = FIRST_DELAY, ""
         config = self._session.config
         may_end = known.token and not known.is_renewable  # a token that may expire is replaced silently
         if is_new and not may_end:
@@ -86,8 +86,8 @@ class VaultWatch:
         self._plan(self._session.next_look)
 
     def _try_again(self, problem: str) -> None:
-        if problem != self._told:
-            self._told = problem
+        if problem != self._reported:
+            self._reported = problem
             self._note(events.hook_message(f"Failed to renew the Vault token; retrying: {problem}"))
         self._plan(time.time_ns() + int(self._delay * random.uniform(0.5, 1.0)))  # not all tasks at the same time
         self._delay = min(2 * self._delay, MAX_DELAY)

@@ -26,10 +26,10 @@ from orch.scheduling.feasibility.volumes import NO_HOST_VOLUME, VOLUME_AWAY
 from orch.scheduling.ranking.select import MAX_ALLOCS, Placer
 from orch.scheduling.view import HOLDS_MORE
 
-NO_ROOM_FOR: Final = "not enough "
+EXHAUSTED_PREFIX: Final = "not enough "
 DIMENSIONS: Final = ("cpu", "memory", "disk")
 ROOM: Final = tuple(
-    NO_ROOM_FOR + " and ".join(name for bit, name in enumerate(DIMENSIONS) if bits >> bit & 1) for bits in range(8)
+    EXHAUSTED_PREFIX + " and ".join(name for bit, name in enumerate(DIMENSIONS) if bits >> bit & 1) for bits in range(8)
 )
 """The exhausted dimensions as a filter reason, indexed by a bit mask of the dimensions."""
 
@@ -54,7 +54,7 @@ class Sight:
 
 def is_room(obstacle: str) -> bool:
     """Whether the filter reason is a lack of CPU, memory or disk."""
-    return obstacle.startswith(NO_ROOM_FOR)
+    return obstacle.startswith(EXHAUSTED_PREFIX)
 
 
 def look(placer: Placer, alloc_name: str) -> Sight:
@@ -94,8 +94,8 @@ def look(placer: Placer, alloc_name: str) -> Sight:
         if asked is not None and not memo.values[lack]:
             known = asked[place], state
             if known not in passing:
-                passing[known] = _passing_obstacle(placer, asked[place], alloc_name, is_ready=not state)
-            more = passing[known] or ("" if lacks_room or full else _beyond_room(placer, asked[place]))
+                passing[known] = _transient_reasons(placer, asked[place], alloc_name, is_ready=not state)
+            more = passing[known] or ("" if lacks_room or full else _exhausted_grants(placer, asked[place]))
         key = (state, lack, lacks_room, full, more)
         code = codes_of.get(key)
         if code is None:
@@ -133,7 +133,7 @@ def _asked(placer: Placer, rows: Ints) -> list[int] | None:
     return asked
 
 
-def _passing_obstacle(placer: Placer, row: int, alloc_name: str, *, is_ready: bool) -> str:
+def _transient_reasons(placer: Placer, row: int, alloc_name: str, *, is_ready: bool) -> str:
     """A row's volume and distinct_* reasons. Unavailable volumes are left out for a node that is not ready."""
     problem = placer.filter_reason(row, alloc_name)
     if problem != NO_HOST_VOLUME:
@@ -142,7 +142,7 @@ def _passing_obstacle(placer: Placer, row: int, alloc_name: str, *, is_ready: bo
     return problem if is_ready or not problem.startswith(VOLUME_AWAY) else ""
 
 
-def _beyond_room(placer: Placer, row: int) -> str:
+def _exhausted_grants(placer: Placer, row: int) -> str:
     """The ports, devices or cores that are exhausted on a row."""
     answer = placer.ask_node(row)
     if isinstance(answer, Exhausted) and answer.dimension == DEVICES_HELD:

@@ -87,7 +87,7 @@ class Remedy(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class FreeCapacity:
     """What rows have free: CPU, memory and disk, and how many allocations each may still take.
 
     `quotas`: for each distinct_property the value of every row, and how often each value may still be used.
@@ -116,7 +116,7 @@ def remedies(placer: Placer, alone: Overlay, sight: Sight, missing: int) -> tupl
     need = np.array([usage.cpu, usage.memory, usage.disk])
     open_codes = [code for code, texts in enumerate(sight.texts) if all(map(is_room, texts))]
     rows = sight.rows[np.isin(sight.codes, open_codes)]
-    room, wanted = _room(placer, alone, rows), len(rows) if placer.is_system else placer.ask.group.count
+    room, wanted = _free_capacity(placer, alone, rows), len(rows) if placer.is_system else placer.ask.group.count
     found = []
     job = placer.ask.job
     if job.orch is not None and job.orch.gang and room.places_for(need) >= wanted:
@@ -137,7 +137,7 @@ def remedies(placer: Placer, alone: Overlay, sight: Sight, missing: int) -> tupl
         if len(texts) > fewest or (found and fewest > 1):
             continue
         rows = sight.rows_of(code)
-        room = _room(placer, placer.overlay, rows, without=texts)
+        room = _free_capacity(placer, placer.overlay, rows, without=texts)
         parts, places = [change_for(text) for text in texts if not is_room(text)], room.places_for(need)
         if any(map(is_room, texts)):
             places = missing
@@ -173,12 +173,12 @@ def _worth_of_preemption(placer: Placer, rows: Ints, need: Ints) -> int:
     view, job = placer.overlay.view, placer.ask.job
     if settings_for(job, view.config, view.pools.get(job.node_pool)).preempts:
         return 0
-    room = _room(placer, placer.overlay, rows)
+    room = _free_capacity(placer, placer.overlay, rows)
     lower = view.used_below(job.priority - MIN_PRIORITY_GAP + 1)[:, rows]
     return replace(room, free=room.free + lower).places_for(need) - room.places_for(need)
 
 
-def _room(placer: Placer, overlay: Overlay, rows: Ints, *, without: tuple[str, ...] = ()) -> Room:
+def _free_capacity(placer: Placer, overlay: Overlay, rows: Ints, *, without: tuple[str, ...] = ()) -> FreeCapacity:
     """The free capacity of these rows, once the filter reasons in `without` no longer apply."""
     view, ask = overlay.view, placer.ask
     slots = view.max_allocs[rows] - overlay.counts_in(rows)
@@ -190,14 +190,14 @@ def _room(placer: Placer, overlay: Overlay, rows: Ints, *, without: tuple[str, .
     _, properties = distinct_rules(overlay, ask, is_system=placer.is_system)
     if any(text.startswith(OF_PROPERTIES) for text in without):
         properties = ()
-    return Room(
+    return FreeCapacity(
         free=view.capacity[:, rows] - overlay.used_in(rows),
         slots=np.minimum(slots, 1) if is_alone else slots,
         quotas=tuple((rule.uses.codes[rows], rule.left()) for rule in properties),
     )
 
 
-def _smaller(room: Room, need: Ints, count: int) -> str:
+def _smaller(room: FreeCapacity, need: Ints, count: int) -> str:
     """The largest size at which `count` allocations fit, cutting as few dimensions as possible; empty if none."""
     asked = np.flatnonzero(need).tolist()
     for number in range(1, len(asked) + 1):
@@ -218,7 +218,7 @@ def _cut(need: Ints, dimensions: tuple[int, ...], step: int, steps: int) -> Ints
     return size
 
 
-def _largest_step(room: Room, need: Ints, dimensions: tuple[int, ...], steps: int, count: int) -> int:
+def _largest_step(room: FreeCapacity, need: Ints, dimensions: tuple[int, ...], steps: int, count: int) -> int:
     """The largest step below the full size at which `count` allocations fit; 0 if none."""
     low, high = 0, steps
     while high - low > 1:

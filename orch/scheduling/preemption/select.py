@@ -72,9 +72,9 @@ class Evictions:
         self._possible: Bools = np.zeros(size, np.bool_)
         self._used: Ints = np.zeros((2, size), np.int64)
         self._cost: Floats = np.zeros(size)
-        placer.overlay.followers.append(self._forget)
+        placer.overlay.followers.append(self._invalidate)
 
-    def _forget(self, alloc: Allocation, rows: Sequence[int], sign: int) -> None:
+    def _invalidate(self, alloc: Allocation, rows: Sequence[int], sign: int) -> None:
         self._known[list(rows)] = False
 
     def select(self, *, alloc_name: str = "", penalty: Bools | None = None, only: Bools | None = None) -> Choice | None:
@@ -83,7 +83,7 @@ class Evictions:
         mask = placer.feasible(alloc_name) & self._could_fit()
         if only is not None:
             mask = mask & only
-        self._look(np.flatnonzero(mask & ~self._known))
+        self._evaluate(np.flatnonzero(mask & ~self._known))
         while True:
             possible = mask & self._possible
             if not possible.any():
@@ -103,7 +103,7 @@ class Evictions:
             victims=victims,
         )  # fmt: skip
 
-    def _look(self, rows: Ints) -> None:
+    def _evaluate(self, rows: Ints) -> None:
         """Find out what these rows would cost. One of those that hold the same answers for all."""
         alike: dict[Hashable, list[int]] = {}
         for row in rows.tolist():

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from orch.api.endpoints.ui import FILES, FOLDER, SHELL
+from orch.api.endpoints.ui import DIRECTORY, FILES, SHELL
 from tests.api.server.test_http import send
 
 SHELL_TEXT: Final = FILES[SHELL].data
@@ -49,7 +49,7 @@ def test_only_the_terminal_page_allows_inline_styles(address: str) -> None:
 
 
 def test_every_shipped_library_has_its_licence_and_pinned_version() -> None:
-    script = runpy.run_path(str(FOLDER.parents[2] / "scripts/vendor_ui.py"))
+    script = runpy.run_path(str(DIRECTORY.parents[2] / "scripts/vendor_ui.py"))
     assert {name for name in FILES if name not in OWN} == {f"vendor/{n}" for n in (*script["FILES"], "LICENSES.txt")}
     for package, version in script["VERSIONS"].items():
         is_shipped = any(source.startswith(f"{package}/") for source in script["FILES"].values())
@@ -96,5 +96,5 @@ def test_every_file_that_a_file_names_exists() -> None:
         for named in re.findall(r'"/ui/files/([^"]+)"', text):
             assert named in FILES, f"{name} names {named}"
         for module in re.findall(r'^import .* from "(.+)";$', text, re.MULTILINE):
-            path = (FOLDER / name).parent / module
+            path = (DIRECTORY / name).parent / module
             assert path.resolve().is_file(), f"{name} imports {module}"

@@ -41,7 +41,7 @@ def test_logs_are_followed_as_they_grow_and_commands_talk_back(tmp_path: Path) -
             assert lines[:2] == [b"begun\n", b"line 1\n"]
             assert lines[-1] == b"line 11\n"
             await _talk(session, alloc_id)
-            flows = cluster.nodes["n1"]._desk._flows._flows  # nothing else shows what is left open
+            flows = cluster.nodes["n1"]._endpoint._flows._flows  # nothing else shows what is left open
             await until(lambda: not flows)
 
     asyncio.run(run())

@@ -41,33 +41,33 @@ def _extension(path: str) -> str:
 # --- URLs -------------------------------------------------------------------------------------------------------------
 
 
-def _refuse(text: str, problem: str) -> TemplateError:
+def _reject(text: str, problem: str) -> TemplateError:
     return TemplateError(f"unable to parse url: parse {quote(text)}: {problem}")
 
 
 def _plain(text: str, whole: str) -> str:
     """Percent-decode a part. Raises: TemplateError."""
     if wrong := re.search(r"%(?![0-9a-fA-F]{2}).{0,2}", text, re.DOTALL):
-        raise _refuse(whole, f"invalid URL escape {quote(wrong[0])}")
+        raise _reject(whole, f"invalid URL escape {quote(wrong[0])}")
     return unescape(text, errors="surrogateescape")
 
 
 def parse_address(text: str) -> dict[str, Any]:
     """The parts of a URL by name. Raises: TemplateError."""
     if re.search(r"[\x00-\x1f\x7f]", text):
-        raise _refuse(text, "net/url: invalid control character in URL")
+        raise _reject(text, "net/url: invalid control character in URL")
     rest, _, fragment = text.partition("#")
     found = dict.fromkeys((*_KEYS, "hostname"), "")
     found["fragment"] = _plain(fragment, text)
     if split := _SCHEME.fullmatch(rest):
         found["scheme"], rest = split[1].lower(), split[2]
     elif rest.startswith(":"):
-        raise _refuse(text, "missing protocol scheme")
+        raise _reject(text, "missing protocol scheme")
     rest, _, found["query"] = rest.partition("?")
     if found["scheme"] and not rest.startswith("/"):
         return {**found, "opaque": rest}
     if not found["scheme"] and ":" in rest.partition("/")[0]:
-        raise _refuse(text, "first path segment in URL cannot contain colon")
+        raise _reject(text, "first path segment in URL cannot contain colon")
     if rest.startswith("//") and (found["scheme"] or not rest.startswith("///")):
         authority, slash, path = rest[2:].partition("/")
         found |= _authority(authority, text)
@@ -80,9 +80,9 @@ def _authority(text: str, whole: str) -> dict[str, str]:
     user, at, host = text.rpartition("@")
     name, colon, port = host.rpartition(":") if not host.endswith("]") else (host, "", "")
     if colon and not re.fullmatch(r"[0-9]*", port):
-        raise _refuse(whole, f"invalid port {quote(':' + port)} after host")
+        raise _reject(whole, f"invalid port {quote(':' + port)} after host")
     if wrong := re.search(r'[ "<>^`{|}\\]', host):
-        raise _refuse(whole, f"invalid character {quote(wrong[0])} in host name")
+        raise _reject(whole, f"invalid character {quote(wrong[0])} in host name")
     hostname = (name if colon else host).removeprefix("[").removesuffix("]")
     return {"userinfo": _user(user, whole) if at else "", "host": host, "hostname": hostname}
 

@@ -49,13 +49,13 @@ def _jsondecode(text: str) -> Value:
     if not text.strip():
         raise FunctionError("EOF")
     try:
-        data = json.loads(text, parse_int=_Number, parse_float=_Number, parse_constant=_refuse)
+        data = json.loads(text, parse_int=_Number, parse_float=_Number, parse_constant=_reject)
     except ValueError:
         raise FunctionError(explain(text, by_token=True) or "extraneous data after JSON object") from None
     return _from_data(data)
 
 
-def _refuse(word: str) -> None:
+def _reject(word: str) -> None:
     raise FunctionError(f"invalid JSON: {word} is not a JSON value")
 
 
