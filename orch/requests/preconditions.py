@@ -13,6 +13,9 @@ from typing import Any, Final, NamedTuple
 from orch.model import command as commands
 from orch.model.codec import from_json, parts_of
 from orch.model.command import Command
+from orch.model.command_access import ACLRolesDelete, ACLRolesUpsert
+from orch.model.command_csi import CSIVolumeClaim, CSIVolumeClaimBatch, CSIVolumeDeregister, CSIVolumeRegister
+from orch.model.command_restore import StateRestore
 from orch.model.errors import PreconditionFailed
 from orch.model.record import Record
 from orch.state.snapshot import Snapshot
@@ -93,7 +96,7 @@ def guarded_object(arguments: Mapping[str, Any]) -> tuple[str, str] | None:
 
 def may_change(command: Command, guarded: tuple[str, str]) -> bool:
     """Whether a command writes an object of this kind and ID, in any namespace."""
-    return any(isinstance(part, commands.StateRestore) or guarded in _written(part) for part in parts_of(command))
+    return any(isinstance(part, StateRestore) or guarded in _written(part) for part in parts_of(command))
 
 
 def _written(command: Command) -> Iterator[tuple[str, str]]:
@@ -166,13 +169,13 @@ def _volumes(command: Command) -> Iterator[tuple[str, str]]:
             yield HOST_VOLUME, volume.id
         case commands.HostVolumeDelete(volume_id=volume_id):
             yield HOST_VOLUME, volume_id
-        case commands.CSIVolumeRegister(volumes=volumes):
+        case CSIVolumeRegister(volumes=volumes):
             yield from ((CSI_VOLUME, one.id) for one in volumes)
-        case commands.CSIVolumeDeregister(volume_ids=volume_ids):
+        case CSIVolumeDeregister(volume_ids=volume_ids):
             yield from ((CSI_VOLUME, key) for key in volume_ids)
-        case commands.CSIVolumeClaim(volume_id=volume_id):
+        case CSIVolumeClaim(volume_id=volume_id):
             yield CSI_VOLUME, volume_id
-        case commands.CSIVolumeClaimBatch(claims=claims):
+        case CSIVolumeClaimBatch(claims=claims):
             yield from ((CSI_VOLUME, one.volume_id) for one in claims)
 
 
@@ -182,9 +185,9 @@ def _acl_objects(command: Command) -> Iterator[tuple[str, str]]:
             yield from ((POLICY, one.name) for one in policies)
         case commands.ACLPolicyDelete(names=names):
             yield from ((POLICY, name) for name in names)
-        case commands.ACLRolesUpsert(acl_roles=roles):
+        case ACLRolesUpsert(acl_roles=roles):
             yield from ((ROLE, one.id) for one in roles)
-        case commands.ACLRolesDelete(acl_role_ids=role_ids):
+        case ACLRolesDelete(acl_role_ids=role_ids):
             yield from ((ROLE, key) for key in role_ids)
         case commands.ACLTokenUpsert(tokens=tokens):
             yield from ((TOKEN, one.accessor_id) for one in tokens)
