@@ -192,7 +192,7 @@ from orch.api.server.http import serve
 async def main():
     server = open_server(ServerSettings(id=1, voters=(1,), data_dir=sys.argv[1]), LocalPeers())
     server.keep([asyncio.create_task(serve(server, "127.0.0.1", 0))])
-    while not server.tunnels.doors:
+    while not server.tunnels.is_open:
         await asyncio.sleep(0.01)
     await asyncio.sleep(0)
     assert (await server.regions.request("global", "GET", "/v1/regions", timeout=60)).json() == ["global"]
