@@ -15,7 +15,7 @@ import psutil
 
 from orch.actors import supervisor
 from orch.actors.rpc.transport import PULSE, RayPeers
-from orch.agent.own_ray import set_ray_environment, start_ray
+from orch.agent.own_ray import private_ray, set_ray_environment
 from orch.model.errors import NotFound, OrchError, Timeout
 
 ACTORS = ("server-1", "broker-1", "scheduler-1-1", "node-a")
@@ -81,15 +81,10 @@ async def observe() -> dict[str, Any]:
 
 def main(directory: Path) -> None:
     set_ray_environment()
-    import ray
-
-    start_ray(directory)
-    try:
+    with private_ray(directory):
         for actor in ACTORS:
             supervisor.ensure_actor(actor, supervisor.hosts()[0], "tests.actors.rpc.on_ray:Echo", b"")
         print(json.dumps(asyncio.run(observe())))
-    finally:
-        ray.shutdown()
 
 
 if __name__ == "__main__":
