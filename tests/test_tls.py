@@ -66,7 +66,7 @@ def test_a_server_without_its_files_says_so_and_listens_once_they_are_there(
             server.keep([asyncio.create_task(listen(server, settings))])
             await until(lambda: "cannot serve TLS: tls.key_file" in server.trouble)
             away.rename(key)
-            await until(lambda: server.tunnels.doors)
+            await until(lambda: server.tunnels.is_open)
             client = Client(f"https://127.0.0.1:{port}", tls=client_tls(tmp_path))
             assert (await asyncio.to_thread(client.get, "/v1/status/leader")).data
             assert not server.trouble

@@ -60,7 +60,7 @@ class World:
             cluster.start_scheduler("scheduler-1")
         for number in range(nodes):
             cluster.start_node(f"n{number + 1}", region=self._regions[name])
-        await until(lambda: all(one.tunnels.doors and one.state().cluster_id for one in cluster.servers.values()))
+        await until(lambda: all(one.tunnels.is_open and one.state().cluster_id for one in cluster.servers.values()))
         await until(lambda: sum(one.status == "ready" for one in cluster.server.state().nodes()) == nodes)
         return cluster
 
@@ -86,7 +86,7 @@ class World:
             del self._ports[name, server_id]
         server = self._start_server(name, server_id)
         self[name].address = f"{self[name].address.partition('//')[0]}//{self.api(name)}"
-        await until(lambda: server.tunnels.doors and server.replica.leader and server.state().cluster_id)
+        await until(lambda: server.tunnels.is_open and server.replica.leader and server.state().cluster_id)
         return server
 
     async def join(self, name: str, other: str, token: str = "") -> tuple[str, ...]:

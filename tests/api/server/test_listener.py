@@ -60,7 +60,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
         server.keep([asyncio.create_task(serve(server, "127.0.0.1", place.server))])
         node.answer_api("127.0.0.1", place.node)
         try:
-            await until(lambda: server.tunnels.doors and any(one.status == "ready" for one in server.state().nodes()))
+            await until(lambda: server.tunnels.is_open and any(one.status == "ready" for one in server.state().nodes()))
             ready.set()
             await stop.wait()
         finally:
