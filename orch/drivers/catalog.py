@@ -30,7 +30,7 @@ from orch.integrations.consul import open_agents
 from orch.integrations.csi import CsiPlugin
 from orch.interfaces import Device, Driver, Host, Servers, Vault
 from orch.model.alloc import Allocation
-from orch.platform import LINUX, WINDOWS
+from orch.platform import LINUX, WINDOWS, users
 from orch.runtime.client import Client, node_identity
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
@@ -38,7 +38,7 @@ from orch.runtime.health.services import stands_in
 from orch.runtime.vault.host import VaultHost
 from orch.storage.node_db import NodeDatabase
 
-DOCKER_SOCKET: Final = "unix:///var/run/docker.sock"
+DOCKER_SOCKET: Final = "npipe:////./pipe/docker_engine" if WINDOWS else "unix:///var/run/docker.sock"
 OFF_BY_DEFAULT: Final = ("raw_exec", "mock_driver")
 UNISOLATED: Final = () if LINUX else ("java", "python")
 """The drivers whose tasks can do here what those of raw_exec can, and which are therefore enabled only with it."""
@@ -124,6 +124,8 @@ def open_client(
     """A node on this host, with its drivers, devices and database."""
     config.data_dir.mkdir(parents=True, exist_ok=True)
     config.data_dir.chmod(0o711)  # tasks of other users must reach their directories, but list nothing
+    if WINDOWS:  # it has no modes, and tasks run as the agent's user
+        users.make_private(config.data_dir)
     supervisors = Supervisors(config.data_dir / "run")
     more_drivers, more_devices = _plugins(config, supervisors)
     known = drivers if drivers is not None else make_drivers(config, supervisors, with_disabled=True)

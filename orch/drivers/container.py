@@ -34,6 +34,7 @@ from orch.drivers.supervised import WatchedDriver, check_log_directory, log_spec
 from orch.interfaces import ExecResult, ExecSession, Sandbox, TaskConfig, TaskHandle, TaskStatus, TaskUsage
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.platform import WINDOWS
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
@@ -51,7 +52,7 @@ REAP_GRACE: Final = 300.0
 
 
 class ContainerDriver(WatchedDriver):
-    """Containers of one daemon. `address`: `unix:///run/docker.sock` or `tcp://host:port`."""
+    """Containers of one daemon. `address`: `unix:///run/docker.sock`, `npipe:////./pipe/NAME` or `tcp://host:port`."""
 
     has_own_root = True
     starts_quickly = False
@@ -100,6 +101,9 @@ class ContainerDriver(WatchedDriver):
         except (DockerException, requests.RequestException, OSError):
             text = f"Failed to connect to {self.name} daemon"
             return DriverInfo(detected=False, healthy=False, health_description=text)
+        if facts.get("os_type") == "windows":
+            text = "Windows containers are not supported: switch the daemon to Linux containers"
+            return DriverInfo(detected=True, healthy=False, health_description=text)
         with contextlib.suppress(DriverError):
             _ = self._images  # removes what an earlier agent pulled
         prefix = f"driver.{self.name}"
@@ -244,7 +248,7 @@ class ContainerDriver(WatchedDriver):
 
     def stop_task(self, handle: TaskHandle, signal: str, timeout: float) -> None:
         name = signal or self.default_signal
-        signal_number(name)
+        _check_signal(name)
         with self._asking(handle, "stop"), contextlib.suppress(NotFound):
             if self._is_running(handle):
                 self._client.kill(_container(handle), name)
@@ -301,7 +305,7 @@ class ContainerDriver(WatchedDriver):
         )
 
     def signal(self, handle: TaskHandle, signal: str) -> None:
-        signal_number(signal)
+        _check_signal(signal)
         with self._asking(handle, "signal"):
             self._client.kill(_container(handle), signal)
 
@@ -341,6 +345,12 @@ class ContainerDriver(WatchedDriver):
             raise DriverError(f"cannot {verb} container {_container(handle)[:12]}: {explain(error)}") from None
         except requests.RequestException as error:
             raise DriverError(f"the {self.name} daemon is unreachable: {error}", recoverable=True) from None
+
+
+def _check_signal(name: str) -> None:
+    """Windows does not know the signals of a Linux container, so there only the daemon checks the name."""
+    if not WINDOWS:
+        signal_number(name)
 
 
 def _start_failure(name: str, error: APIError | requests.RequestException) -> DriverError:

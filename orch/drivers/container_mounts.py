@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -39,7 +40,7 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, Any
         binds.append(_bind(mount.host_path, mount.task_path, access, propagation, mount.selinux_label or label))
     binds += [_volume(text, task, policy) for text in config.get("volumes", ())]
     blocks = [_mount(block, task, policy) for block in (*config.get("mount", ()), *config.get("mounts", ()))]
-    taken = {os.path.normpath(path) for path in (*(b.split(":")[1] for b in binds), *(b["Target"] for b in blocks))}
+    taken = {posixpath.normpath(path) for path in (*(_fields(b)[1] for b in binds), *(b["Target"] for b in blocks))}
     network = task.network
     for source, target, access in (
         (f"{task.alloc_dir}/logs", LOGS, "ro"),
@@ -57,16 +58,23 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, Any
     return {name: value for name, value in options.items() if value}
 
 
+def _fields(bind: str, limit: int = -1) -> list[str]:
+    """`source:target[:options]`, split. On Windows the source may start with a drive, as in `C:\\data:/data`."""
+    drive, rest = os.path.splitdrive(bind)
+    source, *others = rest.split(":", limit)
+    return [drive + source, *others]
+
+
 def _bind(source: str, target: str, *options: str) -> str:
     for path in (source, target):
-        if ":" in path:
+        if len(_fields(path)) > 1:
             raise DriverError(f'cannot mount "{path}": the path contains a colon')
     return ":".join(filter(None, (source, target, ",".join(filter(None, options)))))
 
 
 def _volume(text: str, task: TaskConfig, policy: ContainerPolicy) -> str:
     """`source:target[:options]`. With `volume_driver`, a source without a slash is the name of a volume."""
-    source, target, given = (*text.split(":", 2), "", "")[:3]
+    source, target, given = (*_fields(text, 2), "", "")[:3]
     if not source or not target:
         raise DriverError(f'invalid {policy.driver} volume: "{text}" (write host_path:container_path)')
     options = given.split(",")
@@ -135,7 +143,7 @@ def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, folder: Path) 
             raise DriverError(f'cannot mount "{source}" at "{target}": {error}') from None
         return str(pin)
 
-    binds = [bind.split(":") for bind in host_config["Binds"]]
+    binds = [_fields(bind) for bind in host_config["Binds"]]
     return {
         "Binds": [":".join((pinned(source, rest[0], create=True), *rest)) for source, *rest in binds],
         "Mounts": [

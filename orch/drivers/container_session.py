@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +15,7 @@ from docker import APIClient
 from docker.errors import APIError
 
 from orch.model.errors import DriverError
-from orch.platform import LINUX, processes
+from orch.platform import LINUX, processes, sockets
 
 HEAD: Final = 8
 READ_SIZE: Final = 64 * 1024
@@ -37,10 +38,12 @@ class ContainerSession:
         answer: Any = client.exec_start(self._id, tty=tty, socket=True)
         self._answer = answer
         self._socket: socket.socket = getattr(answer, "_sock", answer)
+        if sys.platform == "win32" and not isinstance(self._socket, socket.socket):  # a named pipe
+            self._socket = sockets.as_socket(answer.dup().detach().Detach())
         self._socket.settimeout(None)
 
     def write(self, data: bytes) -> None:
-        with contextlib.suppress(BrokenPipeError):
+        with contextlib.suppress(ConnectionError):
             self._socket.sendall(data)
 
     def close_input(self) -> None:

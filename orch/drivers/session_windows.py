@@ -1,5 +1,7 @@
 """Commands that run beside a task on Windows. The task's supervisor copies the pipe handles out of this process."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import contextlib
@@ -12,12 +14,12 @@ import threading
 from collections.abc import Iterator
 from typing import Any, Final, final
 
+assert sys.platform == "win32"
+
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
 from orch.runtime.run_directory import exit_result
 from orch.runtime.supervisor import wire
-
-assert sys.platform == "win32"
 
 READ_SIZE: Final = 64 * 1024
 READ_AHEAD: Final = 8

@@ -7,6 +7,7 @@ import os
 import shutil
 import stat
 import subprocess
+import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -214,7 +215,11 @@ def make_executable(file: Path, task_dir: str) -> None:
 
 def find_program(command: str, task_dir: str, path: str = "") -> str:
     """The file that a command names: in `local`, the task directory, the host, `path` or the agent's PATH."""
-    for folder in (f"{task_dir}/local", task_dir) if task_dir else ():
+    folders = (f"{task_dir}/local", task_dir) if task_dir else ()
+    if sys.platform == "win32":
+        if program := processes.find_program(command.lstrip("/"), folders or ("/",), search_path(path)):
+            return program
+    for folder in folders:
         inside = f"{folder}/{command.lstrip('/')}"
         if os.path.isfile(inside):  # noqa: PTH113  # on the path of every task start
             make_executable(Path(inside), task_dir)

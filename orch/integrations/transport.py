@@ -16,6 +16,7 @@ from urllib3 import exceptions
 from urllib3.connection import HTTPConnection
 
 from orch.model.errors import SystemFailure
+from orch.platform import sockets
 
 CONNECT_TIMEOUT: Final = 10.0
 MAX_BODY: Final = 64 * 1024 * 1024
@@ -63,14 +64,7 @@ class _UnixConnection(HTTPConnection):
         self._socket_path = socket_path
 
     def _new_conn(self) -> socket.socket:
-        connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        try:
-            connection.settimeout(CONNECT_TIMEOUT)
-            connection.connect(self._socket_path)
-        except OSError:
-            connection.close()
-            raise
-        return connection
+        return sockets.connect(self._socket_path, CONNECT_TIMEOUT)
 
 
 class _UnixPool(urllib3.HTTPConnectionPool):
@@ -116,7 +110,7 @@ class Transport:
         for path in self._tls.files:
             with suppress(OSError):
                 found = os.stat(path)  # noqa: PTH116
-                versions.append((found.st_ino, found.st_ctime_ns))
+                versions.append((found.st_ino, max(found.st_ctime_ns, found.st_mtime_ns)))
         with self._lock:
             if versions != self._file_versions:
                 self._pools, self._file_versions = {}, versions

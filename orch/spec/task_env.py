@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import ntpath
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import PureWindowsPath
 from typing import Any, Final, NamedTuple, final
 
 from orch.model.alloc import Allocation, NetworkStatus
@@ -90,10 +92,23 @@ class TaskEnvironment(NamedTuple):
         """
         path = replace(path, self.node, self.host_variables, self.secrets)
         root = self.folders.task
+        if ntpath.splitdrive(root)[0]:
+            return self._windows_path(path, inside=inside)
         if not path.startswith("/") or (inside and self._leads_out(path)):
             path = posixpath.join(root, _clean(path).lstrip("/"))
         path = _clean(path)
         return path, self._leads_out(path)
+
+    def _windows_path(self, path: str, *, inside: bool) -> tuple[str, bool]:
+        """`host_path` on a host whose paths have drives and either separator, and ignore case."""
+
+        def leads_out(path: str) -> bool:
+            found = PureWindowsPath(ntpath.normpath(path))
+            return not any(found.is_relative_to(root) for root in (self.folders.task, self.folders.alloc))
+
+        if not PureWindowsPath(path).anchor or (inside and leads_out(path)):
+            path = ntpath.join(self.folders.task, ntpath.splitdrive(ntpath.normpath(path))[1].lstrip("\\"))
+        return ntpath.normpath(path), leads_out(path)
 
     def _leads_out(self, path: str) -> bool:
         path = _clean(path)

@@ -11,7 +11,7 @@ import msgspec
 
 from orch.model.errors import DiskFull, StorageError
 from orch.model.record import Record
-from orch.platform import disk
+from orch.platform import WINDOWS, disk, users
 
 IDENTITY_FILE = "identity.json"
 LOCK_FILE = "lock"
@@ -36,6 +36,8 @@ def own_folder(path: str | Path, *, mode: int) -> Path:
     try:
         folder.mkdir(parents=True, exist_ok=True)
         folder.chmod(mode)
+        if WINDOWS:  # it has no modes, and tasks run as the agent's user
+            users.make_private(folder)
         probe.write_bytes(b"x" * 4096)
         probe.unlink()
     except OSError as error:

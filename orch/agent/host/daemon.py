@@ -9,6 +9,7 @@ import secrets
 import shlex
 import signal
 import socket
+import sys
 import time
 from contextlib import AsyncExitStack, suppress
 from typing import Final, final
@@ -33,6 +34,8 @@ REMIND_SECONDS: Final = 300.0
 
 async def run_agent(settings: AgentSettings) -> None:
     """Run until SIGINT or SIGTERM, then stop Ray and leave tasks running. Raises: UserError, StorageError."""
+    if sys.platform == "win32":
+        raise UserError("`orch agent` does not run on Windows: use `orch dev`, or `ray start` and then `orch up`")
     agent, stop = Agent(settings), asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):

@@ -170,6 +170,7 @@ async def kill_own_ray(ray_dir: Path) -> None:
 
 
 def _members(session: int, ray_dir: Path) -> list[psutil.Process]:
+    assert sys.platform != "win32"
     found, directory = [], str(ray_dir.resolve())
     for pid in psutil.pids():
         with suppress(OSError, psutil.Error):

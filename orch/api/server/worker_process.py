@@ -9,6 +9,7 @@ in another process, that hardly delays other requests.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
@@ -26,7 +27,7 @@ from orch.model.node import NodePool
 from orch.model.record import Record
 from orch.model.security import Namespace
 from orch.model.service import Identity
-from orch.platform import LINUX, processes
+from orch.platform import LINUX, WINDOWS, processes
 from orch.spec.load import parse_api
 from orch.spec.prepare import PreparedJob, prepare
 from orch.spec.settings import ServerSettings
@@ -77,7 +78,8 @@ async def work_apart(task: str, request: Record) -> bytes:
             env={**processes.clean_environment(), "PYTHONPATH": str(package)},
         )
         try:
-            answer, _ = await process.communicate(pack(request))
+            with contextlib.suppress(TimeoutError):  # Windows has no rlimits, so there the limit is on elapsed time
+                answer, _ = await asyncio.wait_for(process.communicate(pack(request)), SECONDS if WINDOWS else None)
         finally:
             if process.returncode is None:  # the client did not wait for it
                 process.kill()

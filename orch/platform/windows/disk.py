@@ -1,5 +1,7 @@
 """File locks, durable sync, preallocation, and positional reads and writes. Every function may raise OSError."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import _winapi
@@ -12,11 +14,11 @@ from ctypes import byref
 from ctypes.wintypes import DWORD
 from typing import Final
 
+assert sys.platform == "win32"
+
 from orch.platform.types import StrPath
 from orch.platform.windows import api
 from orch.platform.windows.users import private_descriptor
-
-assert sys.platform == "win32"
 
 SHARE_READ_WRITE, SHARE_ALL = 0x3, 0x7
 CREATE_NEW, CREATE_ALWAYS, OPEN_EXISTING, OPEN_ALWAYS, TRUNCATE_EXISTING = range(1, 6)

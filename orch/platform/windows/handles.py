@@ -7,7 +7,7 @@ every opened file is checked as well.
 """
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH100, PTH101, PTH115, PTH208
+# ruff: noqa: E402, PTH100, PTH101, PTH115, PTH208
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ import stat
 import sys
 from typing import Final, Self
 
+assert sys.platform == "win32"
+
 from orch.platform.types import Owner
 from orch.platform.windows import api
 from orch.platform.windows.disk import DIRECTORIES_TOO, SHARE_READ_WRITE, open_with
-
-assert sys.platform == "win32"
 
 LITERAL: Final = "\\\\?\\"
 """With this prefix a path may be long, and a name such as `nul` is no device."""

@@ -1,7 +1,7 @@
 """Process identity, process trees, signals and resource usage. psutil loads on demand: supervisors do not need it."""
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH113, PTH118, PTH120, PTH122
+# ruff: noqa: E402, PTH113, PTH118, PTH120, PTH122
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from collections.abc import Iterable, Mapping
 from ctypes import byref
 from typing import Final
 
+assert sys.platform == "win32"
+
 from orch.platform.types import ProcessUsage
 from orch.platform.windows import api
-
-assert sys.platform == "win32"
 
 KILL: Final[int] = 9
 KILLED: Final = 128 + KILL

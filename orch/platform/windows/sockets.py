@@ -5,6 +5,8 @@ cannot read. A client proves itself with the first secret. The listener responds
 program that has taken the port of a dead listener never receives a task's environment.
 """
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import _winapi
@@ -20,11 +22,11 @@ import time
 from collections.abc import Sequence
 from typing import Any, Final
 
+assert sys.platform == "win32"
+
 from orch.platform.windows import api
 from orch.platform.windows.disk import open_file
 from orch.platform.windows.processes import start_time
-
-assert sys.platform == "win32"
 
 REUSE_ADDRESS: Final = False
 """SO_REUSEADDR would let a socket bind a port on which another program listens."""

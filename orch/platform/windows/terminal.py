@@ -1,5 +1,7 @@
 """The user's console, switched to the escape sequences and the UTF-8 of a POSIX terminal, whatever its code page."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import codecs
@@ -15,9 +17,9 @@ from ctypes import byref
 from ctypes.wintypes import DWORD
 from typing import Final, TextIO
 
-from orch.platform.windows import api
-
 assert sys.platform == "win32"
+
+from orch.platform.windows import api
 
 COOKED_INPUT: Final = 0x1 | 0x2 | 0x4
 """Ctrl-C as an event, line editing and echo."""

@@ -1,5 +1,7 @@
 """Accounts and file permissions. Tasks run as the agent's user, and access control lists take the place of modes."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import _winapi
@@ -11,10 +13,10 @@ from ctypes.wintypes import DWORD, HANDLE, LPVOID, LPWSTR
 from functools import cache
 from typing import Final
 
+assert sys.platform == "win32"
+
 from orch.platform.types import Owner, StrPath, User
 from orch.platform.windows import api
-
-assert sys.platform == "win32"
 
 TOKEN_QUERY, TOKEN_USER = 0x8, 1
 PROTECTED_ACL: Final = 0x80000004

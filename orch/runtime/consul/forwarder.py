@@ -52,7 +52,7 @@ async def _serve(listener: socket.socket, connect: Connect) -> None:
             clients.discard(writer)
             writer.close()
 
-    with listener, closing(await asyncio.start_unix_server(connected, sock=listener)):
+    with listener, closing(await asyncio.start_server(connected, sock=listener)):
         try:
             await asyncio.Future()
         finally:

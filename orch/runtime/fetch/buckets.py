@@ -125,7 +125,7 @@ def _save(
 
 
 def _inside(directory: Path, name: str) -> Path:
-    if any(part in ("", ".", "..") for part in name.split("/")):
+    if any(part in ("", ".", "..") for part in name.replace(os.sep, "/").split("/")) or Path(name).anchor:
         raise FetchFailed(f"the object name {name!r} escapes the destination directory")
     return directory / name
 

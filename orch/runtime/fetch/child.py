@@ -74,10 +74,9 @@ def _result(output: IO[bytes], timeout: float, cancelled: threading.Event, progr
 
 def _messages(output: IO[bytes]) -> Iterator[Mapping[str, Any]]:
     """Each message until the process closes its output, and an empty message after each `POLL` without one."""
-    poller, rest = select.poll(), b""
-    poller.register(output, select.POLLIN)
+    rest = b""
     while True:
-        if not poller.poll(POLL * 1000):
+        if not _is_readable(output):
             yield {}
             continue
         data = os.read(output.fileno(), MAX_LINE)
@@ -89,6 +88,15 @@ def _messages(output: IO[bytes]) -> Iterator[Mapping[str, Any]]:
                 yield dict(json.loads(line))
             except (ValueError, TypeError):  # a traceback: keep the exception's type, since its text may quote the URL
                 yield {"other": line.decode(errors="replace").partition(":")[0][:100]}
+
+
+def _is_readable(pipe: IO[bytes]) -> bool:
+    """Whether the pipe has data or is closed, after waiting up to `POLL` seconds."""
+    if sys.platform == "win32":
+        return processes.wait_for_pipe(pipe.fileno(), POLL)
+    poller = select.poll()
+    poller.register(pipe, select.POLLIN)
+    return bool(poller.poll(POLL * 1000))
 
 
 @final

@@ -160,7 +160,7 @@ def _unpack_zip(archive: Path, directory: Path, max_bytes: int, max_files: int) 
         for member in pack.infolist():
             target = directory / member.filename
             mode = member.external_attr >> 16
-            if ".." in Path(member.filename).parts or member.filename.startswith("/"):
+            if ".." in Path(member.filename).parts or Path(member.filename).anchor:
                 raise zipfile.BadZipFile(f"{member.filename} escapes the archive")
             if stat.S_ISLNK(mode):
                 raise zipfile.BadZipFile(f"{member.filename} is a symlink, which only tar archives may hold")

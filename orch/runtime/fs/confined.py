@@ -28,6 +28,7 @@ MAX_DEPTH: Final = 64
 MAX_READ: Final = 64 * 1024 * 1024
 """Default limit of `read_bytes`: a task can create a file that is larger than the node's memory."""
 _NEW: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+_CANNOT_REPLACE: Final = PermissionError if WINDOWS else IsADirectoryError
 
 Entry = tuple[handles.Handle, str]
 """A directory, and a name in it."""
@@ -253,7 +254,7 @@ def _move(source: str, directory: handles.Handle, name: str) -> None:
         _remove(directory, name)
     try:
         os.replace(source, directory.at(name), dst_dir_fd=directory.fd)
-    except IsADirectoryError:
+    except _CANNOT_REPLACE:
         _remove(directory, name)
         os.replace(source, directory.at(name), dst_dir_fd=directory.fd)
     except OSError as error:
@@ -304,6 +305,9 @@ def _remove(directory: handles.Handle, name: str) -> None:
         try:
             os.rmdir(path, dir_fd=parent.fd)  # fails with EBUSY on a mount point, which is then left alone
         except NotADirectoryError:
+            if WINDOWS:  # it removes no read-only file
+                with parent.child(entry) as file:
+                    file.chmod(0o600)
             os.unlink(path, dir_fd=parent.fd)
         except OSError as error:
             if error.errno != errno.ENOTEMPTY:

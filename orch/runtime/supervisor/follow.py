@@ -315,10 +315,12 @@ class Follower:
 
 
 def connect_daemon(address: str) -> socket.socket:
-    """A connection to `unix:///path` or `tcp://host:port`."""
+    """A connection to `unix:///path`, `npipe:////./pipe/NAME` or `tcp://host:port`."""
     kind, _, place = address.partition("://")
     if sys.platform != "win32" and kind == "unix":
         return sockets.connect(place)
+    if sys.platform == "win32" and kind == "npipe":
+        return sockets.connect_pipe(place)
     host, _, port = place.rpartition(":")
     return socket.create_connection((host, int(port)))
 

@@ -1,5 +1,7 @@
 """Job Objects, and the start of a process inside them."""
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import _winapi
@@ -13,10 +15,10 @@ from ctypes import byref, sizeof
 from ctypes.wintypes import HANDLE
 from typing import Any, Final, NamedTuple
 
+assert sys.platform == "win32"
+
 from orch.platform.windows import api
 from orch.platform.windows.processes import KILLED
-
-assert sys.platform == "win32"
 
 KILL_ON_JOB_CLOSE: Final = 0x2000
 ACCOUNTING_CLASS, LIMITS_CLASS = 1, 9
@@ -125,7 +127,7 @@ def _startup_info(stdio: Sequence[int], console: int) -> Iterator[api.StartupInf
             api.UpdateProcThreadAttribute(attributes, 0, PSEUDO_CONSOLE, console, sizeof(HANDLE), None, None)
         yield api.StartupInfo(
             size=sizeof(api.StartupInfo),
-            flags=subprocess.STARTF_USESTDHANDLES,  # with null handles, the process gets those of its pseudoconsole
+            flags=subprocess.STARTF_USESTDHANDLES if stdio else 0,
             stdio=(HANDLE * 3)(*stdio),
             attributes=ctypes.addressof(attributes),
         )

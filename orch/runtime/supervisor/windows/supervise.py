@@ -3,6 +3,8 @@
 Windows cannot wait for pipes, sockets and processes together, so each output stream and each request has a thread.
 """
 
+# ruff: noqa: E402
+
 from __future__ import annotations
 
 import _winapi
@@ -20,6 +22,8 @@ from collections.abc import Callable
 from ctypes.wintypes import HANDLE
 from typing import Any, Final
 
+assert sys.platform == "win32"
+
 from orch.platform.windows import api
 from orch.platform.windows.processes import KILL, KILLED, SIGNALS, find_program, start_time
 from orch.platform.windows.sockets import listen
@@ -27,8 +31,6 @@ from orch.runtime.supervisor.records import REQUEST_TIMEOUT, own_marks, record, 
 from orch.runtime.supervisor.rotate import RotatingFile
 from orch.runtime.supervisor.windows.jobs import Job, Process, inheritable_copy, spawn
 from orch.runtime.supervisor.wire import Message, receive
-
-assert sys.platform == "win32"
 
 PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18

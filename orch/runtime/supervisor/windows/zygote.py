@@ -1,12 +1,13 @@
 """The process that starts supervisors. It is outside the agent's process tree, job and console, and so are they."""
 
 # Plain `os` calls on purpose: pathlib would cost memory in every supervisor.
-# ruff: noqa: PTH110, PTH120
+# ruff: noqa: E402, PTH110, PTH120
 
 from __future__ import annotations
 
 import contextlib
 import json
+import msvcrt
 import os
 import socket
 import subprocess
@@ -14,14 +15,14 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator
-from typing import Final
+from typing import Any, Final
+
+assert sys.platform == "win32"
 
 from orch.platform.windows.sockets import listen
 from orch.runtime.supervisor.follow import Follower
 from orch.runtime.supervisor.windows.supervise import Supervisor
 from orch.runtime.supervisor.wire import PROTOCOL, Message, receive, send
-
-assert sys.platform == "win32"
 
 REQUEST_TIMEOUT: Final = 10.0
 CHECK_INTERVAL: Final = 30.0
@@ -34,11 +35,12 @@ DETACHED: Final = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GR
 def main(folder: str) -> None:
     """Start the zygote and exit. The zygote and each supervisor run this program again, in another role."""
     with _logging_errors(folder):
-        match os.environ.get(ROLE):
-            case "zygote":
+        match os.environ.get(ROLE, "").split():
+            case ["zygote"]:
                 _serve(folder)
-            case "supervisor":
-                message, shared = json.load(sys.stdin.buffer)
+            case ["supervisor", handle]:
+                with open(msvcrt.open_osfhandle(int(handle), os.O_RDONLY), "rb") as pipe:
+                    message, shared = json.load(pipe)
                 kind = Supervisor if message["op"] == "start" else Follower
                 kind(message, socket.fromshare(bytes.fromhex(shared))).run()
             case _:
@@ -47,24 +49,18 @@ def main(folder: str) -> None:
 
 
 def _detach(folder: str) -> None:
+    silent = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
     try:
-        _start(folder, "zygote", DETACHED | subprocess.CREATE_BREAKAWAY_FROM_JOB)
+        _start(folder, "zygote", creationflags=DETACHED | subprocess.CREATE_BREAKAWAY_FROM_JOB, **silent)
     except PermissionError:
-        _start(folder, "zygote", DETACHED)
+        _start(folder, "zygote", creationflags=DETACHED, **silent)
         _log(folder, "the agent runs in a Job Object that forbids breakaway: tasks may be killed with that job\n")
 
 
-def _start(folder: str, role: str, flags: int, stdin: int = subprocess.DEVNULL) -> subprocess.Popen[bytes]:
+def _start(folder: str, role: str, **options: Any) -> subprocess.Popen[bytes]:
     """The launcher of a virtual environment would put the interpreter in a job, so start the interpreter itself."""
-    return subprocess.Popen(
-        [getattr(sys, "_base_executable", sys.executable), "-I", "-S", PROGRAM, folder],
-        env={**os.environ, ROLE: role},
-        cwd=os.environ["SYSTEMROOT"],
-        stdin=stdin,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        creationflags=flags,
-    )
+    command = [getattr(sys, "_base_executable", sys.executable), "-I", "-S", PROGRAM, folder]
+    return subprocess.Popen(command, env={**os.environ, ROLE: role}, cwd=os.environ["SYSTEMROOT"], **options)
 
 
 def _serve(folder: str) -> None:
@@ -97,11 +93,22 @@ def _answer(connection: socket.socket, folder: str) -> None:
 
 
 def _hand_over(message: Message, connection: socket.socket, folder: str) -> None:
-    """Start a supervisor with a hidden console of its own, and pass it the request and the connection."""
-    supervisor = _start(folder, "supervisor", subprocess.CREATE_NO_WINDOW, subprocess.PIPE)
-    assert supervisor.stdin is not None
-    with supervisor.stdin as pipe:
-        pipe.write(json.dumps([message, connection.share(supervisor.pid).hex()]).encode())
+    """Start a supervisor with a hidden console of its own, and pass it the request and the connection.
+
+    The standard handles stay those of the console: a command on a pseudoconsole would inherit redirected handles.
+    """
+    read, write = os.pipe()
+    with open(write, "wb") as pipe:
+        try:
+            handle = msvcrt.get_osfhandle(read)
+            os.set_handle_inheritable(handle, True)
+            startup = subprocess.STARTUPINFO(lpAttributeList={"handle_list": [handle]})
+            child = _start(
+                folder, f"supervisor {handle}", creationflags=subprocess.CREATE_NO_WINDOW, startupinfo=startup
+            )
+        finally:
+            os.close(read)
+        pipe.write(json.dumps([message, connection.share(child.pid).hex()]).encode())
 
 
 @contextlib.contextmanager
