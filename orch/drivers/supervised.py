@@ -8,6 +8,7 @@ import shutil
 import stat
 import subprocess
 import sys
+import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -238,6 +239,11 @@ def find_program(command: str, task_dir: str, path: str = "") -> str:
 @lru_cache(maxsize=8)
 def program_version(path: str, flag: str, changed_at: int) -> str:
     """A program's version output, cached until its modification time `changed_at` differs."""
+    if sys.platform == "win32":  # after a timeout, `run` would wait there for every process that inherited a pipe
+        with tempfile.TemporaryFile() as file:
+            subprocess.call([path, flag], stdin=subprocess.DEVNULL, stdout=file, stderr=file, timeout=VERSION_TIMEOUT)
+            file.seek(0)
+            return file.read().decode(errors="replace")
     done = subprocess.run(
         [path, flag], capture_output=True, text=True, timeout=VERSION_TIMEOUT, stdin=subprocess.DEVNULL, check=False
     )
