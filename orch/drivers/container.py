@@ -38,7 +38,7 @@ from orch.platform import WINDOWS
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
-from orch.runtime.run_directory import read_exit
+from orch.runtime.run_directory import is_supervised, read_exit
 from orch.runtime.supervisor.follow import nanoseconds
 from orch.runtime.usage import CpuTime
 
@@ -268,7 +268,7 @@ class ContainerDriver(WatchedDriver):
         with self._asking(handle, "inspect"):
             found = self._client.inspect_container(_container(handle))
         state = found["State"]
-        if state["Running"]:
+        if state["Running"] or is_supervised(self._supervisors.run_folder(handle.id)):
             attributes = {"pid": str(state["Pid"])}
             return TaskStatus(state="running", started_at=_nanoseconds(state["StartedAt"]), attributes=attributes)
         return TaskStatus(

@@ -28,7 +28,7 @@ from orch.platform import LINUX, processes, users
 from orch.runtime import cgroups, usage
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesFolder
-from orch.runtime.run_directory import is_alive, read_exit, read_state
+from orch.runtime.run_directory import is_alive, is_supervised, read_exit, read_state
 
 VERSION_TIMEOUT: Final = 10
 """Seconds that a program may take to print its version."""
@@ -134,7 +134,7 @@ class SupervisedDriver(WatchedDriver, ABC):
         folder = self._supervisors.run_folder(handle.id)
         state = read_state(folder)
         started = int(state.get("time", 0))
-        if is_alive(state):
+        if is_alive(state) or is_supervised(folder):
             return TaskStatus(state="running", started_at=started, attributes={"pid": str(state["pid"])})
         return TaskStatus(state="exited", started_at=started, exit=read_exit(folder))
 
