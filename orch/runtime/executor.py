@@ -32,6 +32,8 @@ from orch.runtime.workers import guarded
 START_TIMEOUT: Final = 60.0
 MAX_STARTING: Final = 16
 """Starts under way at the same time; more would only wait for each other."""
+MAX_WINDOWS_TASKS: Final = 400
+"""`select` on Windows takes 512 sockets, and every supervisor needs a socket."""
 MAX_SPARE: Final = 16
 """Supervisors without a task that are kept for the next ones."""
 ANSWER_TIMEOUT: Final = 10.0
@@ -142,6 +144,8 @@ class Supervisors:
 
         Raises: DriverError with the reason, after cleaning up.
         """
+        if WINDOWS and len(self._watcher) >= MAX_WINDOWS_TASKS:
+            raise DriverError(f"a Windows node runs at most {MAX_WINDOWS_TASKS} tasks at a time", recoverable=True)
         folder = self._run_folder(task_id)
         try:
             os.mkdir(folder, 0o700)  # noqa: PTH102  # every task waits for this
@@ -359,6 +363,9 @@ class _Watcher:
         self._selector.register(self._wake_read, selectors.EVENT_READ, None)
         self._thread = threading.Thread(target=self._run, name="supervisors", daemon=True)
         self._thread.start()
+
+    def __len__(self) -> int:
+        return len(self._watched)
 
     def add(self, folder: str, connection: socket.socket) -> None:
         with self._lock:

@@ -28,7 +28,8 @@ SIGNALS: Final[Mapping[str, int]] = {"SIGINT": 2, "SIGQUIT": 3, "SIGKILL": KILL,
 """The signals that a supervisor can imitate with a console event or by terminating a job."""
 PROGRAM_SUFFIXES: Final = (".com", ".exe", ".bat", ".cmd")
 _ROOT: Final = os.environ.get("SYSTEMROOT", "C:\\Windows")
-SYSTEM_PATH: Final = f"{_ROOT}\\System32;{_ROOT};{_ROOT}\\System32\\WindowsPowerShell\\v1.0"
+_GIT: Final = os.environ.get("PROGRAMFILES", "C:\\Program Files") + "\\Git\\cmd"
+SYSTEM_PATH: Final = f"{_ROOT}\\System32;{_ROOT};{_ROOT}\\System32\\WindowsPowerShell\\v1.0;{_GIT}"
 _SYSTEM_VARIABLES: Final = (
     "ALLUSERSPROFILE", "APPDATA", "COMPUTERNAME", "COMSPEC", "LOCALAPPDATA", "NUMBER_OF_PROCESSORS", "OS", "PATHEXT",
     "PROCESSOR_ARCHITECTURE", "PROGRAMDATA", "PROGRAMFILES", "PROGRAMFILES(X86)", "SYSTEMDRIVE", "TEMP", "TMP",

@@ -67,8 +67,8 @@ class Supervisor:
         self._signalled = 0
         self._lock = threading.Lock()
 
-    def run(self) -> None:
-        """Start the task and serve it until it exits. The caller then exits, which closes every handle."""
+    def run(self) -> list[socket.socket]:
+        """Serve the task until it exits, and return the notified connections. The caller's exit closes all handles."""
         for number in (signal.SIGINT, signal.SIGBREAK):
             signal.signal(number, signal.SIG_IGN)  # the task's console events reach the supervisor too
         api.SetConsoleCtrlHandler(None, False)  # a task would inherit that Ctrl-C is disabled
@@ -79,7 +79,7 @@ class Supervisor:
         except (OSError, ValueError) as error:
             may_pass = getattr(error, "winerror", 0) in SHORTAGES
             tell(self._watchers, {"error": _failure(self._spec, error), "may_pass": may_pass})
-            return
+            return self._watchers
         _background(self._accept, listener)
         outcome = {**self._outcome(main.wait()), "oom_killed": False, "time": time.time_ns()}
         self._sweep()
@@ -88,6 +88,7 @@ class Supervisor:
             record(self._folder, "exit.json", outcome)
         with self._lock:
             tell_exit(self._watchers, outcome)
+            return list(self._watchers)
 
     def _start(self) -> Process:
         with contextlib.ExitStack() as theirs:

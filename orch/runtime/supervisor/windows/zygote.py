@@ -42,7 +42,8 @@ def main(folder: str) -> None:
                 with open(msvcrt.open_osfhandle(int(handle), os.O_RDONLY), "rb") as pipe:
                     message, shared = json.load(pipe)
                 kind = Supervisor if message["op"] == "start" else Follower
-                kind(message, socket.fromshare(bytes.fromhex(shared))).run()
+                for connection in kind(message, socket.fromshare(bytes.fromhex(shared))).run():
+                    connection.close()  # exiting would reset the connection, and discard what the node has not read
             case _:
                 _detach(folder)
     os._exit(0)
