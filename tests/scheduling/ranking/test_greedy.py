@@ -147,10 +147,13 @@ def one_by_one(placer: Placer, count: int, judge: Judge) -> list[tuple[int, floa
 def all_at_once(placer: Placer, count: int) -> list[tuple[int, float]]:
     """The same in one go."""
     found: list[tuple[int, float]] = []
+    ports: list[tuple[int, int]] = []
     for picks in choose_many(placer, count):
         for row, final, grant in picks:
+            ports += [(row, port.value) for port in grant.resources.shared.ports]
             _place(placer, len(found), row, grant.resources)
             found.append((row, final))
+    assert len(set(ports)) == len(ports), "a port was granted twice"
     return found
 
 
