@@ -21,7 +21,9 @@ from orch.state.snapshot import Snapshot
 from orch.state.tables import Change
 
 MAX_CHANGES: Final = 200_000
-"""Changes kept per table. A view that is further behind is rebuilt."""
+"""The most changes kept per table. A view that is further behind is rebuilt."""
+SPARE_CHANGES: Final = 10_000
+"""A table keeps this many changes, and two for each of its rows. Rebuilding a view is cheaper than reading more."""
 
 WATCHED: Final = ("nodes", "allocs", "jobs", "node_pools", "scheduler_config")
 IN_VIEWS: Final = {"node_pools": 1_000, "scheduler_config": 1, "jobs": 1_000, "nodes": 2_000, "allocs": 10_000}
@@ -45,15 +47,19 @@ class ChangeLog:
 
     def record(self, index: int, changes: Iterable[Change]) -> None:
         """Remember the rows that a command changed."""
+        changed: dict[str, int] = {}
         for table, key, before, after in changes:
             recent = self._recent.get(table.name)
             if recent is None or (before is not None and after is not None and not _is_news(before, after)):
                 continue
             recent.append((index, key))
-            if len(recent) > self._limit:
-                self._since = max(self._since, recent.popleft()[0])
+            changed[table.name] = len(table.rows)
             if table.name in COUNTED:
                 self._marks += mark_of(after) if before is None else mark_of(after) - mark_of(before)
+        for name, rows in changed.items():
+            recent = self._recent[name]
+            for _ in range(len(recent) - min(self._limit, SPARE_CHANGES + 2 * rows)):
+                self._since = max(self._since, recent.popleft()[0])
 
     def covers(self, index: int) -> bool:
         """Whether all changes after that index are remembered."""
