@@ -6,12 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from orch.actors.node import AGENT_ATTRIBUTE
 from orch.agent.config.layers import ACL, TLS, Setting, invalid_value
 from orch.model.codec import decode_command
 from orch.model.command_restore import StateRestore
 from orch.model.errors import UserError
-from orch.model.node import DOWN
+from orch.model.node import AGENT_ATTRIBUTE, DOWN
 from orch.raft.messages import EntryKind
 from orch.state.archive import load
 from orch.state.snapshot import Snapshot

@@ -27,6 +27,11 @@ UNIDENTIFIED: Final = "unidentified-"
 MIN_DYNAMIC_PORT: Final = 20000
 MAX_DYNAMIC_PORT: Final = 32000
 
+AGENT_ATTRIBUTE: Final = "unique.orch.agent"
+"""Node attribute with the name of the node's agent actor."""
+PARKED_ATTRIBUTE: Final = "unique.orch.parked"
+"""Node attribute of an idle host whose agent has exited, so that Ray's autoscaler can remove the host."""
+
 
 class NodeCPU(Record):
     """CPU of a node: total MHz, number of cores, and the cores that can be reserved."""

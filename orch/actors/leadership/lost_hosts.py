@@ -12,10 +12,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, final
 
-from orch.actors.node import AGENT_ATTRIBUTE
 from orch.actors.rpc.transport import PULSE, NoActor, Peers
 from orch.model.errors import OrchError, Timeout
-from orch.model.node import DOWN
+from orch.model.node import AGENT_ATTRIBUTE, DOWN
 from orch.state.snapshot import Snapshot
 from orch.watch.heartbeats import Heartbeats
 

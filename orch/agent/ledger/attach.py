@@ -7,15 +7,17 @@ import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from orch.actors import supervisor
-from orch.actors.node import NodeAgent
 from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.agent.ledger import groups
 from orch.agent.ledger.keeper import CLOSE_TIMEOUT, Keeper, remove_groups
 from orch.devices.options import idle_timeout, switch
-from orch.runtime.client import Client
+
+if TYPE_CHECKING:
+    from orch.actors.node import NodeAgent
+    from orch.runtime.client import Client
 
 log: Final = logging.getLogger("orch.ledger")
 

@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping, Set
 from typing import Any, Final, final
 
 from orch.actors import supervisor
-from orch.actors.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE
 from orch.agent.ledger import groups
 from orch.agent.ledger.demand import Demand, Need, blocked_needs
 from orch.agent.ledger.layout import ACCELERATORS, CPU
+from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE
 from orch.state.snapshot import Snapshot
 
 log: Final = logging.getLogger("orch.ledger")
