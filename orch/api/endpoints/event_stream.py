@@ -38,11 +38,11 @@ from orch.model.node import Node
 from orch.model.security import ACLAuthMethod
 
 KEPT: Final = 100
-"""Commands whose events a new listener can still get."""
+"""How many recent commands a new subscriber can replay."""
 MAX_BEHIND: Final = 10_000
 """A subscriber that is this many commands behind is disconnected."""
 MAX_UNREAD: Final = 1 << 20
-"""Bytes that wait for a listener before it is no longer written to with the others."""
+"""A subscriber with this many unread bytes no longer receives the shared writes, and catches up alone."""
 AT_ONCE: Final = 512
 """Maximum commands whose events are sent in one batch."""
 FIRST_PAUSE: Final = 0.001
@@ -117,7 +117,7 @@ class Batch:
 
 
 Write = Callable[[bytes], bool]
-"""Sends a framed text to a listener; whether it is ready for more. Raises: ConnectionError."""
+"""Sends a framed payload to a subscriber, and returns whether its buffer has space. Raises: ConnectionError."""
 
 
 @final
@@ -126,7 +126,8 @@ class Hub:
 
     def __init__(self) -> None:
         self.kept: deque[Batch] = deque([Batch(0, ())], maxlen=KEPT)
-        self.is_over = False
+        self.closings = 0
+        """How often the API has stopped. The API may start again, as after a port conflict, and keeps its hub."""
         self.told = self.newest
         """The last batch that has been published to subscribers."""
         self._followers: dict[Wish, dict[asyncio.Future[Batch], Write]] = {}
@@ -175,8 +176,8 @@ class Hub:
                 _write(HEARTBEAT, followers, self.told)
 
     def close(self) -> None:
-        """The server stops: all listeners are to leave."""
-        self.is_over = True
+        """The API stops: end the streams of all current subscribers."""
+        self.closings += 1
         for followers in self._followers.values():
             for left in followers:
                 _release(left, self.told)
@@ -198,7 +199,7 @@ class Hub:
 
         Returns the position that was reached. Raises: ConnectionError.
         """
-        if place.serial < self.told.serial or self.is_over:
+        if place.serial < self.told.serial:
             return place
         left: asyncio.Future[Batch] = asyncio.get_running_loop().create_future()
         followers = self._followers.setdefault(wish, {})
@@ -306,13 +307,13 @@ async def stream(server: Server, query: Query, request: web.Request) -> web.Stre
     index = go_int(query.text("index"), "Unable to parse index: ", kind="Atoi") if query.text("index") else 0
     wish = Wish(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
     hub = hub_of(server)
-    place = hub.start(index)
+    place, closings = hub.start(index), hub.closings
     sender = Sender(request, {"Content-Type": "application/json", "Cache-Control": "no-cache"}, may_compress=False)
     await sender.begin()
     if request.transport is not None:
         request.transport.set_write_buffer_limits(MAX_UNREAD)
     await sender.send(b"{}\n")
-    while not hub.is_over and hub.newest.serial - place.serial <= MAX_BEHIND:
+    while hub.closings == closings and hub.newest.serial - place.serial <= MAX_BEHIND:
         if place.next is not None and place.serial < hub.told.serial:
             place, text = place.next.told_until(hub.told.serial, wish)
             if text:

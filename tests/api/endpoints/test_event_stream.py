@@ -12,6 +12,7 @@ import msgspec
 import pytest
 
 from orch.api.endpoints.event_stream import KEPT, PAUSE, Batch, Hub, Wish, hub_of, is_wanted, read_topics
+from orch.api.server.http import serve
 from orch.api.server.node_proxy import unframed
 from orch.client.sync_client import Client
 from orch.model.alloc import Allocation
@@ -153,6 +154,19 @@ def test_events_arrive_whole_over_each_version_of_http(address: str, version: st
     assert (len(lines) > 2) == (version == "1.1")
     if version == "1.1":
         assert int(lines[-3], 16) == len(lines[-2])
+
+
+async def test_streams_work_after_the_api_failed_to_bind_a_port(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, nodes=0, http=True) as cluster:
+        port = int(cluster.address.rpartition(":")[2])
+        with pytest.raises(OSError):
+            await serve(cluster.server, "127.0.0.1", port)
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET /v1/event/stream?topic=NodePool HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        await reader.readuntil(b"{}\n")
+        await asyncio.to_thread(Client(cluster.address).put, "/v1/node/pools", {"Name": "after-the-conflict"})
+        await asyncio.wait_for(reader.readuntil(b"after-the-conflict"), 60)
+        writer.close()
 
 
 async def test_listeners_are_sent_home_when_the_server_stops(tmp_path: Path) -> None:
