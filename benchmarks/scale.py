@@ -304,7 +304,6 @@ def running(size: Size, address: str) -> Iterator[tuple[Client, ...]]:
             from tests.support.ray_cluster import RayCluster
 
             raylets = RayCluster(Path(folder) / "ray", hosts=size.servers)
-            raylets.folder.mkdir()
             for number in range(size.servers):
                 progress(f"starting raylet {number + 1}")
                 raylets.start(f"h{number + 1}")
