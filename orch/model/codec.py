@@ -57,7 +57,7 @@ class _Same:
 
 
 class _DecodedGroups(tuple[TaskGroup, ...]):
-    """A job's groups with the bytes that they were decoded from: a job goes on to a scheduler, nodes and snapshots."""
+    """A job's groups with their encoding, which is reused for schedulers, nodes and snapshots."""
 
     form: bytes
 

@@ -80,7 +80,7 @@ def score_room(capacity: Ints, used: Ints, free: Ints, size: Size) -> Floats:
 
 
 class NodeRows(Protocol):
-    """What a column reads of the cluster view that owns it."""
+    """The part of the cluster view that a column reads."""
 
     capacity: Ints
     used: Ints

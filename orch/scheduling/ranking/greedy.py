@@ -70,7 +70,7 @@ def best_rows(first: Floats, start: int, count: int) -> Ints:
     """
     if len(first) <= count:
         return np.flatnonzero(first > NO_ROOM)
-    limit = np.partition(first, len(first) - count)[len(first) - count]
+    limit = np.sort(first)[-count]  # with many equal scores, `np.partition` takes up to ten times as long
     if limit == NO_ROOM:
         return np.flatnonzero(first > NO_ROOM)
     near = np.flatnonzero(first >= limit)

@@ -29,7 +29,7 @@ WORST_SPREAD: Final = -1.0
 
 
 def affinity_scores(view: ClusterView, ask: Ask) -> Floats | None:
-    """Weights of the wishes that each node meets, as a share of all weights; None when there are no wishes (R-619)."""
+    """The weights of the affinities that each node meets, as a share of all weights; None without any (R-619)."""
     total = float(sum([abs(item.weight) for item in ask.affinities]))
     if not total:
         return None
