@@ -23,6 +23,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -36,9 +37,10 @@ from benchmarks.workload import identical_job, mixed_job
 
 CLIENTS: Final = 16
 RUN_SECONDS: Final = 900.0
-IDLE_SHARE: Final = 0.25
-"""A cluster that uses less than this share of one core is idle."""
-IDLE_CHECKS: Final = 60
+IDLE_SECONDS: Final = 0.4
+IDLE_SHARE: Final = 0.35
+"""A cluster that uses less than this share of one core for `IDLE_SECONDS` is idle."""
+IDLE_CHECKS: Final = 25
 
 
 class Case(NamedTuple):
@@ -76,14 +78,24 @@ def progress(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def cpu_seconds(cluster: Cluster) -> Counter[str]:
-    """CPU time by kind of process: each role of actor, Ray's own processes, and this client."""
-    spent: dict[str, float] = defaultdict(float, client=time.process_time())
+@cache
+def roles(cluster: Cluster) -> dict[psutil.Process, str]:
+    """The processes of a started cluster, each with its kind: the role of an actor, or `ray` for Ray's processes."""
+    found = {}
     for process in (cluster.process, *cluster.process.children(recursive=True)):
         with suppress(psutil.Error):
             title = "".join(process.cmdline()[:1])
             role = title.removeprefix("ray::Orch").partition(".")[0].lower() if "ray::Orch" in title else "ray"
-            spent[role if cluster.system == "orch" else "server"] += sum(process.cpu_times()[:2])
+            found[process] = role if cluster.system == "orch" else "server"
+    return found
+
+
+def cpu_seconds(cluster: Cluster) -> Counter[str]:
+    """CPU time by kind of process, and of this client."""
+    spent: dict[str, float] = defaultdict(float, client=time.process_time())
+    for process, role in roles(cluster).items():
+        with suppress(psutil.Error):
+            spent[role] += sum(process.cpu_times()[:2])
     return Counter(spent)
 
 
@@ -91,9 +103,9 @@ async def wait_until_idle(cluster: Cluster) -> Counter[str]:
     """Wait for the work that follows placement, and return the CPU times."""
     after = cpu_seconds(cluster)
     for _ in range(IDLE_CHECKS):
-        await asyncio.sleep(0.5)
+        await asyncio.sleep(IDLE_SECONDS)
         before, after = after, cpu_seconds(cluster)
-        if (after - before).total() < IDLE_SHARE * 0.5:
+        if (spent := after - before).total() - spent["client"] < IDLE_SHARE * IDLE_SECONDS:
             break
     return after
 
