@@ -43,10 +43,10 @@ class _Tunnel:
 
 @final
 class TunnelEnds:
-    """The server side of tunnels. `doors` pass a connection to an entry point of the API, while the API is running."""
+    """The server side of tunnels. `entry_points` pass a connection to the API, while the API is running."""
 
     def __init__(self, server: str) -> None:
-        self.doors: Mapping[str, Callable[[socket.socket], Awaitable[Any]]] = {}
+        self.entry_points: Mapping[str, Callable[[socket.socket], Awaitable[Any]]] = {}
         self._server = server
         self._tunnels: dict[str, _Tunnel] = {}
         self._next = 0
@@ -54,14 +54,16 @@ class TunnelEnds:
     @property
     def is_open(self) -> bool:
         """Whether the API is running."""
-        return bool(self.doors)
+        return bool(self.entry_points)
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Serve a node's tunnel call. Raises: NotFound when the connection is closed."""
         if method == "tunnel.open":
-            door, node_key = unpack(payload, tuple[str, bytes])
+            entry_point, node_key = unpack(payload, tuple[str, bytes])
             exchange = KeyExchange()
-            return pack((self._server, await self._open(door, exchange.server_channel(node_key)), exchange.public_key))
+            return pack(
+                (self._server, await self._open(entry_point, exchange.server_channel(node_key)), exchange.public_key)
+            )
         tunnel_id, data = unpack(payload, tuple[str, bytes])
         if method == "tunnel.close":
             self._close(tunnel_id)
@@ -75,13 +77,13 @@ class TunnelEnds:
             return b""
         return pack(await self._read(tunnel_id, tunnel))
 
-    async def _open(self, door: str, channel: Channel) -> str:
-        if door not in self.doors:
+    async def _open(self, entry_point: str, channel: Channel) -> str:
+        if entry_point not in self.entry_points:
             raise NoLeader("the API of this server is not listening: try another server")
         if len(self._tunnels) >= MAX_TUNNELS:
             raise SystemFailure(f"nodes have {MAX_TUNNELS} connections to this server already, which is the limit")
         inner, outer = socket.socketpair()
-        await self.doors[door](inner)
+        await self.entry_points[entry_point](inner)
         reader, writer = await asyncio.open_connection(sock=outer)
         self._next += 1
         tunnel_id = str(self._next)
@@ -120,10 +122,10 @@ class TunnelMouths:
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
         self._connections: set[asyncio.Task[None]] = set()
 
-    def open(self, listener: socket.socket, door: str = TASKS) -> None:
+    def open(self, listener: socket.socket, entry_point: str = TASKS) -> None:
         """Start accepting connections, and relay them to an entry point of the API."""
         listener.setblocking(False)
-        self._listeners[listener] = task = asyncio.create_task(self._accept(listener, door))
+        self._listeners[listener] = task = asyncio.create_task(self._accept(listener, entry_point))
         task.add_done_callback(lambda _: listener.close())
 
     def shut(self, listener: socket.socket) -> None:
@@ -138,22 +140,22 @@ class TunnelMouths:
         for connection in self._connections:
             connection.cancel()
 
-    async def _accept(self, listener: socket.socket, door: str) -> None:
+    async def _accept(self, listener: socket.socket, entry_point: str) -> None:
         while True:
             try:
                 connection, _ = await asyncio.get_running_loop().sock_accept(listener)
             except OSError:  # an aborted connection, or too many open files
                 await asyncio.sleep(ACCEPT_RETRY_SECONDS)
                 continue
-            task = asyncio.create_task(self._serve(connection, door))
+            task = asyncio.create_task(self._serve(connection, entry_point))
             self._connections.add(task)
             task.add_done_callback(self._connections.discard)
 
-    async def _serve(self, connection: socket.socket, door: str) -> None:
+    async def _serve(self, connection: socket.socket, entry_point: str) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
         try:
             exchange = KeyExchange()
-            request = pack((door, exchange.public_key))
+            request = pack((entry_point, exchange.public_key))
             answer = await self._servers.call_until("tunnel.open", request, within=OPEN_SECONDS)
             server, tunnel_id, server_key = unpack(answer, tuple[str, str, bytes])
 

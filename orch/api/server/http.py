@@ -147,12 +147,12 @@ async def serve(server: Server, host: str, port: int, *, on_open: Callable[[], N
         async with open_port(door, visitor, host, port, files_of(server.settings), relays) as way_in:
             federation.append(asyncio.create_task(server.regions.run(gateway.serve)))
             tasks = partial(loop.connect_accepted_socket, partial(TaskConnection, runner.server, loop=loop))
-            server.tunnels.doors = {TASKS: tasks, CLIENTS: way_in}
+            server.tunnels.entry_points = {TASKS: tasks, CLIENTS: way_in}
             on_open()
             while not server.replica.is_left_behind:
                 await asyncio.sleep(LOOK_SECONDS)
     finally:
-        server.tunnels.doors = {}
+        server.tunnels.entry_points = {}
         hub_of(server).close()
         runner.server.pre_shutdown()  # closes idle connections, on which a client would wait for ever
         await _to_completion(_leave_federation(server, federation, relays, gateway))
