@@ -25,12 +25,14 @@ export function Chart({ title, sample, value, limit, limitLabel = "reserved", un
   useEffect(() => {
     const axis = { stroke: () => themeColour("muted"), grid: { stroke: () => themeColour("line"), width: 1 }, ticks: { show: false } };
     const clock = (_, ticks) => ticks.map((tick) => new Date(tick * 1000).toLocaleTimeString("en-GB"));
+    // From the samples, since uPlot stretches a single sample over days.
+    const timeRange = () => [columns[0][0] ?? 0, Math.max(columns[0].at(-1) ?? 0, (columns[0][0] ?? 0) + 60)];
     const size = () => ({ width: element.current?.clientWidth ?? 0, height: 150 });
     plot.current = new uPlot({
       ...size(),
       legend: { show: false },
       cursor: { show: false },
-      scales: { x: { range: (_, min, max) => [min, Math.max(max, min + 60)] }, y: { range: (_, min, max) => [0, (max || 1) * 1.1] } },
+      scales: { x: { range: timeRange }, y: { range: (_, min, max) => [0, (max || 1) * 1.1] } },
       axes: [{ ...axis, values: clock, space: 80, size: 30 }, { ...axis, size: 76, ...(unit === UNITS.memory && { incrs: BINARY_STEPS }), values: (_, ticks) => ticks.map(unit) }],
       series: [{}, { stroke: () => themeColour("start"), width: 2 }, { stroke: () => themeColour("muted"), dash: [6, 4], points: { show: false } }],
     }, columns, element.current);
