@@ -18,11 +18,8 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, Final
 
-import pytest
-
 from tests.support.ports import free_port
-
-PLAYER = Path(__file__).parents[3].parent / "shared" / "vectors" / "api" / "compare.py"
+from tests.vectors.support import files
 
 
 @dataclass(frozen=True)
@@ -66,9 +63,8 @@ class Result:
 
 def load_player() -> Any:
     """The player's module; skips the test where it is not there."""
-    if not PLAYER.is_file():
-        pytest.skip(f"no player of scenarios at {PLAYER}")
-    spec = importlib.util.spec_from_file_location("scenario_player", PLAYER)
+    (path,) = files("api", "compare.py")
+    spec = importlib.util.spec_from_file_location("scenario_player", path)
     assert spec is not None and spec.loader is not None, "a Python file has a loader"
     module = importlib.util.module_from_spec(spec)
     sys.modules[spec.name] = module
