@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 
 import pytest
@@ -25,6 +26,8 @@ settings.register_profile("orch", deadline=None, suppress_health_check=[HealthCh
 settings.register_profile("ci", settings.get_profile("orch"), derandomize=True)
 settings.load_profile("ci" if os.environ.get("CI") else "orch")
 
+gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
+
 _WITH_RAY = ("tests/cluster/", "tests/ledger/", "tests/survival/", "tests/test_ray_tls.py", "tests/sim/")
 
 
@@ -36,3 +39,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """
     for item in items:
         item.add_marker(pytest.mark.xdist_group("ray" if item.nodeid.startswith(_WITH_RAY) else "node"))
+
+
+def pytest_collection_finish() -> None:
+    """The test modules are never garbage, so the garbage collector need not scan them again and again."""
+    gc.collect()
+    gc.freeze()

@@ -44,9 +44,9 @@ def _jobs(address: str) -> Iterator[dict[str, Any]]:
     """A job that uses its secrets, and jobs that fail while handling them."""
     templates = [_template("P={{.env}}", Envvars=True), _template("{{.file}}", "secrets/f")]
     uses = {"Templates": templates, "Identity": {"Env": True}, "Env": {"J": JOB_MARKER}}
-    tasks = [shell_task(f"{sys.executable} -c {shlex.quote(CLIENT)}; sleep 600", **uses)]
+    tasks = [shell_task(f"{sys.executable} -c {shlex.quote(CLIENT)}; exec sleep 600", **uses)]
     if os.geteuid() == 0 and shutil.which("runc"):
-        tasks.append(shell_task("sleep 600", "isolated", Driver="exec", **uses))
+        tasks.append(shell_task("exec sleep 600", "isolated", Driver="exec", **uses))
     yield job_of("good", *tasks)
     secret = {"Secrets": [{"Name": "s", "Provider": "nomad", "Path": "nomad/jobs"}]}
     failing: dict[str, dict[str, Any]] = {

@@ -72,7 +72,9 @@ def _victim() -> dict[str, Any]:
     def printed(name: str) -> str:  # in two halves, so that the job does not contain the marker
         return f"printf %s%s {mark(name)[:4]} {mark(name)[4:]}"
 
-    script = f"{printed('task-file')} >local/f; {printed('task-secret')} >secrets/f; {printed('task-log')}; sleep 600"
+    script = (
+        f"{printed('task-file')} >local/f; {printed('task-secret')} >secrets/f; {printed('task-log')}; exec sleep 600"
+    )
     template = {"EmbeddedTmpl": f"{{{{/* {mark('job-template')} */}}}}x", "DestPath": "local/x"}
     task = shell_task(script, Env={"K": mark("job-env")}, Templates=[template])
     scaling = {"Min": 0, "Max": 3, "Policy": {"key": mark("scaling-policy")}}
@@ -179,7 +181,7 @@ def _body(ids: Mapping[str, str]) -> dict[str, Any]:
     """One body that most routes accept, since they ignore the keys of the others."""
     volume = {"ID": "victim", "Namespace": "default", "PluginID": "p", "ExternalID": "x"}
     return {
-        "Job": job_of("victim", shell_task("sleep 600"), Namespace="default"), "Diff": True, "Explain": True,
+        "Job": job_of("victim", shell_task("exec sleep 600"), Namespace="default"), "Diff": True, "Explain": True,
         "JobID": "victim", "DeploymentID": ids["deployment_id"], "HealthyAllocationIDs": [ids["alloc_id"]],
         "Namespace": "default", "Items": {"k": "new"}, "Context": "all", "Text": "mk-", "Signal": "SIGCONT",
         "Target": {"Group": "g"}, "Volumes": [volume], "Volume": {**volume, "ID": HOST_VOLUME, "Name": "victim"},

@@ -48,7 +48,7 @@ async def test_exec_sessions_and_variable_reads_of_tasks_are_recorded(tmp_path: 
     template = {"EmbeddedTmpl": '{{with nomadVar "nomad/jobs/web"}}{{.k}}{{end}}', "DestPath": "secrets/k"}
     async with secured(tmp_path, nodes=1) as api:
         await api.ok("PUT", "/v1/var/nomad/jobs/web", {"Items": {"k": "hunter2"}})
-        await api.ok("PUT", "/v1/jobs", {"Job": job_of("web", shell_task("sleep 600", Templates=[template]))})
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("web", shell_task("exec sleep 600", Templates=[template]))})
         alloc = await api.alloc("web")
         weak = await api.token("writer", WRITER)
         url = f'/v1/client/allocation/{alloc.id}/exec?task=t&tty=false&command=["echo","hunter2"]&ws_handshake=true'

@@ -53,7 +53,7 @@ async def test_a_stream_ends_when_its_token_expires(tmp_path: Path) -> None:
 
 async def test_an_identity_ends_with_the_root_key_that_signed_it(tmp_path: Path) -> None:
     async with secured(tmp_path, nodes=1) as api:
-        await api.ok("PUT", "/v1/jobs", {"Job": job_of("web", shell_task("sleep 600"))})
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("web", shell_task("exec sleep 600"))})
         claims = {"nomad_allocation_id": (await api.alloc("web")).id}
         identity = api.cluster.server.secrets.sign_claims(claims, 0, api.state)
         assert [(await api.raw("GET", path, token=identity))[0] for path in ("/v1/services", "/v1/jobs")] == [200, 403]
@@ -84,7 +84,7 @@ async def test_a_volume_claim_is_deleted_only_with_privileges_in_its_own_namespa
     async with secured(tmp_path, nodes=1) as api:
         await api.ok("PUT", "/v1/volume/host/create", {"Volume": {"Name": "data", "PluginID": "mkdir"}})
         volumes = {"Volumes": {"v": {"Type": "host", "Source": "data", "Sticky": True}}}
-        await api.ok("PUT", "/v1/jobs", {"Job": job_of("db", shell_task("sleep 600"), group=volumes)})
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("db", shell_task("exec sleep 600"), group=volumes)})
         await until(lambda: api.state.rows("task_volume"))
         (claim,) = api.state.rows("task_volume")
         token = await api.secret("outsider", outsider())

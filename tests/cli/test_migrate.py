@@ -109,7 +109,7 @@ def fill(source: Client) -> None:
         job_of("plugin", shell_task("true", Templates=[template])),
         job_of("train", docker(privileged=True), NodePool="gpu"),
         job_of("mesh", docker(), group=mesh),
-        job_of("stopped", shell_task("sleep 600")),
+        job_of("stopped", shell_task("exec sleep 600")),
         job_of("finished", shell_task("true"), group={"Count": 0}, Type="batch"),
         job_of("report", shell_task("true"), Type="batch", ParameterizedJob={}),
     ):

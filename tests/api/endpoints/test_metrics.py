@@ -77,7 +77,7 @@ async def test_autopilot_metrics_show_a_dead_server(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 async def test_the_cpu_counter_keeps_its_value_when_a_task_goes_idle(tmp_path: Path) -> None:
-    script = f"i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done; touch {tmp_path}/idle; sleep 600"
+    script = f"i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done; touch {tmp_path}/idle; exec sleep 600"
     async with secured(tmp_path / "cluster", nodes=1) as api:
         await api.ok("PUT", "/v1/jobs", {"Job": job_of("busy", shell_task(script))})
         await api.alloc("busy")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from importlib import import_module
+
 import pytest
 
 from orch.lang.gotemplate import TemplateError, execute, parse
@@ -108,7 +110,9 @@ GREEDY = {
 
 
 @pytest.mark.parametrize("name", GREEDY)
-def test_a_template_that_asks_for_too_much_is_refused(name: str) -> None:
+def test_a_template_that_asks_for_too_much_is_refused(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    if name == "blocks":  # reaching the real limit takes seconds
+        monkeypatch.setattr(import_module("orch.lang.gotemplate.execute"), "MAX_BLOCKS", 50_000)
     source, reason = GREEDY[name]
     with pytest.raises(TemplateError, match=reason):
         render(source)
