@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.messages import FleetCall, FleetWork, PollNode, RegisterNode, ReportAllocs
-from orch.actors.node import AGENT_ATTRIBUTE
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import end_tasks
 from orch.lifecycle.fake_nodes import FakeNodes
@@ -25,7 +24,7 @@ from orch.model.alloc import RUNNING, Allocation
 from orch.model.blocks import from_blocks
 from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound, OrchError
-from orch.model.node import Node
+from orch.model.node import AGENT_ATTRIBUTE, Node
 from orch.model.timer_heap import TimerHeap
 from orch.model.values import MILLISECOND, SECOND
 

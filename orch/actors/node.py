@@ -31,15 +31,11 @@ from orch.actors.tasks import end_tasks
 from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, NotFound, OrchError, SystemFailure, Timeout
-from orch.model.node import Node, RayUsage
+from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE, Node, RayUsage
 from orch.runtime.client import Client
 
 log: Final = logging.getLogger("orch.node")
 
-AGENT_ATTRIBUTE: Final = "unique.orch.agent"
-"""Node attribute with the name of the node's agent actor."""
-PARKED_ATTRIBUTE: Final = "unique.orch.parked"
-"""Node attribute of an idle host whose agent has exited, so that Ray's autoscaler can remove the host."""
 WAIT_MS: Final = 30_000
 """How long a poll blocks; at most half of the heartbeat TTL."""
 RESPONSE_GRACE: Final = 3.0

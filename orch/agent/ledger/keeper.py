@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from dataclasses import replace
 from math import inf
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from orch.actors.supervisor import HOST_RESOURCE, PIN
 from orch.agent.ledger.blocks import Group
@@ -23,7 +23,9 @@ from orch.model.alloc import TaskEvent
 from orch.model.fit import amounts_of
 from orch.model.job import SYSBATCH, SYSTEM
 from orch.model.node import Node, RayUsage
-from orch.runtime.alloc_runner import AllocRunner
+
+if TYPE_CHECKING:  # `orch dev` and `orch down` import this module, and need no runtime
+    from orch.runtime.alloc_runner import AllocRunner
 
 log: Final = logging.getLogger("orch.ledger")
 
