@@ -143,7 +143,7 @@ class EvalBroker(Deliveries[E]):
         self._finish(delivery.evaluation)
 
     def _finish(self, evaluation: E) -> None:
-        """Stop tracking the evaluation that owns a job, and pass the job to its best pending evaluation."""
+        """Stop tracking the evaluation that owns a job, and pass the job to its best pending evaluation (R-706)."""
         job = (evaluation.namespace, evaluation.job_id)
         del self._deliveries[evaluation.id], self._owners[job]
         self._suspects.discard(evaluation.id)

@@ -11,7 +11,7 @@ are invalid.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, Generic, TypeVar, final, overload
+from typing import Any, Final, Generic, TypeVar, cast, final, overload
 
 from msgspec.structs import replace
 
@@ -69,7 +69,7 @@ class LeaderQueues(Generic[B]):
         self, *, ids: Callable[[], str], rng: Rng, policy: DeliveryPolicy | None = None, broker: Any = None
     ) -> None:
         """`broker` is the proxy of a broker actor. By default the queues have an eval broker of their own."""
-        self.broker = broker or EvalBroker(ids=ids, policy=policy)
+        self.broker = cast(B, broker or EvalBroker(ids=ids, policy=policy))
         self.blocked = BlockedEvals()
         self.waiting = JobQueue(share_of)
         self._ids = ids

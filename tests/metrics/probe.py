@@ -51,7 +51,7 @@ def moves(*patterns: str) -> Callable[[Test], Test]:
         async def checked(probe: Probe, **fixtures: Any) -> None:
             await probe.scrape()
             await test(probe, **fixtures)
-            assert not promised - probe.moved, "the test did not see these metrics change"
+            assert not promised - probe.moved, f"the test did not see {sorted(promised - probe.moved)} change"
 
         return checked
 

@@ -60,6 +60,7 @@ def stalled_disk(server: Server) -> Iterator[None]:
     "nomad.autopilot.{healthy,failure_tolerance}", "orch.server.healthy", "orch.leader_known", "orch.refused",
 )  # fmt: skip
 async def test_elections_and_dead_servers(probe: Probe) -> None:
+    lateness = probe.value("raft.leader.lastContact")
     await lead(probe, 1)
     await probe.session.put("/v1/namespace", json={"Name": "no spaces"})
     await probe.sees({"orch.refused": 1}, request="namespace.upsert")
@@ -72,7 +73,7 @@ async def test_elections_and_dead_servers(probe: Probe) -> None:
     await lead(probe, 1)
     await probe.sees({f"raft.state.{role}": above(count) for role, count in before.items()})
     await probe.sees({"nomad.autopilot.{healthy,failure_tolerance}": 1, "orch.server.healthy": 3, "orch.refused": 1})
-    await probe.sees({"raft.leader.lastContact": positive})
+    await probe.sees({"raft.leader.lastContact": above(lateness)})
 
     await probe.cluster.end_server(3)
     await lead(probe, 1)

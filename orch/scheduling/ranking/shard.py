@@ -6,18 +6,37 @@ cost a tighter fit, but must not cost a job its spread, its affinities or its di
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sized
+from typing import Final, Protocol
 
 import numpy as np
 
-from orch.scheduling.arrays import Bools, Ints
-from orch.scheduling.ranking.fit_column import NO_ROOM
-
-if TYPE_CHECKING:
-    from orch.scheduling.ranking.select import Placer
+from orch.scheduling.arrays import Bools, Floats, Ints
+from orch.scheduling.ask import Ask
+from orch.scheduling.feasibility.volumes import VolumeCheck
+from orch.scheduling.overlay import Overlay
+from orch.scheduling.ranking.fit_column import NO_ROOM, Size
+from orch.scheduling.ranking.score import Neighbours, SpreadRule
 
 ENOUGH_NODES: Final = 8
 """A large group without spreads and affinities stays in a shard that has so many nodes for it."""
+
+
+class Placer(Protocol):
+    """The attributes of `select.Placer` that decide on the shard."""
+
+    ask: Ask
+    overlay: Overlay
+    size: Size
+    static: Bools
+    affinity: Floats | None
+    spreads: tuple[SpreadRule, ...]
+    neighbours: Neighbours
+    volumes: VolumeCheck
+
+    @property
+    def properties(self) -> Sized:
+        """The `distinct_property` rules."""
 
 
 def preferred_rows(placer: Placer, shard: Bools) -> Bools | None:
