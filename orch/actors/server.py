@@ -51,7 +51,6 @@ from orch.actors.messages import (
     UpdateEvals,
 )
 from orch.actors.multiregion import Multiregion
-from orch.actors.node import AGENT_ATTRIBUTE
 from orch.actors.recent_log import ReadLog, read_log
 from orch.actors.regions.service import Regions
 from orch.actors.rpc.transport import NoActor, Peers
@@ -67,6 +66,7 @@ from orch.model.command import (
 )
 from orch.model.command_base import Receipt
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout, UserError
+from orch.model.node import AGENT_ATTRIBUTE
 from orch.raft.membership import members
 from orch.requests import Context, carry_out, subject
 from orch.requests.bootstrap import bootstrap

@@ -29,7 +29,6 @@ from orch.actors.leadership.scheduler_liveness import SchedulerLiveness
 from orch.actors.leadership.view_feed import ViewFeed, encoded
 from orch.actors.leadership.watchdog import Watchdog
 from orch.actors.messages import Dequeue, EndDelivery, LoadView, Refresh, Tell, UpdateEvals, Work
-from orch.actors.node import AGENT_ATTRIBUTE
 from orch.actors.rpc.transport import Peers
 from orch.actors.server_options import gc_interval, heartbeat_policy, rejection_policy, thresholds
 from orch.actors.telemetry import Measure
@@ -41,6 +40,7 @@ from orch.model.bundle import EvalBundle, ViewDelta
 from orch.model.command import Command, EvalUpdate, Event
 from orch.model.errors import NotFound, NotHeld, OrchError
 from orch.model.evaluation import Evaluation
+from orch.model.node import AGENT_ATTRIBUTE
 from orch.watch import nodes
 from orch.watch.deployments import DeploymentWatcher
 from orch.watch.drains import Drainer
