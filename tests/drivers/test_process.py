@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -14,6 +15,7 @@ from orch.interfaces import Driver
 from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
+from orch.runtime.supervisor.kill import start_time
 from tests.drivers.contract import PATIENCE, OwnDriverContract, Running
 from tests.support.wait import wait_until
 
@@ -111,3 +113,21 @@ def _link(path: Path) -> bytes:
         return os.fsencode(path.readlink())
     except OSError:  # it has just ended
         return b""
+
+
+def test_a_task_counts_as_running_until_its_exit_code_is_recorded(supervisors: Supervisors, tmp_path: Path) -> None:
+    driver = RawExecDriver(supervisors)
+    running = Running(driver, tmp_path, {"command": "/bin/sleep", "args": ["600"]})
+    pid, supervisor = running.handle.state["pid"], running.handle.state["supervisor"]
+    zygote = supervisors.ensure_zygote()
+    supervisors.quit_zygote()  # the zygote would continue a stopped supervisor
+    wait_until(lambda: start_time(zygote) == 0, "the zygote to exit", PATIENCE)
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        os.kill(pid, signal.SIGKILL)
+        wait_until(lambda: start_time(pid) == 0, "the task to exit", PATIENCE)
+        assert driver.inspect(running.handle).state == "running"
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    assert driver.wait_task(running.handle, PATIENCE) == driver.inspect(running.handle).exit
+    driver.destroy_task(running.handle)

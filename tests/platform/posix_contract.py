@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -28,7 +29,7 @@ from orch.runtime.run_directory import read_state
 from tests.drivers.conftest import other_supervisors, run_folder, supervisors
 from tests.drivers.contract import PATIENCE, DriverContract, OwnDriverContract, Running, Start
 from tests.support.docker import IMAGE, docker_daemon
-from tests.support.node import TestNode
+from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 
 __all__ = ["other_supervisors", "run_folder", "supervisors"]
@@ -156,6 +157,14 @@ def test_a_node_advertises_only_what_it_has(tmp_path: Path, raw_exec: str) -> No
     assert not [name for name in node.attributes if "cgroup" in name or "cni" in name or "bridge" in name]
     assert core_speeds(node) == {}
     assert node.node_resources.cpu.cpu_shares > 0
+
+
+def test_python_runs_the_agents_interpreter(tmp_path: Path) -> None:
+    task = {"Driver": "python", "Config": {"args": ["-c", "import sys; print(sys.prefix)"]}}
+    with contextlib.closing(TestNode(tmp_path, options={"docker.endpoint": f"unix://{tmp_path}/none"})) as host:
+        alloc = host.submit(job(task, type="batch"))
+        host.wait(alloc, "complete", 2 * PATIENCE)
+        assert host.log(alloc) == f"{sys.prefix}\n"
 
 
 def test_a_socket_path_may_be_longer_than_the_kernel_allows(tmp_path: Path) -> None:
