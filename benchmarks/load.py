@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import time
 from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple, final
+from typing import Any, Final, NamedTuple, final
 
 import aiohttp
 import msgspec
+
+POLL_SECONDS: Final = 0.05
 
 
 class Timing(NamedTuple):
@@ -58,7 +61,20 @@ class Load:
         return msgspec.json.decode(text)
 
     async def follow_evaluations(self) -> None:
-        """Read the event stream until cancelled."""
+        """Watch evaluations until cancelled: by polling once the server has closed the event stream, as Nomad does
+        when its event buffer overruns in a burst.
+        """
+        await self._read_events()
+        print("the server closed the event stream; polling from now on", file=sys.stderr)
+        while True:
+            for eval_id in [eval_id for eval_id, end in self._ends.items() if not end.done()]:
+                evaluation = msgspec.convert(await self.get(f"/v1/evaluation/{eval_id}"), _Evaluation)
+                if evaluation.status == "pending":  # evaluations finish roughly in order, and each poll is load
+                    break
+                self._note(eval_id, evaluation, time.perf_counter())
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def _read_events(self) -> None:
         decoder, partial = msgspec.json.Decoder(_Frame), b""
         async with self._session.get("/v1/event/stream?topic=Evaluation", raise_for_status=True) as response:
             async for chunk in response.content.iter_any():
@@ -67,7 +83,6 @@ class Load:
                 for line in filter(None, lines):
                     for event in decoder.decode(line).events or ():
                         self._note(event.key, event.payload.evaluation, now)
-        raise RuntimeError("the server closed the event stream")
 
     def _note(self, eval_id: str, evaluation: _Evaluation, now: float) -> None:
         if evaluation.status == "pending" or (end := self._end_of(eval_id)).done():
