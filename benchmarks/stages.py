@@ -60,7 +60,7 @@ STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
     "server: deliver evaluations": ((BrokerProxy, "request"), (BrokerProxy, "receive"), (LeaderQueues, "bundle")),
     "server: view changes": ((view_feed.ViewFeed, "since"),),
     "server: verify plans": ((plan_apply, "_plan_of"), (plan_apply.PlanApplier, "_check")),
-    "server: serve nodes": ((fake_node_endpoint.FakeNodeEndpoint, "_answer"), (clients, "update_allocs")),
+    "server: serve nodes": ((fake_node_endpoint.FakeNodeEndpoint, "_respond"), (clients, "update_allocs")),
     "broker": ((FencedBroker, "sync"),),
     "scheduler: evaluate": ((scheduler, "_measured"),),
     "scheduler: messages and view": ((scheduler.Scheduler, "_learn"), (scheduler, "_in_columns"), (scheduler, "pack")),
