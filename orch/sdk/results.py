@@ -14,7 +14,7 @@ from orch.sdk import runner
 
 T = TypeVar("T")
 
-CALLS_KEY: Final = "orch_calls"
+CALLS_KEY: Final = runner.CALLS_KEY
 """Job metadata: the number of calls of a function run."""
 RETRY_SECONDS: Final = 15.0
 BAR_WIDTH: Final = 30

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import gc
 import hashlib
+import importlib
 import io
 import json
 import os
@@ -19,6 +20,7 @@ import site
 import socket
 import subprocess
 import sys
+import threading
 import time
 import traceback
 import zipfile
@@ -33,6 +35,10 @@ MAX_BYTES = 256 << 20
 """Largest input of a run, and largest result of a call."""
 RETRY_SECONDS = 600
 UNUSED_SECONDS = 7 * 86400
+CALLS_KEY = "orch_calls"
+"""The job's metadata key for the number of calls. A script's job does not have the key."""
+PRELOADED = ("dataclasses", "logging", "pickle", "platform", "uuid", "multiprocessing.popen_fork")
+"""What cloudpickle and `call` need of the standard library."""
 
 
 def part_name(data: bytes) -> str:
@@ -224,15 +230,13 @@ def call(function: Callable[..., Any], arguments: bytes, outcome: Path) -> bytes
     return f"Ethe process of the call exited with status {child.exitcode}{hint}\n".encode()
 
 
-def run_calls(plan: dict[str, Any], bundle: zipfile.ZipFile, local: Path) -> int:
+def run_calls(plan: dict[str, Any], bundle: zipfile.ZipFile, local: Path, done: set[str]) -> int:
     """Make this worker's share of the calls that have no outcome yet."""
-    gc.disable()  # imports make little garbage, and neither the forked calls nor the exit need to scan their objects
     import cloudpickle
 
     function = cloudpickle.loads(bundle.read("function"))
-    gc.freeze()
+    gc.freeze()  # neither the forked calls nor the exit need to scan the imported modules
     gc.enable()
-    done = set(json.loads(request("GET", "/v1/blobs")))
     own = range(int(os.environ["NOMAD_ALLOC_INDEX"]), plan["calls"], plan["workers"])
     for number in own:
         if done & {f"result-{number}", f"error-{number}"}:
@@ -246,12 +250,24 @@ def run_calls(plan: dict[str, Any], bundle: zipfile.ZipFile, local: Path) -> int
     return int(any(f"error-{number}" in done for number in own))
 
 
-def main() -> int:
-    local = Path(os.environ["NOMAD_TASK_DIR"])
-    head = get(sys.argv[1])
-    if part_name(head) != sys.argv[1]:
+def fetch(name: str) -> tuple[zipfile.ZipFile, set[str]]:
+    """The input, and the names of the job's blobs. For calls, modules are imported while the servers respond."""
+    has_calls = f"NOMAD_META_{CALLS_KEY}" in os.environ
+    imports = threading.Thread(target=list, args=(map(importlib.import_module, PRELOADED if has_calls else ()),))
+    imports.start()
+    head = get(name)
+    if part_name(head) != name:
         sys.exit("the stored input does not match its checksum")
     bundle = zipfile.ZipFile(io.BytesIO(join(head, get)))
+    names = set(json.loads(request("GET", "/v1/blobs")))
+    imports.join()
+    return bundle, names
+
+
+def main() -> int:
+    gc.disable()  # until the first call: imports make little garbage
+    local = Path(os.environ["NOMAD_TASK_DIR"])
+    bundle, done = fetch(sys.argv[1])
     plan = json.loads(bundle.read("plan.json"))
     here = "{}.{}".format(*sys.version_info)
     if "calls" in plan and plan["python"] != here:
@@ -275,7 +291,7 @@ def main() -> int:
     if "script" in plan:
         os.execv(sys.executable, [sys.executable, "--", *plan["script"]])
     sys.path[:0] = [str(local / "lib"), str(local / "code")]
-    return run_calls(plan, bundle, local)
+    return run_calls(plan, bundle, local, done)
 
 
 if __name__ == "__main__":
