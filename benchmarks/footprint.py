@@ -17,6 +17,7 @@ import re
 import signal
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections import Counter
@@ -93,6 +94,7 @@ def measure_idle(runs: int, settle: float) -> None:
             time.sleep(settle)
             starts.append(dev.seconds)
             memories.append(memory_by_role(dev.process))
+            print(f"started in {starts[-1]:.1f} s, {memories[-1].total():.0f} MiB", file=sys.stderr)
     report("dev.start", statistics.median(starts), "s", runs=runs, each=[round(one, 2) for one in starts])
     median = sorted(memories, key=Counter.total)[runs // 2]
     report("dev.idle_memory", median.total(), "MiB", runs=runs, settle=settle, by_role=rounded(median))

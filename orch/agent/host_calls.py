@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,6 +16,7 @@ CALL_SECONDS: Final = 120.0
 """How long a host has to start a worker and complete a short call."""
 
 HostCall = tuple[Host, Callable[..., Any], tuple[Any, ...]]
+_IS_LOCAL: Final = ContextVar("host calls are local", default=False)
 
 
 def node_dir(data_dir: str, host: Host) -> str:
@@ -24,6 +27,16 @@ def node_dir(data_dir: str, host: Host) -> str:
 def server_dir(data_dir: str, host: Host) -> str:
     """The directory of the server on a host."""
     return str(Path(data_dir) / f"server-{host.label}")
+
+
+@contextmanager
+def in_this_process() -> Iterator[None]:
+    """Run host calls directly, which saves starting Ray workers. Only for a process that started its Ray's one host."""
+    token = _IS_LOCAL.set(True)
+    try:
+        yield
+    finally:
+        _IS_LOCAL.reset(token)
 
 
 def on_hosts(calls: list[HostCall]) -> list[Any]:
@@ -37,6 +50,8 @@ def on_hosts(calls: list[HostCall]) -> list[Any]:
 
 def try_on_hosts(calls: Sequence[HostCall], *, timeout: float | None = CALL_SECONDS) -> list[Any]:
     """Like `on_hosts`, but the result of a failed call is its OrchError; `Timeout` if the host did not respond."""
+    if _IS_LOCAL.get():
+        return [_call_here(*call) for call in calls]
     import ray
 
     def guarded(function: Callable[..., Any], arguments: tuple[Any, ...]) -> tuple[str, Any]:
@@ -67,8 +82,17 @@ def try_on_hosts(calls: Sequence[HostCall], *, timeout: float | None = CALL_SECO
     return results
 
 
+def _call_here(host: Host, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+    try:
+        return function(*arguments)
+    except OrchError as error:
+        return error
+    except Exception as error:  # reported like a failed Ray task
+        return SystemFailure(f"host {host.label}: {type(error).__name__}: {last_line(error)}")
+
+
 def _pinned(host: Host) -> dict[str, Any]:
-    """A call pinned by Ray's node id fails when the host dies; pinned by a resource, it would wait for ever."""
+    """A call pinned by Ray's node id fails when the host dies; pinned by a resource, it would wait forever."""
     from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
     if host.run:

@@ -61,7 +61,8 @@ def private_home(directory: Path) -> dict[str, str]:
 
 
 @contextmanager
-def _environment(variables: Mapping[str, str]) -> Iterator[None]:
+def environment(variables: Mapping[str, str]) -> Iterator[None]:
+    """Set environment variables of this process for the duration of the context."""
     before = {name: os.environ[name] for name in variables if name in os.environ}
     os.environ.update(variables)
     try:
@@ -73,14 +74,18 @@ def _environment(variables: Mapping[str, str]) -> Iterator[None]:
 
 
 @contextmanager
-def private_ray(directory: Path) -> Iterator[None]:
-    """A Ray that only this process uses, which is shut down at the end. Raises: SystemFailure."""
+def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mapping[str, str]]:
+    """A Ray that only this process uses, which is shut down at the end. Raises: SystemFailure.
+
+    Yields the environment variables that Ray's processes have and this process lacks, `variables` included.
+    """
     import ray
 
-    logs = LogForwarder()
+    logs, variables = LogForwarder(), {**variables, **private_home(directory), **_ON_DEMAND}
     try:
-        _start(directory, logs)
-        yield
+        with environment(variables):
+            _start(directory, logs)
+        yield variables
     finally:
         logs.stop()
         ray.shutdown()
@@ -90,7 +95,7 @@ def _start(directory: Path, logs: LogForwarder) -> None:
     import ray
 
     try:
-        with _environment({**private_home(directory), **_ON_DEMAND}), fewer_daemons(logs):
+        with fewer_daemons(logs):
             ray.init(
                 address="local",
                 namespace=RAY_NAMESPACE,

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -14,8 +13,9 @@ from orch.actors.server_options import is_tls_on
 from orch.agent.config import Setting
 from orch.agent.config.loader import HOST_VARIABLE
 from orch.agent.home import DATA, clear_homes, temporary_home
+from orch.agent.host_calls import in_this_process
 from orch.agent.host_checks import check_port, resolve_address
-from orch.agent.own_ray import private_ray, set_ray_environment
+from orch.agent.own_ray import environment, private_ray, set_ray_environment
 from orch.agent.settings import ClusterSettings
 from orch.cluster.changes import Changes
 from orch.cluster.shutdown import down
@@ -38,31 +38,20 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
         check_files(settings.server_options)
     clear_homes(_for_dev(settings, Path()).node_options)
     address = {name: Setting(value=str(getattr(settings, name)), source="dev") for name in ("http_host", "http_port")}
-    with temporary_home() as home, ExitStack() as stack:
+    with temporary_home() as home:
         settings = _for_dev(settings, own_folder(Path(data_dir or home / DATA).absolute(), mode=0o711))
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)
-        with _without_host_files():
-            stack.enter_context(private_ray(ray_dir))
-        try:
-            for number, handler in handlers.items():  # Ray installs handlers that exit at once
-                signal.signal(number, handler)
-            yield up(settings, changes=Changes(flags=address), checks_ray=False)
-        finally:
-            down(stop_tasks=not data_dir)
-
-
-@contextmanager
-def _without_host_files() -> Iterator[None]:
-    before = os.environ.get(HOST_VARIABLE)
-    os.environ[HOST_VARIABLE] = ""
-    try:
-        yield
-    finally:
-        del os.environ[HOST_VARIABLE]
-        if before is not None:
-            os.environ[HOST_VARIABLE] = before
+        with private_ray(ray_dir, {HOST_VARIABLE: ""}) as variables:
+            try:
+                for number, handler in handlers.items():  # Ray installs handlers that exit at once
+                    signal.signal(number, handler)
+                with environment(variables), in_this_process():
+                    running = up(settings, changes=Changes(flags=address), checks_ray=False)
+                yield running
+            finally:
+                down(stop_tasks=not data_dir)
 
 
 def _for_dev(settings: ClusterSettings, directory: Path) -> ClusterSettings:
