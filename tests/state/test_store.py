@@ -246,6 +246,24 @@ def test_change_log_forgets_the_oldest_changes_and_knows_it() -> None:
     assert log.after("nodes", 2) == ["n4", "n3"]
 
 
+def test_change_log_of_a_small_table_stays_small(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("orch.state.changes.SPARE_CHANGES", 5)
+    store = founded()
+    begin = store.index
+    for number in range(50):
+        store.apply(store.index + 1, commands.NodeRegister(node=make_node(f"brief{number}")))
+        store.apply(store.index + 1, commands.NodeDeregister(node_id=f"brief{number}"))
+    assert store.covers(store.index - 5) and not store.covers(begin + 70)
+
+
+def test_a_purged_job_is_listed_as_deleted() -> None:
+    store = founded()
+    store.apply(store.index + 1, commands.JobRegister(job=make_job("brief")))
+    seen = store.index
+    store.apply(seen + 1, commands.JobDeregister(namespace="default", job_id="brief", purge=True))
+    assert store.view_delta(seen).jobs_deleted == (("default", "brief"),)
+
+
 def test_health_that_comes_and_goes_is_never_counted_below_nothing() -> None:
     """A recovery is not counted (R-174), so a second fall has nothing to take back."""
     store = founded()
