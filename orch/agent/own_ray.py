@@ -13,7 +13,7 @@ from typing import Final
 
 from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.actors.supervisor import USER_HOME
-from orch.agent.ray_daemons import LogForwarder, fewer_daemons
+from orch.agent.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
 from orch.model.errors import SystemFailure
 
 RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
@@ -88,7 +88,8 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mappi
         yield variables
     finally:
         logs.stop()
-        ray.shutdown()
+        with without_ctrl_break():
+            ray.shutdown()
 
 
 def _start(directory: Path, logs: LogForwarder) -> None:

@@ -3,7 +3,7 @@
 | Daemon | In `orch dev` |
 |---|---|
 | dashboard | not started: with the dashboard off, the process only gathers usage statistics |
-| dashboard agent | on POSIX a shell that waits, since the raylet exits without an agent process |
+| dashboard agent | a small process that waits, since the raylet exits without an agent process |
 | autoscaler monitor | not started: a dev cluster has one host |
 | log monitor | a thread of this process, so that drivers still receive their workers' output |
 
@@ -16,9 +16,11 @@ from __future__ import annotations
 import importlib
 import logging
 import os
+import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, Final, final
 
 import psutil
@@ -29,8 +31,13 @@ POLL_SECONDS: Final = 0.1
 """How often the log files are read; Ray's own interval."""
 STOP_SECONDS: Final = 5.0
 AGENT_FLAG: Final = "--dashboard_agent_command="
-PLACEHOLDER: Final = '/bin/sh -c "read line" dashboard-agent'
-"""Exits with the raylet, which holds the other end of the standard input."""
+_AWAIT_PARENT: Final = "import _winapi as w, os; w.WaitForSingleObject(w.OpenProcess(0x100000, 0, os.getppid()), -1)"
+PLACEHOLDER: Final = (
+    '/bin/sh -c "read line" dashboard-agent'
+    if os.name == "posix"
+    else f'"{getattr(sys, "_base_executable", sys.executable)}" -I -S -c "{_AWAIT_PARENT}"'
+)
+"""Exits with the raylet, which is its parent and on POSIX holds the other end of the standard input."""
 PIPE_TO_AGENTS: Final = "RAY_enable_pipe_based_agent_to_parent_health_check"
 NO_PORT: Final = -1
 
@@ -99,6 +106,15 @@ def fewer_daemons(logs: LogForwarder) -> Iterator[None]:
         yield
 
 
+def without_ctrl_break() -> AbstractContextManager[None]:
+    """On Windows, Ray terminates its daemons within this context. Its Ctrl-Break fails if there is no console."""
+    from ray._private import services
+
+    if os.name == "posix":
+        return nullcontext()
+    return _wrapped(services.ConsolePopen, "terminate", lambda _, process: subprocess.Popen.terminate(process))
+
+
 def _start_raylet(original: Any, node: Any, *arguments: Any, **options: Any) -> None:
     """Start the raylet with a placeholder for its dashboard agent."""
     from ray._private import services
@@ -106,10 +122,11 @@ def _start_raylet(original: Any, node: Any, *arguments: Any, **options: Any) -> 
     def start_process(start: Any, command: list[str], *more: Any, **named: Any) -> Any:
         if any(word.startswith(AGENT_FLAG) for word in command) and _report_no_agent_ports(node):
             command = [AGENT_FLAG + PLACEHOLDER if word.startswith(AGENT_FLAG) else word for word in command]
-            named["env_updates"] = {**(named.get("env_updates") or {}), PIPE_TO_AGENTS: "1"}
+            if os.name == "posix":
+                named["env_updates"] = {**(named.get("env_updates") or {}), PIPE_TO_AGENTS: "1"}
         return start(command, *more, **named)
 
-    with _wrapped(services, "start_ray_process", start_process) if os.name == "posix" else nullcontext():
+    with _wrapped(services, "start_ray_process", start_process):
         original(node, *arguments, **options)
 
 
