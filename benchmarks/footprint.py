@@ -13,6 +13,7 @@ libraries lower it, so run no other Ray on the machine.
 from __future__ import annotations
 
 import argparse
+import compileall
 import re
 import signal
 import statistics
@@ -29,6 +30,7 @@ from typing import Any, Final, NamedTuple
 
 import psutil
 
+import orch
 from benchmarks.support import job, report
 from orch.client.sync_client import Client
 from tests.support.ports import free_port
@@ -170,6 +172,7 @@ def main() -> None:
     parser.add_argument("--dispatches", type=int, default=10_000)
     parser.add_argument("--driver", choices=("mock_driver", "raw_exec"), default="mock_driver")
     options = parser.parse_args()
+    compileall.compile_dir(Path(orch.__file__).parent, quiet=1)  # as an installation does
     if options.what == "idle":
         measure_idle(options.runs, options.settle)
     else:
