@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import select
 import socket
 import sys
 import time
@@ -15,7 +16,7 @@ from docker import APIClient
 from docker.errors import APIError
 
 from orch.model.errors import DriverError
-from orch.platform import LINUX, processes, sockets
+from orch.platform import LINUX, WINDOWS, processes, sockets
 
 HEAD: Final = 8
 READ_SIZE: Final = 64 * 1024
@@ -31,7 +32,7 @@ class ContainerSession:
     def __init__(self, client: APIClient, container: str, command: list[str], *, tty: bool) -> None:
         self._client = client
         self._tty = tty
-        self._has_ended = False
+        self._has_ended = self._is_killed = False
         self._id = client.exec_create(
             container, command, stdin=True, tty=tty, environment={"TERM": "xterm"} if tty else None
         )["Id"]
@@ -65,6 +66,9 @@ class ContainerSession:
 
     def _receive(self, size: int) -> bytes:
         try:
+            while WINDOWS and not select.select([self._socket], [], [], LOOK_AGAIN)[0]:
+                if self._is_killed:  # there `shutdown` does not wake a thread that is reading
+                    return b""
             return self._socket.recv(size)
         except OSError:
             return b""
@@ -86,6 +90,7 @@ class ContainerSession:
         return int(code)
 
     def kill(self) -> None:
+        self._is_killed = True
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 

@@ -8,6 +8,7 @@ import contextlib
 import msvcrt
 import os
 import queue
+import select
 import socket
 import sys
 import threading
@@ -17,6 +18,7 @@ from typing import Any, Final, final
 assert sys.platform == "win32"
 
 from orch.model.errors import DriverError
+from orch.platform import processes
 from orch.runtime.executor import Supervisors
 from orch.runtime.run_directory import exit_result
 from orch.runtime.supervisor import wire
@@ -26,6 +28,8 @@ READ_AHEAD: Final = 8
 """Chunks of output that may wait for the client."""
 END_OF_INPUT: Final = b"\x1a\r"
 """Ctrl-Z and Enter, which end a console's input."""
+LAST_OUTPUT: Final = 0.5
+"""Seconds that a pseudoconsole has for its last output."""
 MAX_CELLS: Final = 32767
 
 
@@ -43,18 +47,19 @@ class SupervisedSession:
         self._is_killed = False
         self._streams = len(pipes)
         self._exit_code: int | None = None
-        for name, (read, _) in pipes.items():
-            threading.Thread(target=self._read, args=(name, read), name="exec-output", daemon=True).start()
         request = {"op": "exec", "spec": spec, "pid": os.getpid(), "handles": list(map(msvcrt.get_osfhandle, theirs))}
         try:
             self._connection = supervisors.ask(task_id, request)
             self._start = self._receive()
         except DriverError:
-            os.close(self._input)
+            for handle in (self._input, *(read for read, _ in pipes.values())):
+                os.close(handle)
             raise
         finally:
             for handle in theirs:
                 os.close(handle)
+        for name, (read, _) in pipes.items():
+            threading.Thread(target=self._read, args=(name, read), name="exec-output", daemon=True).start()
 
     def _receive(self) -> dict[str, Any]:
         self._connection.settimeout(None)
@@ -66,11 +71,20 @@ class SupervisedSession:
 
     def _read(self, name: str, pipe: int) -> None:
         """A thread for each pipe, because Windows cannot select on pipes."""
-        with contextlib.suppress(OSError):
-            while (data := os.read(pipe, READ_SIZE)) and self._space.acquire() and not self._is_killed:
+        with contextlib.suppress(OSError, ValueError):  # ValueError: the session was closed
+            while (data := self._next(pipe)) and self._space.acquire() and not self._is_killed:
                 self._chunks.put((name, data))
         os.close(pipe)
         self._chunks.put((name, b""))
+
+    def _next(self, pipe: int) -> bytes:
+        """A pseudoconsole's pipe may stay open after the exit, so its output also ends with silence after the exit."""
+        has_exited = False
+        while self._tty and not processes.wait_for_pipe(pipe, LAST_OUTPUT):
+            if has_exited:
+                return b""
+            has_exited = self._is_killed or bool(select.select([self._connection], [], [], 0)[0])
+        return os.read(pipe, READ_SIZE)
 
     def write(self, data: bytes) -> None:
         view = memoryview(data)

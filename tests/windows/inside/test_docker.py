@@ -10,6 +10,7 @@ import pytest
 from orch.drivers.catalog import DOCKER_SOCKET
 from orch.drivers.container import ContainerDriver
 from orch.interfaces import Driver
+from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
 from tests.drivers.conftest import other_supervisors, run_folder, supervisors  # noqa: F401  # fixtures
 from tests.drivers.contract import PATIENCE, DriverContract, Running, Start
@@ -33,6 +34,15 @@ class TestDocker(DriverContract):
 
     def config(self, script: str) -> dict[str, Any]:
         return {"image": IMAGE, "command": "/bin/sh", "args": ["-c", script], "network_mode": "none"}
+
+    def test_signal_reaches_the_task(self, start: Start) -> None:
+        """The daemon checks the name, since Windows knows few signals."""
+        running = start("trap 'echo got it' USR1; echo up; while :; do sleep 0.05; done")
+        running.says("up")
+        running.driver.signal(running.handle, "SIGUSR1")
+        running.says("got it")
+        with pytest.raises(DriverError, match="SIGNOPE"):
+            running.driver.signal(running.handle, "SIGNOPE")
 
     def test_directories_of_the_task_are_mounted(self, driver: Driver, tmp_path: Any) -> None:
         running = Running(driver, tmp_path, {**self.config("echo x > /data/made"), "volumes": ["local:/data"]})
