@@ -38,3 +38,27 @@ def test_docker_with_windows_python(wine: Wine, tmp_path: Path) -> None:
                 run_inside(wine, "test_docker.py", tmp_path)
             finally:
                 wine.interrupt(relay)
+
+
+CONFINED = """
+import pytest
+from orch.runtime.fs.confined import Confined, EscapesFolder
+files = Confined("alloc")
+assert files.read_bytes("own") == b"own"
+for action in (files.read_bytes, lambda path: files.write(path, "x")):
+    with pytest.raises((OSError, EscapesFolder), match="link"):
+        action("out/secret")
+Confined(".").remove("alloc")
+"""
+
+
+def test_a_link_to_a_directory_is_not_followed_out_of_an_allocation(wine: Wine, tmp_path: Path) -> None:
+    """Wine 8 cannot create a link, but it shows a Linux symlink to a directory as a reparse point."""
+    for name in ("alloc/own", "host/secret"):
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text("own")
+    (tmp_path / "alloc" / "out").symlink_to(tmp_path / "host")
+    done = wine.python("-c", CONFINED, cwd=tmp_path)
+    assert done.returncode == 0, done.stderr.decode("cp1252")
+    assert (tmp_path / "host" / "secret").read_text() == "own"
+    assert not (tmp_path / "alloc" / "own").exists()
