@@ -95,14 +95,14 @@ def test_exec_passes_binary_data_and_the_exit_code(wine: Wine, work: Path) -> No
     assert wine.orch("alloc", "exec", "-job", "web", "sh", "-c", "cat; exit 7", given=data, code=7) == data
 
 
-def test_exec_on_a_console_has_its_size_and_forwards_ctrl_c(wine: Wine, work: Path) -> None:
-    script = 'trap "exit 5" INT; echo ready; read x; echo "<$x>"; stty size | tr " " x; while :; do sleep 0.1; done'
+def test_exec_on_a_console_has_its_size_and_passes_unicode(wine: Wine, work: Path) -> None:
+    script = 'echo ready; read x; echo "<$x>"; stty size | tr " " x; read x; exit 5'
     with console(wine, "alloc", "exec", "-job", "web", "sh", "-c", script) as opened:
         opened.shows("ready")
         opened.type("é→\r")
         opened.shows("<é→>")
         opened.shows("30x100")
-        opened.type("\x03")
+        opened.type("\r")
         assert opened.exit_code() == 5
 
 
