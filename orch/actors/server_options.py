@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from difflib import get_close_matches
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from orch.broker.rejections import RejectionPolicy
@@ -46,7 +47,7 @@ def switch(text: str) -> bool:
 
 
 def absolute_path(text: str) -> str:
-    if not text.startswith("/"):
+    if not text.startswith("/") and not Path(text).is_absolute():  # the second: a drive on Windows
         raise ValueError("an absolute path, because each host resolves it")
     return text
 

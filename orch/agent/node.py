@@ -27,7 +27,7 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
     Raises: StorageError while another agent holds the data directory: two agents must never manage the same tasks.
     """
     config = ClientConfig(
-        data_dir=Path(settings.data_dir),
+        data_dir=Path(settings.data_dir).absolute(),  # on Windows this adds the drive
         name=settings.name,
         datacenter=settings.datacenter,
         region=settings.region,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple, final
@@ -132,6 +133,8 @@ class ConsulAgent:
             if grpc_port:
                 return await asyncio.open_connection(place.host, grpc_port)
             if place.socket_path:
+                if sys.platform == "win32":
+                    raise OSError("Unix sockets are not supported on Windows")
                 return await asyncio.open_unix_connection(place.socket_path)
             context = self._tls.context() if place.is_secure else None
             return await asyncio.open_connection(place.host, place.port, ssl=context)

@@ -170,7 +170,8 @@ async def kill_own_ray(ray_dir: Path) -> None:
 
 
 def _members(session: int, ray_dir: Path) -> list[psutil.Process]:
-    assert sys.platform != "win32"
+    if sys.platform == "win32":  # `run_agent` rejects Windows
+        raise NotImplementedError
     found, directory = [], str(ray_dir.resolve())
     for pid in psutil.pids():
         with suppress(OSError, psutil.Error):

@@ -6,6 +6,7 @@ The size of `ephemeral_disk` is used for placement and is not enforced.
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable, Iterable
 from typing import Final, final
 
@@ -57,8 +58,12 @@ def used_bytes(folder: str) -> int:
                 for entry in entries:
                     found = entry.stat(follow_symlinks=False)
                     count += 1
-                    total += found.st_blocks * 512
-                    if entry.is_dir(follow_symlinks=False) and found.st_dev == device:
+                    if sys.platform == "win32":  # its listings have no devices or blocks; a junction has a tag
+                        size, is_inside = found.st_size, not found.st_reparse_tag
+                    else:
+                        size, is_inside = found.st_blocks * 512, found.st_dev == device
+                    total += size
+                    if is_inside and entry.is_dir(follow_symlinks=False):
                         waiting.append(entry.path)
         except OSError:  # removed during the scan
             continue
