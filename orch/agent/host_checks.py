@@ -83,10 +83,11 @@ def _check_writable(directory: Path) -> None:
 
 
 def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
-    from orch.storage.keyring import read_master
-
     check_server_options(settings.server_options)
-    read_master(settings.server_options.get("keyring_file", ""))
+    if keyring_file := settings.server_options.get("keyring_file"):
+        from orch.storage.keyring import read_master
+
+        read_master(keyring_file)
     if is_tls_on(settings.server_options):
         from orch.api.server.tls import check_files
 
