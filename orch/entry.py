@@ -31,6 +31,8 @@ SCHEDULER_NICENESS: Final = -5
 """Every job waits for a scheduler, but a CPU-starved leader loses leadership."""
 LISTEN_SECONDS: Final = 1.0
 """How long a server waits before it retries binding its port."""
+_TASKS: Final[list[asyncio.Task[None]]] = []
+"""Tasks that run until the process exits."""
 
 
 def make_server(config: bytes) -> Receiver:
@@ -156,11 +158,14 @@ def make_node(config: bytes) -> Receiver:
     """The node agent of a host."""
     from orch.agent.host.memory import with_memory_offer
     from orch.agent.node import open_node
+    from orch.agent.reclaim import reclaim
 
     _log_to_stderr()
     calm_collector()
     settings = unpack(config, NodeSettings)
-    return open_node(replace(settings, options=with_memory_offer(settings.options)), RayPeers())
+    agent = open_node(replace(settings, options=with_memory_offer(settings.options)), RayPeers())
+    _TASKS.append(asyncio.create_task(reclaim(lambda: {runner.alloc.id for runner in agent.client.runners()})))
+    return agent
 
 
 def make_fake_nodes(config: bytes) -> Receiver:
@@ -181,7 +186,7 @@ def _log_to_stderr() -> None:
 
 
 def calm_collector() -> None:
-    """Run the cyclic garbage collector less often: these processes create few cycles."""
+    """Run the cyclic garbage collector less often: these processes create few cycles (but see `agent.reclaim`)."""
     gc.collect()
     gc.freeze()  # loaded modules are never garbage
     gc.set_threshold(50_000, 20, 20)

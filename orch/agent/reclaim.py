@@ -1,0 +1,39 @@
+"""Frees the memory of the allocations that a node agent has removed.
+
+An allocation's runner contains reference cycles and lives long, so only a full garbage collection frees the runner.
+With the actors' thresholds, Python would start a full collection after many thousands of allocations.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import gc
+from collections.abc import Callable, Set
+from contextlib import suppress
+from typing import Final
+
+from orch.platform import LINUX
+
+PERIOD: Final = 2.0
+MIN_REMOVED: Final = 100
+
+
+async def reclaim(alloc_ids: Callable[[], Set[str]], period: float = PERIOD) -> None:
+    """Collect garbage whenever as many allocations were removed as remain, which bounds the cost per allocation."""
+    known, removed = alloc_ids(), 0
+    while True:
+        await asyncio.sleep(period)
+        before, known = known, alloc_ids()
+        removed += len(before - known)
+        if removed >= max(MIN_REMOVED, len(known)) or (removed and not known):
+            removed = 0
+            gc.collect()
+            _trim_heap()
+
+
+def _trim_heap() -> None:
+    """Return the free pages of glibc's heaps to the kernel."""
+    if LINUX:
+        with suppress(AttributeError, OSError):  # another C library
+            ctypes.CDLL(None).malloc_trim(0)
