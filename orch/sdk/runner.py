@@ -68,7 +68,8 @@ def join(head: bytes, get: Callable[[str], bytes]) -> bytes:
 
 def connect(connection: socket.socket) -> None:
     """Connect to the task API through a short path, because the full path may be too long for a socket."""
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise NotImplementedError
     previous = os.open(".", os.O_RDONLY)
     try:
         os.chdir(os.environ["NOMAD_SECRETS_DIR"])
@@ -80,7 +81,8 @@ def connect(connection: socket.socket) -> None:
 
 def exchange(method: str, target: str, body: bytes) -> tuple[int, bytes]:
     """One HTTP/1.0 exchange, without the slow import of `http.client`. Raises: OSError, ValueError."""
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise NotImplementedError
     headers = f"Host: localhost\r\nX-Nomad-Token: {os.environ['NOMAD_TOKEN']}\r\nContent-Length: {len(body)}\r\n"
     with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
         connection.settimeout(60)
@@ -131,7 +133,8 @@ def put(name: str, data: bytes) -> None:
 
 def lock(path: Path, *, shared: bool = False, wait: bool = True) -> int:
     """Lock a file until the descriptor is closed. Raises: BlockingIOError."""
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise NotImplementedError
     import fcntl
 
     descriptor = os.open(path, os.O_CREAT | os.O_RDWR, 0o600)
@@ -205,7 +208,8 @@ def attempt(function: Callable[..., Any], arguments: bytes, outcome: Path) -> No
 
 def call(function: Callable[..., Any], arguments: bytes, outcome: Path) -> bytes:
     """Make one call in a process of its own, so that a crash costs one attempt. Exits if the task is stopped."""
-    assert sys.platform != "win32"
+    if sys.platform == "win32":
+        raise NotImplementedError
     import multiprocessing
 
     outcome.unlink(missing_ok=True)
