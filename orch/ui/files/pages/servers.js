@@ -7,6 +7,9 @@ import { html } from "../lib/html.js";
 
 const POLL = { every: 2000, accept: [429] }; // the health route responds with 429 while a server is unhealthy
 
+/** A column of a server's own status. A server that did not respond to the leader has term 0, and zeros for the rest. */
+const ifKnown = (column) => (server) => (server.LastTerm ? column(server) : "unknown");
+
 function Raft({ health }) {
   const leader = health.Servers.find((server) => server.Leader);
   const transfer = (server) => () => ({
@@ -23,9 +26,9 @@ function Raft({ health }) {
       Role: (server) => (server.Leader ? "leader" : server.Voter ? "follower" : "non-voter"),
       Health: (server) => html`${chip(server.Healthy ? "healthy" : "unhealthy")} ${server.Trouble}`,
       Since: (server) => ago(server.StableSince),
-      Term: (server) => server.LastTerm,
-      "Entries behind": (server) => number(Math.max(0, (leader?.LastIndex ?? 0) - server.LastIndex)),
-      "Last contact": (server) => server.LastContact.replace(/\.\d+/, ""),
+      Term: ifKnown((server) => server.LastTerm),
+      "Entries behind": ifKnown((server) => number(Math.max(0, (leader?.LastIndex ?? 0) - server.LastIndex))),
+      "Last contact": ifKnown((server) => server.LastContact.replace(/\.\d+/, "")),
       Action: health.Servers.length > 1 && ((server) => !server.Leader && server.Voter && server.Healthy && html`<${Action} label="Make leader" denied=${lacksManagement()} dialog=${transfer(server)} />`),
     }} />`;
 }
