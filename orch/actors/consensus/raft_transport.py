@@ -118,7 +118,7 @@ class RaftTransport:
         loop, held = asyncio.get_running_loop(), self._by_id[messages[0].sender].held
         response: asyncio.Future[list[bytes]] = loop.create_future()
         held.append(response)
-        timer = loop.call_later(HOLD_SECONDS, lambda: response.done() or response.set_result([]))
+        timer = loop.call_later(HOLD_SECONDS, lambda: None if response.done() else response.set_result([]))
         try:
             return pack(await response)
         finally:

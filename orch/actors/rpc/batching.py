@@ -155,7 +155,8 @@ class Link:
             self._sequence = self._backlog = 0
             self._inbox, self._origin = _Inbox(), b""
         self._last_call = number = self._last_call + 1
-        response = self._calls[number] = self._loop.create_future()
+        response: asyncio.Future[bytes] = self._loop.create_future()
+        self._calls[number] = response
         self._outbox.put(number, b"".join((method.encode(), b"\0", payload)))
         self._flush_soon()
         timer = self._loop.call_at(deadline, self._expire, response, self._responses)

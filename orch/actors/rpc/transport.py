@@ -263,7 +263,7 @@ def _exchange(handle: Any, batch: bytes, receive: Callable[[bytes | BaseExceptio
 
 def _is_restarting(handle: Any) -> bool:
     """Whether Ray's head has told this process that the actor is restarting. Sends nothing."""
-    from ray.core.generated.gcs_pb2 import ActorTableData
+    from ray.core.generated.gcs_pb2 import ActorTableData  # type: ignore[attr-defined]  # generated code
 
     return bool(handle._get_local_state() == ActorTableData.RESTARTING)
 
