@@ -81,7 +81,7 @@ async def observe() -> dict[str, Any]:
 
 def main(directory: Path) -> None:
     set_ray_environment()
-    with private_ray(directory):
+    with private_ray(directory, {}):
         for actor in ACTORS:
             supervisor.ensure_actor(actor, supervisor.hosts()[0], "tests.actors.rpc.on_ray:Echo", b"")
         print(json.dumps(asyncio.run(observe())))
