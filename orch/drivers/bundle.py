@@ -17,9 +17,10 @@ from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH
-from orch.runtime.supervisor.launch import OPEN_FILES
 
 assert sys.platform == "linux"
+
+from orch.runtime.supervisor.launch import OPEN_FILES  # noqa: E402
 
 SHOWN: Final = (
     "/bin", "/etc", "/lib", "/lib32", "/lib64", "/sbin", "/usr", "/run/resolvconf", "/run/systemd/resolve",

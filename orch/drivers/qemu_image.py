@@ -10,6 +10,7 @@ from typing import Final
 
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
+from orch.platform import disk
 
 QCOW: Final = struct.Struct(">4sIQI")
 """Magic, version, and the offset and length of the backing file's name."""
@@ -38,7 +39,9 @@ def _format(path: str, name: str, image_paths: Sequence[str]) -> str:
         head = file.read(512).ljust(512, b"\0")
         magic, version, offset, length = QCOW.unpack_from(head)
         if magic == b"QFI\xfb":
-            backing = os.fsdecode(os.pread(file.fileno(), min(length, 1024), offset)) if 0 < offset < 1 << 32 else ""
+            backing = (
+                os.fsdecode(disk.read_at(file.fileno(), min(length, 1024), offset)) if 0 < offset < 1 << 32 else ""
+            )
             is_trusted = backing.startswith("/") and "\0" not in backing and _is_below(backing, image_paths)
             if offset and not (is_trusted and os.path.realpath(backing) == backing):
                 raise DriverError(f'image_path {name} has the backing file "{backing}"; use its real path, and {HINT}')
