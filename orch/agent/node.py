@@ -16,8 +16,8 @@ from orch.agent.options import limits
 from orch.agent.settings import NodeSettings
 from orch.drivers.catalog import open_client
 from orch.integrations.vault import open_vaults
-from orch.runtime.client import node_identity
 from orch.runtime.config import ClientConfig
+from orch.runtime.node_identity import node_identity
 from orch.storage.data_dir import lock_folder, own_folder
 
 

@@ -31,10 +31,11 @@ from orch.integrations.csi import CsiPlugin
 from orch.interfaces import Device, Driver, Host, Servers, Vault
 from orch.model.alloc import Allocation
 from orch.platform import LINUX, WINDOWS, users
-from orch.runtime.client import Client, node_identity
+from orch.runtime.client import Client
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
 from orch.runtime.health.services import stands_in
+from orch.runtime.node_identity import node_identity
 from orch.runtime.vault.host import VaultHost
 from orch.storage.node_db import NodeDatabase
 

@@ -5,10 +5,8 @@ from __future__ import annotations
 import logging
 import threading
 import time
-import uuid
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from pathlib import Path
 from typing import Final, Protocol, final
 
 from msgspec.structs import replace
@@ -36,6 +34,7 @@ from orch.runtime.fs.host_volumes import HostVolumes
 from orch.runtime.fs.volume_plugins import PLUGIN_DIR
 from orch.runtime.host_watch import PERIOD, HostWatch
 from orch.runtime.networking.network import Networks
+from orch.runtime.node_identity import node_identity
 from orch.runtime.outbox import Outbox
 from orch.runtime.reporter import Reporter
 from orch.runtime.run_state import EarlierStarts, RunState, job_key, remembered_by_servers
@@ -490,17 +489,3 @@ def _never_ran(alloc: Allocation) -> Allocation:
 def _before(alloc: Allocation) -> tuple[str, ...]:
     """The allocations that this allocation replaces or preempts; it may need their ports and disks."""
     return (alloc.previous_allocation, *alloc.preempted_allocations)
-
-
-def node_identity(folder: Path) -> tuple[str, str]:
-    """The node's id and secret, created at its first start."""
-    values = []
-    for name in ("client-id", "secret-id"):
-        path = folder / name
-        if not path.exists() or not path.read_text().strip():
-            draft = folder / f"{name}.new"
-            draft.touch(0o600)
-            draft.write_text(str(uuid.uuid4()))
-            draft.rename(path)
-        values.append(path.read_text().strip())
-    return values[0], values[1]

@@ -114,9 +114,9 @@ class ScoreColumns:
     def _names_instances(self) -> bool:
         """Whether a device constraint or affinity tests device IDs, which differ among nodes of one kind."""
         return any(
-            DEVICE_IDS in (item.left_target, item.right_target)
+            any(DEVICE_IDS in (item.left_target, item.right_target) for item in device.constraints)
+            or any(DEVICE_IDS in (item.left_target, item.right_target) for item in device.affinities)
             for device in self._ask.devices
-            for item in (*device.constraints, *device.affinities)
         )
 
     def _record(self, rows: Ints | int, answer: Grant | Exhausted) -> None:
