@@ -184,7 +184,7 @@ def test_a_login_counts_once_and_only_for_who_began_it(world: World) -> None:
     assert "finished already" in _end(world, place, begun)
     assert "finished already" in _end(world, place, begun, State=f"{state}=")
     place, begun = _begin(world)
-    assert "refused with status 400: invalid_grant" in _end(world, place, begun, Code="guessed")
+    assert "responded with status 400: invalid_grant" in _end(world, place, begun, Code="guessed")
 
 
 def test_the_browser_comes_back_only_to_allowed_places(world: World) -> None:

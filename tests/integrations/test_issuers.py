@@ -66,7 +66,7 @@ async def test_known_keys_count_for_a_while_when_the_issuer_is_gone(issuer: Issu
     assert issuer.asked == 2
     clock.now += LONGEST
     for _ in range(3):
-        with pytest.raises(SystemFailure, match="refused with status 500"):
+        with pytest.raises(SystemFailure, match="responded with status 500"):
             await known.keys(settings, ONE)
     assert issuer.asked == 3
     issuer.is_broken = False

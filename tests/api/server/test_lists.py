@@ -26,7 +26,7 @@ def all_evals(events: list[str]) -> Page:
 
 @pytest.mark.parametrize("encoding", ["gzip", "identity"])
 async def test_others_are_answered_while_a_long_list_is_sent(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lists, "TURN_SECONDS", -1.0)
+    monkeypatch.setattr(lists, "SLICE_SECONDS", -1.0)
     events: list[str] = []
 
     async def long_list(request: web.Request) -> web.StreamResponse:
