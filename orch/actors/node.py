@@ -349,7 +349,7 @@ class NodeAgent:
         if method == "node.leave":
             return pack(await self.leave(unpack(payload, LeaveHost)))
         if method == "api.give_up":
-            return pack(self._port is not None and self._port.give_up())
+            return pack(self._port is not None and await self._port.give_up())
         if method == "ping":
             status = {"node_id": self.client.node_id, "pid": os.getpid(), "epoch": self._epoch}
             return pack({**status, "is_ready": self._has_polled})

@@ -38,10 +38,10 @@ class ApiPort:
                     self._mouths.open(self._listener, CLIENTS)
             await asyncio.sleep(RETRY_SECONDS)
 
-    def give_up(self) -> bool:
+    async def give_up(self) -> bool:
         """Release the port for a server that starts on this host. Returns whether the port was held."""
         self._left_until = asyncio.get_running_loop().time() + YIELD_SECONDS
         listener, self._listener = self._listener, None
         if listener is not None:
-            self._mouths.shut(listener)
+            await self._mouths.release(listener)
         return listener is not None

@@ -133,6 +133,13 @@ class TunnelMouths:
         if (task := self._listeners.pop(listener, None)) is not None:
             task.cancel()
 
+    async def release(self, listener: socket.socket) -> None:
+        """As `shut`, and wait until the listener's address is free."""
+        task = self._listeners.get(listener)
+        self.shut(listener)
+        if task is not None:
+            await asyncio.wait([task])
+
     def close(self) -> None:
         """Close all listeners and connections."""
         for listener in tuple(self._listeners):
