@@ -249,7 +249,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant("failed sync is ignored (R23)", Disk, "sync", first(_ignore_failed_sync)),
     Mutant("restart cuts a saved entry (R24)", Disk, "crash", then(_lose_last_saved)),
     Mutant("snapshot names old members (R29)", Server, "_take_snapshot", first(_snapshot_old_members)),
-    Mutant("election timeouts never back off", member, "MOST_PATIENCE", lambda _: 1),
+    Mutant("election timeouts never back off", member, "MAX_BACKOFF", lambda _: 1),
     Mutant("votes twice", Member, "_on_vote_request", first(_forget_vote)),
     Mutant("votes for a shorter log", RaftLog, "is_covered_by", always(True)),
     Mutant("half of the votes win", quorum, "majority_vote", instead(_half_is_enough)),
