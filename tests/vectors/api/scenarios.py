@@ -46,6 +46,7 @@ DIFFERS: Final = (
     Differs("allocs", "$.*", "a signal that does not exist is refused by name", step=19),
     Differs("allocs", "$.body.TaskStates*", "so it is no event, and ended no task", step=24),
     Differs("agent", "$.body.config.ConfigPaths", "the configuration is made of other parts", step=1),
+    Differs("agent", "$.body.eval_broker", "orch also reports its eval broker actor", step=14),
     Differs("allocs", "$.*", FORGOTTEN, step=42, varies=True),
     Differs("allocs", "$.*", FORGOTTEN, step=45, varies=True),
     Differs("client_behaviour/check_http_404", "$.body*", "a check runs at once", step=2, varies=True),
