@@ -22,7 +22,7 @@ from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTranspor
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_trouble, server_facts
 from orch.actors.leadership.check_and_set import settle
-from orch.actors.leadership.keyed_lock import Turns
+from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.leadership.leader import Leader
 from orch.actors.leadership.membership import Fleet
 from orch.actors.leadership.term import Term
@@ -123,7 +123,7 @@ class Server:
         """Last known host of each server: the next leader must know which host was lost with this one."""
         self._snapshots = IncomingSnapshots()
         self._tasks: list[asyncio.Task[None]] = []
-        self._turns = Turns()
+        self._turns = KeyedLock()
         self._observers: list[Callable[[int, tuple[Event, ...]], None]] = []
         self._lead: Final[Mapping[str, tuple[type, Handler]]] = {
             "eval.dequeue": (Dequeue, lambda m: self._leader_state.dequeue(m)),

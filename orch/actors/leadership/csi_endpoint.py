@@ -13,7 +13,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Final, final
 
 from orch.actors.consensus.replica import Replica
-from orch.actors.leadership.keyed_lock import Turns
+from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.messages import ClaimVolume
 from orch.model import csi
 from orch.model.alloc import Allocation
@@ -50,7 +50,7 @@ class CSIEndpoint:
         self._replica = replica
         self._call = call
         self._now = now
-        self._locks = Turns()
+        self._locks = KeyedLock()
         self._held: set[str] = set()
         """Allocations that had a claim at the last check."""
         self._busy: dict[VolumeKey, asyncio.Task[None]] = {}

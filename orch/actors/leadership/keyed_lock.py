@@ -12,7 +12,7 @@ from orch.requests import Subject
 
 
 @final
-class Turns:
+class KeyedLock:
     """The locks that are held or awaited, by key."""
 
     def __init__(self) -> None:

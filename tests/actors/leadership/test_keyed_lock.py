@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from orch.actors.leadership.keyed_lock import Turns
+from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.requests import Subject, subject
 
 DISPATCH = {"Namespace": "default", "JobID": "train"}
@@ -12,7 +12,7 @@ DISPATCH = {"Namespace": "default", "JobID": "train"}
 
 async def story(*subjects: Subject) -> list[str]:
     """Who came in and went out when all ask at once, each staying for as long as others may come in."""
-    turns, heard = Turns(), list[str]()
+    turns, heard = KeyedLock(), list[str]()
 
     async def visit(number: int, about: Subject) -> None:
         async with turns.take(about):
