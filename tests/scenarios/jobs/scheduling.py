@@ -99,7 +99,7 @@ def scaling_respects_its_limits(run: Run) -> None:
     run.group("service", block("update", min_healthy_time="100ms"), scaling, task("main", serve("main")))
     deployment(run, "successful")
     for count in (0, 3):
-        with pytest.raises(ApiError, match=r"minimum|maximum"):
+        with pytest.raises(ApiError, match=r"scaling policy.s (min of 1|max of 2)"):
             run.put("job/@JOB@/scale", {"Target": {"Group": "g"}, "Count": count})
     run.put("job/@JOB@/scale", {"Target": {"Group": "g"}, "Count": 2})
     assert run.lines(2) == ["start main"] * 2
