@@ -47,7 +47,7 @@ class Step(NamedTuple):
 
 STEPS: Final = (
     Step("request", "orch.api.server.http:_dispatch", "begins"),
-    Step("check_the_job", "orch.actors.server:carry_out", "ends"),
+    Step("check_the_job", "orch.actors.server:execute", "ends"),
     Step("write_the_job", "orch.storage.wal:WriteAheadLog.sync", "ends"),
     Step("apply_the_job", "orch.state.store:StateStore.apply", "ends"),
     Step("give_out_the_evaluation", "orch.actors.leadership.leader:Leader.dequeue", "ends"),

@@ -46,7 +46,7 @@ from orch.watch import clients
 
 CLIENTS: Final = 16
 STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
-    "server: prepare jobs": ((server, "carry_out"),),
+    "server: prepare jobs": ((server, "execute"),),
     "server: encode and decode messages": ((server, "pack"), (server, "unpack")),
     "server: encode and decode log entries": ((replica, "encode_command"), (replica, "decode_command")),
     "server: raft and log": (

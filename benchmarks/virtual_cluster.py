@@ -24,7 +24,7 @@ from orch.model.evaluation import Evaluation, Plan
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
 from orch.model.node import READY, DeviceGroup, DeviceInstance, Node, NodeCPU, NodeMemory
 from orch.model.values import SECOND
-from orch.requests import Context, carry_out
+from orch.requests import Context, execute
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot
@@ -113,7 +113,7 @@ class VirtualCluster:
 
     def ask(self, operation: str, **arguments: Any) -> None:
         """Execute a user's request, and schedule."""
-        self.write(carry_out(operation, self.state, arguments, Context(now=self.now, ids=self.ids)).commands)
+        self.write(execute(operation, self.state, arguments, Context(now=self.now, ids=self.ids)).commands)
         self.schedule()
 
     def submit(self, *jobs: dict[str, Any]) -> None:

@@ -89,7 +89,7 @@ async def listen(server: Server, settings: ServerSettings) -> None:
     """
     from orch.api.server.http import serve
 
-    def clear_trouble() -> None:
+    def clear_error() -> None:
         """Not at each retry: `orch up` gives up only on an error that it sees without a break."""
         if server.trouble.startswith("the HTTP API"):
             server.trouble = ""
@@ -98,9 +98,9 @@ async def listen(server: Server, settings: ServerSettings) -> None:
     while True:
         try:
             while server.replica.is_left_behind:
-                clear_trouble()
+                clear_error()
                 await asyncio.sleep(LISTEN_SECONDS)
-            await serve(server, settings.http_host, settings.http_port, on_open=clear_trouble)
+            await serve(server, settings.http_host, settings.http_port, on_open=clear_error)
             told = ""
             continue
         except UserError as error:

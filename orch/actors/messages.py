@@ -85,7 +85,7 @@ class SubmitPlans(Record):
     proposals: tuple[Proposal, ...]
 
 
-class PlanAnswer(Record):
+class PlanResponse(Record):
     """The result of a proposal. `is_whole`: the whole plan was accepted, and `result` is omitted.
 
     `refusal` is why the plan was not considered, for example because another scheduler now holds the evaluation.
@@ -153,7 +153,7 @@ class LeaveNode(Record):
     how: LeaveHost
 
 
-class NodeAnswer(Record):
+class NodeResponse(Record):
     """The leader's response to a node: `ttl_ms` until the next heartbeat is due."""
 
     index: int = 0

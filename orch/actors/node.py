@@ -19,14 +19,14 @@ from orch.actors.host.task_rpc import ServersForTasks
 from orch.actors.messages import (
     LeaveHost,
     LeaveNode,
-    NodeAnswer,
+    NodeResponse,
     NodeWork,
     PollNode,
     RegisterNode,
     ReportAllocs,
 )
 from orch.actors.rpc.server_pool import Servers
-from orch.actors.rpc.tunnels import TunnelMouths
+from orch.actors.rpc.tunnels import TunnelListeners
 from orch.actors.tasks import end_tasks
 from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
@@ -91,7 +91,7 @@ class NodeAgent:
         self._registering = asyncio.Lock()
         self._is_ray_usage_stale = False
         self._parking: asyncio.Task[None] | None = None
-        self._mouths = TunnelMouths(servers)
+        self._mouths = TunnelListeners(servers)
         self._port: ApiPort | None = None
         self._keeping: asyncio.Task[None] | None = None
         self._was_eligible: bool | None = None
@@ -215,7 +215,7 @@ class NodeAgent:
         answer = await self._servers.call("node.register", pack(request))
         if is_back:
             await asyncio.to_thread(self.client.note_leaving, False)
-        log.info("node %s is registered (index %d)", node.id, unpack(answer, NodeAnswer).index)
+        log.info("node %s is registered (index %d)", node.id, unpack(answer, NodeResponse).index)
         self._registered.set()
 
     def _notice_host(self) -> None:

@@ -33,7 +33,7 @@ from orch.actors.messages import (
     EndDelivery,
     Lifeline,
     LoadView,
-    PlanAnswer,
+    PlanResponse,
     Proposal,
     Refresh,
     SubmitPlans,
@@ -142,7 +142,7 @@ class Scheduler:
                 work = await self._dequeue()
                 if work.changes is None or not self._view.index:
                     await self._load_view()
-                await self._carry_out(work.bundles)
+                await self._execute(work.bundles)
             except (SystemFailure, NotHeld):
                 await asyncio.sleep(0.2)  # there is no leader, or the leader changed
             except Exception:
@@ -200,7 +200,7 @@ class Scheduler:
 
     # --- evaluations ----------------------------------------------------------------------------------------------
 
-    async def _carry_out(self, bundles: tuple[EvalBundle, ...]) -> None:
+    async def _execute(self, bundles: tuple[EvalBundle, ...]) -> None:
         """Start every evaluation; plans are submitted in batches."""
         ready: list[_Sent] = []
         size = 0
@@ -283,15 +283,15 @@ class Scheduler:
             if answer.is_held:
                 await self._again(bundle, answer)
 
-    async def _ask_leader(self, proposals: Iterable[Proposal]) -> tuple[PlanAnswer, ...]:
+    async def _ask_leader(self, proposals: Iterable[Proposal]) -> tuple[PlanResponse, ...]:
         """Submit plans, with their allocations as columns."""
         request = SubmitPlans(proposals=tuple(map(_in_columns, proposals)))
         answer = await self._servers.call("plan.submit", pack(request), timeout=PLAN_SECONDS)
-        answers = unpack(answer, tuple[PlanAnswer, ...])
+        answers = unpack(answer, tuple[PlanResponse, ...])
         self._refused += sum(bool(one.refusal or (one.result and one.result.refresh_index)) for one in answers)
         return answers
 
-    async def _again(self, bundle: EvalBundle, answer: PlanAnswer) -> None:
+    async def _again(self, bundle: EvalBundle, answer: PlanResponse) -> None:
         """Retry an evaluation on the leader's latest state."""
         index = answer.result.refresh_index if answer.result is not None else 0
         try:
@@ -318,7 +318,7 @@ class Scheduler:
     async def _step_by_step(self, bundle: EvalBundle, begun: _Begun) -> None:
         """Finish an evaluation one request at a time, and nack the evaluation on any error."""
         try:
-            await self._go_on(bundle, begun)
+            await self._resume(bundle, begun)
         except (NotHeld, SystemFailure) as error:
             log.info("evaluation %s was redelivered to another scheduler: %s", bundle.eval.id, error)
         except OrchError as error:
@@ -336,7 +336,7 @@ class Scheduler:
         except OrchError as error:
             log.info("evaluation %s will be redelivered: %s", bundle.eval.id, error)
 
-    async def _go_on(self, bundle: EvalBundle, begun: _Begun) -> None:
+    async def _resume(self, bundle: EvalBundle, begun: _Begun) -> None:
         """Execute the evaluator's requests in order.
 
         A placement failure or a preemption must not rest on in-flight plans, which may yet be rejected.

@@ -20,7 +20,7 @@ from orch.actors.broker import broker_name
 from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk
 from orch.actors.consensus.replica import Replica
-from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_trouble, server_facts
+from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_error, server_facts
 from orch.actors.leadership.check_and_set import settle
 from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.leadership.leader import Leader
@@ -68,7 +68,7 @@ from orch.model.command_base import Receipt
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout, UserError
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.raft.membership import members
-from orch.requests import Context, carry_out, subject
+from orch.requests import Context, execute, subject
 from orch.requests.bootstrap import bootstrap
 from orch.requests.jobs import check_large, server_settings
 from orch.requests.multiregion.messages import Message
@@ -139,7 +139,7 @@ class Server:
             ENCRYPTED: (EncryptedCall, self._answer_encrypted),
             "fleet.sync": (FleetCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
-            "ask": (Ask, self._carry_out),
+            "ask": (Ask, self._execute),
             "tell": (Tell, lambda m: self._leader_state.told(m)),
             "group.change": (Regroup, lambda m: self._leading.membership.change(m)),
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
@@ -413,7 +413,7 @@ class Server:
         """The health of all servers, according to the leader. Raises: NoLeader."""
         return unpack(await self.handle("group.health", pack(Nothing())), GroupHealth)
 
-    async def _carry_out(self, request: Ask) -> Any:
+    async def _execute(self, request: Ask) -> Any:
         """Decide on the current state and write the result. A repeated request gets its recorded response."""
         arguments = unpack(request.arguments, dict[str, Any])
         about = subject(request.operation, arguments)
@@ -425,7 +425,7 @@ class Server:
                 settings = server_settings(self.state(), context)
                 arguments["Job"] = await asyncio.to_thread(check_large, arguments["Job"], settings)
             await settle(self.replica, arguments)
-            decision = carry_out(request.operation, self.state(), arguments, context)
+            decision = execute(request.operation, self.state(), arguments, context)
             if not decision.commands:
                 return decision.answer(self.state().index, self.state())
             answer = pack(decision.answer(self.replica.next_index, self.state()))
@@ -457,7 +457,7 @@ class Server:
         self.multiregion.on_role(leads)
         if leads:
             log.info("server %d is the leader", self.id)
-            if wrong := clock_trouble(self.state(), self.clock.now()):
+            if wrong := clock_error(self.state(), self.clock.now()):
                 self.trouble = wrong
                 log.error(wrong)
             self._term = Term(

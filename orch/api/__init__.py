@@ -6,7 +6,7 @@ returns the index of its last change. A *call* passes plain arguments to an oper
 bodies, authentication, blocking queries, auditing, compression and errors.
 
 Clients match on status codes. A user's error is therefore `BadRequest` (400) where Nomad's HTTP layer would find it,
-and `Refused` (500) where Nomad's server would. A missing object is `Found(missing=...)`, so that a query can block
+and `Rejected` (500) where Nomad's server would. A missing object is `Found(missing=...)`, so that a query can block
 until the object exists.
 
 - `server/`          listener, TLS, routing, route permissions, audit entries, blocking queries, pagination

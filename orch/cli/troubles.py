@@ -10,10 +10,10 @@ from orch.model.errors import OrchError
 
 def troubles(call: Call) -> list[str]:
     """One line for each problem of the servers and the eval broker."""
-    return [*_server_troubles(call), *_broker_troubles(call)]
+    return [*_server_problems(call), *_broker_problems(call)]
 
 
-def _broker_troubles(call: Call) -> list[str]:
+def _broker_problems(call: Call) -> list[str]:
     try:
         broker = call.client.get("/v1/agent/schedulers").data.get("eval_broker")
     except OrchError:
@@ -23,7 +23,7 @@ def _broker_troubles(call: Call) -> list[str]:
     return ["the eval broker's actor is down, so the leader does its work; if this lasts, run `orch up`"]
 
 
-def _server_troubles(call: Call) -> list[str]:
+def _server_problems(call: Call) -> list[str]:
     """One line for each degraded server, from autopilot's health report; empty if the report is unavailable."""
     try:
         health = call.client.get("/v1/operator/autopilot/health").data

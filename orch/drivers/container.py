@@ -129,7 +129,7 @@ class ContainerDriver(WatchedDriver):
     def start_task(self, task: TaskConfig) -> TaskHandle:
         return self.start_telling(task, lambda text: None, threading.Event())
 
-    def start_telling(self, task: TaskConfig, tell: Callable[[str], None], called_off: threading.Event) -> TaskHandle:
+    def start_telling(self, task: TaskConfig, tell: Callable[[str], None], cancellation: threading.Event) -> TaskHandle:
         problems = self.validate(task.config)
         if problems:
             raise DriverError("; ".join(problems))
@@ -147,7 +147,7 @@ class ContainerDriver(WatchedDriver):
             with self._asking(unstarted, "find GPUs for"):
                 request["HostConfig"] |= self._gpu_settings(gpus, task.config.get("runtime", ""))
         try:
-            request["Image"] = self._images.provide(task.config, task.task_dir, tell, called_off)
+            request["Image"] = self._images.provide(task.config, task.task_dir, tell, cancellation)
             container = self._start_container(request, name, task)
             self._follow(task, container, request["HostConfig"]["LogConfig"]["Type"])
             network = driver_network(task, self._client.inspect_container(container))

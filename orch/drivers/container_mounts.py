@@ -13,7 +13,7 @@ from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.platform import LINUX, users
 from orch.runtime.fs import mounts
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 
 PROPAGATION: Final = {"private": "rprivate", "host-to-task": "rslave", "bidirectional": "rshared"}
 SAFE_OPTIONS: Final = frozenset((
@@ -139,7 +139,7 @@ def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, folder: Path) 
                     pass
             with shared.open(source) as opened:
                 mounts.pin(opened.handle, pin := next(targets))
-        except (OSError, EscapesFolder) as error:
+        except (OSError, EscapesDirectory) as error:
             raise DriverError(f'cannot mount "{source}" at "{target}": {error}') from None
         return str(pin)
 

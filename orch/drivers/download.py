@@ -33,7 +33,7 @@ def login_header(client: APIClient, repository: str, login: Mapping[str, Any] | 
 
 
 def download(
-    address: str, repository: str, tag: str, header: str, *, seconds: float, called_off: threading.Event
+    address: str, repository: str, tag: str, header: str, *, seconds: float, cancellation: threading.Event
 ) -> Iterator[dict[str, Any]]:
     """The daemon's progress messages during a pull; a message with `error` reports a failure.
 
@@ -43,7 +43,7 @@ def download(
     with connect_daemon(address) as connection:
         request = f"POST /images/create?{query} HTTP/1.0\r\nHost: d\r\n{header}Content-Length: 0\r\n\r\n"
         connection.sendall(request.encode())
-        lines = _lines(connection, seconds, called_off)
+        lines = _lines(connection, seconds, cancellation)
         status = next(lines, b"")
         if not status:
             raise ConnectionError("the daemon closed the connection")
@@ -55,11 +55,11 @@ def download(
             yield {"error": message.get("message", "")} if has_failed else message
 
 
-def _lines(connection: socket.socket, seconds: float, called_off: threading.Event) -> Iterator[bytes]:
+def _lines(connection: socket.socket, seconds: float, cancellation: threading.Event) -> Iterator[bytes]:
     deadline = time.monotonic() + seconds
     rest = b""
     while True:
-        check(called_off)
+        check(cancellation)
         if time.monotonic() > deadline:
             raise TimeoutError(f"it took longer than {seconds:g} s")
         if select.select([connection], [], [], LOOK_PERIOD)[0]:
@@ -72,7 +72,7 @@ def _lines(connection: socket.socket, seconds: float, called_off: threading.Even
         yield rest
 
 
-def check(called_off: threading.Event) -> None:
+def check(cancellation: threading.Event) -> None:
     """Raise DriverError if the start is cancelled."""
-    if called_off.is_set():
+    if cancellation.is_set():
         raise DriverError("the start of the task was cancelled", recoverable=True)

@@ -19,7 +19,7 @@ from orch.drivers.download import LOOK_PERIOD, check, download, login_header
 from orch.drivers.schema import is_true, merged
 from orch.model.errors import DriverError
 from orch.model.values import SECOND
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.spec.durations import parse_duration
 
 Tell = Callable[[str], None]
@@ -54,24 +54,24 @@ class Images:
         for name in self._pulled.names:
             self._remove_later(name)
 
-    def provide(self, config: Mapping[str, Any], task_dir: str, tell: Tell, called_off: threading.Event) -> str:
+    def provide(self, config: Mapping[str, Any], task_dir: str, tell: Tell, cancellation: threading.Event) -> str:
         """Pull or load the task's image if necessary. Returns the daemon's name for the image.
 
-        `tell` receives progress messages; `called_off` cancels the pull. Raises: DriverError.
+        `tell` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
         """
         name = image_name(config)
         with self._guard:
             lock = self._locks[name]
             self._users[name] += 1
         while not lock.acquire(timeout=LOOK_PERIOD):
-            check(called_off)
+            check(cancellation)
         try:
             if config.get("load"):
                 self._load(Path(task_dir), str(config["load"]))
             found = self._find(name)
             wants_newest = is_true(config.get("force_pull")) or split_image(name)[1] == "latest"
             if found is None or (wants_newest and not config.get("load")):
-                self._pull(name, config, tell, called_off, is_here=found is not None)
+                self._pull(name, config, tell, cancellation, is_here=found is not None)
                 found = self._find(name)
         finally:
             lock.release()
@@ -127,14 +127,14 @@ class Images:
                 for step in self._client.load_image(archive) or ():
                     if "error" in step:
                         raise DriverError(f"cannot load the image archive {path}: {step['error']}")
-        except EscapesFolder:
+        except EscapesDirectory:
             raise DriverError(f"cannot load the image archive {path}: it is outside the allocation directory") from None
         except OSError as error:
             reason = explain(error) if isinstance(error, APIError) else error.strerror or error
             raise DriverError(f"cannot load the image archive {path}: {reason}") from None
 
     def _pull(
-        self, name: str, config: Mapping[str, Any], tell: Tell, called_off: threading.Event, *, is_here: bool
+        self, name: str, config: Mapping[str, Any], tell: Tell, cancellation: threading.Event, *, is_here: bool
     ) -> None:
         auth = merged(config.get("auth"))
         login = {inside: auth[key] for key, inside in LOGIN.items() if auth.get(key)} or None
@@ -146,21 +146,21 @@ class Images:
         except (DockerException, StoreError) as error:
             problem = f"cannot get the registry credentials from the host: {error}"
         else:
-            problem = self._try_pull(name, header, seconds, tell, called_off)
+            problem = self._try_pull(name, header, seconds, tell, cancellation)
         if problem and header != "" and is_true(config.get("auth_soft_fail")):
-            problem = self._try_pull(name, "", seconds, tell, called_off)
+            problem = self._try_pull(name, "", seconds, tell, cancellation)
         if not problem:
             with self._guard:
                 self._pulled.note(name)
         elif not is_here:  # an image that is here will do when the registry is away
             raise DriverError(f"Failed to pull `{name}`: {problem}", recoverable="not found" not in problem.lower())
 
-    def _try_pull(self, name: str, header: str, seconds: float, tell: Tell, called_off: threading.Event) -> str:
+    def _try_pull(self, name: str, header: str, seconds: float, tell: Tell, cancellation: threading.Event) -> str:
         """Returns an error message, or ""."""
         progress = _Progress(tell)
         repository, tag = split_image(name)
         try:
-            for step in download(self._address, repository, tag, header, seconds=seconds, called_off=called_off):
+            for step in download(self._address, repository, tag, header, seconds=seconds, cancellation=cancellation):
                 if "error" in step:
                     return str(step["error"])
                 progress.note(step)

@@ -27,7 +27,7 @@ from orch.model.node import DriverInfo
 from orch.platform import LINUX, processes, users
 from orch.runtime import cgroups, usage
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.run_directory import is_alive, is_supervised, read_exit, read_state
 
 VERSION_TIMEOUT: Final = 10
@@ -208,7 +208,7 @@ def search_path(*first: str) -> str:
 
 def make_executable(file: Path, task_dir: str) -> None:
     """Add the execute bits that a downloaded program lacks, but never to a file outside the task directory."""
-    with contextlib.suppress(EscapesFolder), Confined(task_dir).open(file) as opened:
+    with contextlib.suppress(EscapesDirectory), Confined(task_dir).open(file) as opened:
         mode = opened.handle.stat().st_mode
         if mode & 0o111 != 0o111:
             opened.handle.chmod(stat.S_IMODE(mode) | 0o111)

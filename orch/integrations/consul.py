@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, final
 from urllib.parse import quote, urlencode, urlsplit
 
 from orch.integrations.transport import CONNECT_TIMEOUT, TLSSettings, Transport
-from orch.interfaces import ConsulAnswer
+from orch.interfaces import ConsulResponse
 from orch.model.errors import Forbidden, SystemFailure, UserError
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:8500"
@@ -115,7 +115,7 @@ class ConsulAgent:
 
     def read(
         self, path: str, query: Mapping[str, str] | None = None, *, token: str = "", index: int = 0
-    ) -> ConsulAnswer:
+    ) -> ConsulResponse:
         """GET a path below /v1; with `index`, as a blocking query."""
         waiting = {"index": str(index), "wait": f"{WAIT}s"} if index else {}
         return self._request(
@@ -167,7 +167,7 @@ class ConsulAgent:
 
     def _request(
         self, method: str, path: str, query: Mapping[str, str], body: object, token: str, timeout: float
-    ) -> ConsulAnswer:
+    ) -> ConsulResponse:
         token = token or self._own_token()
         headers = {"X-Consul-Token": token} if token else {}
         url = f"{self._url}/v1/{quote(path)}" + (f"?{urlencode(query)}" if query else "")
@@ -178,7 +178,7 @@ class ConsulAgent:
             raise self._error(status, text)
         try:
             value = json.loads(text) if text and not is_absent else None
-            return ConsulAnswer(value=value, index=int(response_headers.get("X-Consul-Index", "0")))
+            return ConsulResponse(value=value, index=int(response_headers.get("X-Consul-Index", "0")))
         except ValueError:
             raise SystemFailure(f"the server at {self._name} is not Consul: {_short(text)}") from None
 

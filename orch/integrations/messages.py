@@ -1,6 +1,6 @@
 """Protobuf messages defined by a table, without generated code.
 
-    Answer: string name=1, *Item items=2, %string labels=3
+    ApiResponse: string name=1, *Item items=2, %string labels=3
 
 is a message with three fields: `*` marks a list, and `%` a map with string keys. `\\` continues a line.
 """

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 from urllib.parse import quote, urljoin, urlsplit
 
 from orch.integrations.transport import TLSSettings, Transport
-from orch.interfaces import Vault, VaultAnswer
+from orch.interfaces import Vault, VaultResponse
 from orch.model.errors import BadRequest, Forbidden, NotFound, SystemFailure
 from orch.spec.durations import parse_duration
 
@@ -105,7 +105,7 @@ class VaultServer:
         found = {name: str(response.get(name) or "") for name in ("version", "cluster_id", "cluster_name")}
         return {"accessible": "true" if is_open else "false", **{name: text for name, text in found.items() if text}}
 
-    def login(self, identity: str, role: str, namespace: str = "") -> VaultAnswer:
+    def login(self, identity: str, role: str, namespace: str = "") -> VaultResponse:
         """Exchange a workload identity for a token."""
         role = role or self._settings.get("create_from_role", "")
         body = {"jwt": identity, **({"role": role} if role else {})}
@@ -117,17 +117,17 @@ class VaultServer:
 
     def ask(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, token: str = "", namespace: str = ""
-    ) -> VaultAnswer:
+    ) -> VaultResponse:
         """One request to `/v1/PATH`."""
         headers = {"X-Vault-Token": token, "X-Vault-Namespace": namespace or self.namespace}
         response, status = self._request(
             method, path, body, {name: text for name, text in headers.items() if text}, self._timeout
         )
         if status == 204 or not response:
-            return VaultAnswer()
+            return VaultResponse()
         auth = response.get("auth") or {}
         lease = auth or response
-        return VaultAnswer(
+        return VaultResponse(
             data=response.get("data") or {},
             lease_id=response.get("lease_id") or "",
             seconds=lease.get("lease_duration") or 0,

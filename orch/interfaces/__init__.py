@@ -38,7 +38,7 @@ from orch.raft.messages import Entry, HardState, SnapshotMeta
 
 __all__ = [
     "Consul",
-    "ConsulAnswer",
+    "ConsulResponse",
     "Device",
     "DeviceNode",
     "DeviceReservation",
@@ -64,7 +64,7 @@ __all__ = [
     "TellsProgress",
     "Value",
     "Vault",
-    "VaultAnswer",
+    "VaultResponse",
     "WatchesExits",
     "Write",
 ]
@@ -149,7 +149,7 @@ class Servers(Protocol):
         """Serve the HTTP API on a task's socket. The returned function closes the socket."""
 
 
-class VaultAnswer(Value):
+class VaultResponse(Value):
     """A response from Vault. `seconds` is the duration of its lease or token; 0 if it has none."""
 
     data: Mapping[str, Any] = {}
@@ -179,16 +179,16 @@ class Vault(Protocol):
     def fingerprint(self) -> Mapping[str, str]:
         """Attributes: accessible, version and others."""
 
-    def login(self, identity: str, role: str, namespace: str = "") -> VaultAnswer:
+    def login(self, identity: str, role: str, namespace: str = "") -> VaultResponse:
         """Log in with a workload identity. The role "" means the node's default role, or else Vault's."""
 
     def ask(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, token: str = "", namespace: str = ""
-    ) -> VaultAnswer:
+    ) -> VaultResponse:
         """One request of the HTTP API, such as GET of `secret/data/app`."""
 
 
-class ConsulAnswer(Value):
+class ConsulResponse(Value):
     """The data at a path of Consul's API, or None. `index` changes whenever the data changes."""
 
     value: Any
@@ -204,7 +204,7 @@ class Consul(Protocol):
 
     def read(
         self, path: str, query: Mapping[str, str] | None = None, *, token: str = "", index: int = 0
-    ) -> ConsulAnswer:
+    ) -> ConsulResponse:
         """GET a path below /v1. With `index`, block until the data changes or the wait times out."""
 
     def write(self, path: str, body: object = None, *, token: str = "") -> None:

@@ -238,8 +238,8 @@ class Driver(Protocol):
 class TellsProgress(Protocol):
     """A driver whose starts may take minutes."""
 
-    def start_telling(self, task: TaskConfig, tell: Callable[[str], None], called_off: threading.Event) -> TaskHandle:
-        """Like `start_task`, but reports progress to `tell`, and fails soon after `called_off` is set."""
+    def start_telling(self, task: TaskConfig, tell: Callable[[str], None], cancellation: threading.Event) -> TaskHandle:
+        """Like `start_task`, but reports progress to `tell`, and fails soon after `cancellation` is set."""
 
 
 @runtime_checkable

@@ -8,6 +8,6 @@ raises a `UserError`, whose text the user reads.
 `OPERATIONS` maps a name such as `job.register` to its function; each module registers its own with `@operation`.
 """
 
-from orch.requests.base import OPERATIONS, Context, Decision, Subject, carry_out, operation, subject
+from orch.requests.base import OPERATIONS, Context, Decision, Subject, execute, operation, subject
 
-__all__ = ["OPERATIONS", "Context", "Decision", "Subject", "carry_out", "operation", "subject"]
+__all__ = ["OPERATIONS", "Context", "Decision", "Subject", "execute", "operation", "subject"]

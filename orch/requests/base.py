@@ -89,7 +89,7 @@ def subject(name: str, arguments: Mapping[str, Any]) -> Subject:
     return Subject(str(arguments.get("DeploymentID") or arguments.get("NodeID") or ""))
 
 
-def carry_out(name: str, snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
+def execute(name: str, snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Decide one request.
 
     Raises: UserError if the request is invalid, or its precondition does not hold.

@@ -129,7 +129,7 @@ class AllocRunner:
 
     def stop(self, *, no_delay: bool = False) -> None:
         """Stop all tasks, in order. Poststop tasks run only if the allocation was ever set up."""
-        self.context.called_off.set()
+        self.context.cancellation.set()
 
         def stop(machine: AllocMachine, now: int) -> list[Effect]:
             never_ran = not (self._hooks.is_set_up or self.context.has_run)

@@ -23,7 +23,7 @@ from orch.platform import users
 from orch.runtime.config import ClientConfig
 from orch.runtime.fetch.child import run_child
 from orch.runtime.fetch.source import FetchFailed, Limits
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.templates.task_files import TaskFiles
 from orch.spec.artifact_source import ArtifactError, ArtifactPlan, plan_artifact
 from orch.spec.durations import parse_duration
@@ -185,9 +185,9 @@ def _check_files(made: Path, root: Path, owner: tuple[int, int]) -> None:
 def _move_into_place(made: Path, target: Path, files: TaskFiles) -> None:
     try:
         destination = files.destination(target)
-        with contextlib.suppress(FileNotFoundError, EscapesFolder):
+        with contextlib.suppress(FileNotFoundError, EscapesDirectory):
             if made.is_file() and stat.S_ISDIR(files.exact.stat(destination).st_mode):
                 raise FetchFailed(f'mode is "file", but the destination "{target.name}" is a directory')
         files.exact.move_in(made, destination)
-    except EscapesFolder:
+    except EscapesDirectory:
         raise FetchFailed(ESCAPES) from None

@@ -22,9 +22,9 @@ from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.confined import Confined
 from orch.runtime.fs.files import SHARED
 from orch.runtime.vault.session import VaultSessions
-from orch.spec.task_env import Folders, TaskEnvironment, Tokens, Workload, build
+from orch.spec.task_env import TaskDirs, TaskEnvironment, Tokens, Workload, build
 
-INSIDE: Final = Folders(alloc="/alloc", local="/local", secrets="/secrets")
+INSIDE: Final = TaskDirs(alloc="/alloc", local="/local", secrets="/secrets")
 """The task directories as a task with its own root file system sees them."""
 PASSED_ON: Final = ("PATH", "HOME")
 """The only variables of the node's environment that a task on the host's file system inherits."""
@@ -59,13 +59,13 @@ class AllocContext:
     """Whether a task had started before this agent took the allocation over."""
     is_migrating: bool = False
     """Whether the previous allocation's disk is being downloaded from another node."""
-    called_off: threading.Event = field(default_factory=threading.Event)
+    cancellation: threading.Event = field(default_factory=threading.Event)
     """Set when the allocation is being stopped."""
     redactor: Redactor = field(default_factory=Redactor)
 
     def workload(self, task: Task | None) -> Workload:
         """The inputs of an environment that do not depend on task hooks."""
-        folders = Folders(alloc=str(self.folders.shared))
+        folders = TaskDirs(alloc=str(self.folders.shared))
         return Workload(
             node=self.shared.node(),
             alloc=self.alloc,
@@ -110,7 +110,7 @@ class TaskContext:
         self.name = task.name
         self.note: Callable[[TaskEvent], None] = lambda event: None
         """Adds a task event."""
-        self.called_off = threading.Event()
+        self.cancellation = threading.Event()
         """Set when the current start is cancelled, or the current run has exited."""
         self.has_run = False
         """Whether the task has started before in this allocation."""
@@ -177,7 +177,7 @@ class TaskContext:
     def environment(self, driver_ports: Mapping[str, int] | None = None) -> TaskEnvironment:
         """The task's environment, with what the hooks have added so far."""
         own = str(self.directory)
-        outside = Folders(str(self.alloc.folders.shared), f"{own}/local", f"{own}/secrets", own)
+        outside = TaskDirs(str(self.alloc.folders.shared), f"{own}/local", f"{own}/secrets", own)
         is_isolated = self.has_own_root
         workload = self.alloc.workload(self.task)._replace(
             inside=INSIDE if is_isolated else outside,

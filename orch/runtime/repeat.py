@@ -26,9 +26,9 @@ def repeat(shared: Background, name: str, period: int, work: Callable[[], None])
         shared.timers.set(name, time.time_ns() + period, begin)
 
     def begin() -> None:
-        shared.workers.submit(carry_out)
+        shared.workers.submit(execute)
 
-    def carry_out() -> None:
+    def execute() -> None:
         try:
             work()
         finally:

@@ -71,13 +71,13 @@ class TaskSetup:
         for task in group.tasks:
             self.tasks[task.name].task = task
 
-    def prepare(self, task: Task, note: Callable[[TaskEvent], None], called_off: threading.Event) -> TaskConfig:
+    def prepare(self, task: Task, note: Callable[[TaskEvent], None], cancellation: threading.Event) -> TaskConfig:
         """Run the task's prestart hooks; `note` receives their progress events. Raises: SetupFailed."""
         context = self.tasks[task.name]
-        context.note, context.called_off = note, called_off
+        context.note, context.cancellation = note, cancellation
         for hook in self.hooks[task.name]:
             hook.prestart()
-            if called_off.is_set():
+            if cancellation.is_set():
                 raise SetupFailed(None)
         return task_config(context)
 

@@ -91,7 +91,7 @@ class TaskRunner:
 
         A caller that is itself a starter thread (`is_starter`) does a quick start inline.
         """
-        self._context.called_off = threading.Event()
+        self._context.cancellation = threading.Event()
         waits = self.task.templates or self.task.artifacts or self.task.vault or self.task.secrets or self.task.kind
         is_quick = not waits and self.starts_quickly
         if is_starter and is_quick:
@@ -101,17 +101,17 @@ class TaskRunner:
 
     def call_off(self) -> None:
         """Cancel a start in progress, if that is still possible."""
-        self._context.called_off.set()
+        self._context.cancellation.set()
 
     def _start(self) -> None:
-        called_off = self._context.called_off
+        cancellation = self._context.cancellation
         event: TaskEvent | None
         try:
-            self.handle = self._launch(called_off)
+            self.handle = self._launch(cancellation)
         except SetupFailed as failure:
             event, recoverable = failure.event, failure.recoverable
         except DriverError as error:
-            event, recoverable = None if called_off.is_set() else events.driver_failure(str(error)), error.recoverable
+            event, recoverable = None if cancellation.is_set() else events.driver_failure(str(error)), error.recoverable
         except (OSError, OrchError) as error:
             event, recoverable = events.setup_failure(str(error)), True
         except Exception as error:  # a bug must not leave the task pending forever
@@ -121,22 +121,22 @@ class TaskRunner:
             self._context.has_run = True
             self._owner.task_started(self._name)
             for hook in self._hooks:
-                guarded(self._poststart, hook, called_off, False)
+                guarded(self._poststart, hook, cancellation, False)
             self._wait_for_exit()
             return
         self._owner.task_start_failed(self._name, event, recoverable=recoverable)
         self._release_if_dead()
 
-    def _launch(self, called_off: threading.Event) -> TaskHandle:
+    def _launch(self, cancellation: threading.Event) -> TaskHandle:
         driver = self._shared.drivers.get(self.task.driver)
         if driver is None:
             raise SetupFailed(events.driver_failure(f'driver "{self.task.driver}" is not enabled on this node'))
         self.destroy()
-        config = self._setup.prepare(self.task, self._note, called_off)
+        config = self._setup.prepare(self.task, self._note, cancellation)
         if problems := driver.validate(config.config):
             raise SetupFailed(events.failed_validation(problem_list(problems)))
         if not driver.starts_quickly and isinstance(driver, TellsProgress):
-            return driver.start_telling(config, lambda text: self._note(events.driver_message(text)), called_off)
+            return driver.start_telling(config, lambda text: self._note(events.driver_message(text)), cancellation)
         return driver.start_task(config)
 
     def _poststart(self, hook: TaskHook, is_over: threading.Event, is_restored: bool) -> None:
@@ -193,7 +193,7 @@ class TaskRunner:
         if self.task.driver not in self._shared.drivers:
             text = f'Driver "{self.task.driver}" is disabled on this node: the task keeps running but cannot restart.'
             self._note(events.driver_message(text))
-        self._shared.workers.submit(self._restore, self._context.called_off)  # hooks may wait for the servers
+        self._shared.workers.submit(self._restore, self._context.cancellation)  # hooks may wait for the servers
         self._wait_for_exit()
 
     def _try_reattach(self) -> None:
@@ -271,7 +271,7 @@ class TaskRunner:
 
     def _exited(self, result: ExitResult) -> None:
         with self._lock:
-            self._context.called_off.set()
+            self._context.cancellation.set()
             watches, self._watches = self._watches, []
         for watch in watches:
             watch.stop()

@@ -22,18 +22,18 @@ Reader = Callable[[Secret], Mapping[str, Any] | None]
 
 
 def wait_for_secrets(
-    task: Task, readers: Mapping[str, Reader], note: Callable[[TaskEvent], None], called_off: threading.Event
+    task: Task, readers: Mapping[str, Reader], note: Callable[[TaskEvent], None], cancellation: threading.Event
 ) -> dict[str, str]:
     """All values by reference name. Retries while a secret cannot be read, and says why in a task event."""
     delay, told = FIRST_DELAY, ""
-    while not called_off.is_set():
+    while not cancellation.is_set():
         try:
             return read_secrets(task, readers)
         except OrchError as error:
             if str(error) != told:
                 told = str(error)
                 note(events.hook_message(f"The task waits for {told}"))
-        called_off.wait(delay)
+        cancellation.wait(delay)
         delay = min(2 * delay, MAX_DELAY)
     return {}
 

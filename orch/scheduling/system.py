@@ -173,7 +173,7 @@ class _Run:
             assert group is not None, "an allocation of a group that is gone is stopped, not updated"
             limit = limits.setdefault(group.name, self._limit(group, len(decided.destructive)))
             if limit <= 0:
-                self._go_on_later(group)
+                self._resume_later(group)
                 continue
             is_canary = alloc.id in updates and updates[alloc.id].is_canary
             limits[group.name] -= not is_canary
@@ -181,7 +181,7 @@ class _Run:
                 self.draft.stop(alloc, because=descriptions.UPDATING)
             self.missing.append(Missing(alloc.name, group, alloc.node_id, alloc, replaces=True, is_canary=is_canary))
 
-    def _go_on_later(self, group: TaskGroup) -> None:
+    def _resume_later(self, group: TaskGroup) -> None:
         """Delayed updates are continued by the deployment, or else by a follow-up evaluation.
 
         Nomad leaves them as they are where there is no deployment.

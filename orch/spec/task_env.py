@@ -20,7 +20,7 @@ _CLEANED: Final = ("NOMAD_ADDR_", "NOMAD_IP_", "NOMAD_PORT_", "NOMAD_HOST_PORT_"
 _NOTHING: Final[Mapping[str, str]] = {}
 
 
-class Folders(NamedTuple):
+class TaskDirs(NamedTuple):
     """Paths of an allocation's directories: on the host, or as the task sees them. Empty: there is none."""
 
     alloc: str = ""
@@ -55,8 +55,8 @@ class Workload(NamedTuple):
     group: TaskGroup
     task: Task | None
     region: str
-    inside: Folders = Folders()
-    outside: Folders = Folders()
+    inside: TaskDirs = TaskDirs()
+    outside: TaskDirs = TaskDirs()
     host: Mapping[str, str] = _NOTHING
     driver_ports: Mapping[str, int] = _NOTHING  # type: ignore[assignment]  # an empty map has no value type
     network: NetworkStatus | None = None
@@ -78,7 +78,7 @@ class TaskEnvironment(NamedTuple):
     node: Mapping[str, str]
     """`node.datacenter`, `attr.cpu.arch`, `meta.rack` ..."""
     secrets: Mapping[str, str]
-    folders: Folders
+    folders: TaskDirs
     """On the host."""
 
     def replace(self, text: str) -> str:
@@ -143,7 +143,7 @@ def node_names(node: Node, region: str) -> dict[str, str]:
     }
 
 
-def _variables(load: Workload, folders: Folders, node: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+def _variables(load: Workload, folders: TaskDirs, node: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
     """Later sources win; each may refer to what came before it."""
     variables = {name: value for name, value in _given(load, folders) if value}
     variables.update(_limits(load))
@@ -171,7 +171,7 @@ def _cleaned(key: str) -> str:
     return names.for_environment(key) if key.startswith(_CLEANED) else key
 
 
-def _given(load: Workload, folders: Folders) -> Iterator[tuple[str, str]]:
+def _given(load: Workload, folders: TaskDirs) -> Iterator[tuple[str, str]]:
     """The task's directories, names and location."""
     alloc, job = load.alloc, load.job
     yield "NOMAD_ALLOC_DIR", folders.alloc
@@ -219,7 +219,7 @@ def _limits(load: Workload) -> dict[str, str]:
     return limits
 
 
-def _tokens(tokens: Tokens, folders: Folders) -> Iterator[tuple[str, str]]:
+def _tokens(tokens: Tokens, folders: TaskDirs) -> Iterator[tuple[str, str]]:
     if tokens.vault:
         yield "VAULT_TOKEN", tokens.vault
         if tokens.vault_namespace:

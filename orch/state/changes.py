@@ -50,7 +50,7 @@ class ChangeLog:
         changed: dict[str, int] = {}
         for table, key, before, after in changes:
             recent = self._recent.get(table.name)
-            if recent is None or (before is not None and after is not None and not _is_news(before, after)):
+            if recent is None or (before is not None and after is not None and not _is_change(before, after)):
                 continue
             recent.append((index, key))
             changed[table.name] = len(table.rows)
@@ -76,7 +76,7 @@ class ChangeLog:
         return as_checksum(self._marks)
 
 
-def _is_news(before: Any, after: Any) -> bool:
+def _is_change(before: Any, after: Any) -> bool:
     """Whether schedulers need a change. Heartbeat times and non-terminal client updates are left out."""
     if isinstance(after, Allocation):
         is_planned = before.alloc_modify_index != after.alloc_modify_index

@@ -170,9 +170,9 @@ class StateStore:
         events: tuple[Event, ...] = ()
         try:
             if command.receipt is None:
-                events = self._carry_out(command, index)
+                events = self._execute(command, index)
             elif self._view.receipt(command.receipt.request_id) is None:
-                events = self._carry_out(command, index)
+                events = self._execute(command, index)
                 self._tables.receipts.put(replace(command.receipt, index=index), quiet=True)
         except UserError as error:
             self._tables.undo(marks, everything=isinstance(command, Together))
@@ -185,7 +185,7 @@ class StateStore:
             self._changes.record(index, self._tables.journal.changes)
         return events
 
-    def _carry_out(self, command: Command, index: int) -> tuple[Event, ...]:
+    def _execute(self, command: Command, index: int) -> tuple[Event, ...]:
         changes = self._tables.journal.changes
         events: tuple[Event, ...] = ()
         for part in parts_of(command):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from orch.actors.clock import Clock
-from orch.actors.messages import PlanAnswer, PollNode, Proposal, ReportAllocs, SubmitPlans
+from orch.actors.messages import PlanResponse, PollNode, Proposal, ReportAllocs, SubmitPlans
 from orch.actors.server import Server
 from orch.model.alloc import FAILED, Allocation
 from orch.model.codec import pack, unpack
@@ -46,7 +46,7 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
         evaluation = next(server.state().evals())
         plan = Plan(eval_id=evaluation.id, eval_token="old", namespace="default", job_id="web")
         answer = await server.handle("plan.submit", pack(SubmitPlans(proposals=(Proposal(plan=plan),))))
-        (told,) = unpack(answer, tuple[PlanAnswer, ...])
+        (told,) = unpack(answer, tuple[PlanResponse, ...])
         assert not told.is_held and "was given to another scheduler since" in told.refusal
 
         with pytest.raises(UserError, match="not a parameterized job"):

@@ -28,7 +28,7 @@ def metadata_service(
 ) -> Iterator[str]:
     """A service that wants one header (`NAME: VALUE`) and sends another; `hold`: it answers only then."""
 
-    class Answer(http.server.BaseHTTPRequestHandler):
+    class ApiResponse(http.server.BaseHTTPRequestHandler):
         def answer(self) -> None:
             if hold is not None:
                 hold.wait(20)
@@ -46,7 +46,7 @@ def metadata_service(
         def log_message(self, *_: Any) -> None:
             """Say nothing."""
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Answer) as server:
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), ApiResponse) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         try:

@@ -22,7 +22,7 @@ from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs.files import AllocFiles
 from orch.runtime.fs.host_volumes import HostVolumes
-from orch.runtime.fs.volume_plugins import VolumeWish
+from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.runtime.networking.network import Networks
 from orch.storage.node_db import NodeDatabase
 from tests.drivers.key_effects import leaves
@@ -244,7 +244,7 @@ def test_cve_2026_7474_a_volume_plugin_name_is_not_a_path(tmp_path: Path) -> Non
     volumes = HostVolumes(tmp_path / "volumes", store, str(tmp_path / "plugins"))
     for name in ("../program", f"{tmp_path}/program"):
         with pytest.raises(UserError, match="no volume plugin"):
-            volumes.create(VolumeWish(id="v", name="v", plugin=name))
+            volumes.create(HostVolumeRequest(id="v", name="v", plugin=name))
     store.close()
     assert not (tmp_path / "ran").exists()
 

@@ -8,7 +8,7 @@ import pytest
 
 from orch.model.errors import Conflict, UserError
 from orch.model.values import MINUTE, SECOND
-from orch.requests import Context, carry_out
+from orch.requests import Context, execute
 from tests.quota.world import QuotaWorld, gpu_node
 
 GPU = [{"Name": "gpu", "Count": 1}]
@@ -159,10 +159,8 @@ def test_a_quota_in_use_cannot_be_deleted_and_a_missing_quota_cannot_be_attached
     world = QuotaWorld()
     world.limit("ml", cpu=1000)
     context = Context(now=world.now, ids=world.ids)
-    (command,) = carry_out("quota.delete", world.state, {"Names": ["ml"]}, context).commands
-    (attach,) = carry_out(
-        "namespace.upsert", world.state, {"Namespace": {"Name": "x", "Quota": "ml"}}, context
-    ).commands
+    (command,) = execute("quota.delete", world.state, {"Names": ["ml"]}, context).commands
+    (attach,) = execute("namespace.upsert", world.state, {"Namespace": {"Name": "x", "Quota": "ml"}}, context).commands
     with pytest.raises(Conflict, match="in use by these namespaces: ml"):
         world.store.apply(world.store.index + 1, command)
     world.attach("ml", "")

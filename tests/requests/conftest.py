@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from orch.requests import Context, carry_out
+from orch.requests import Context, execute
 from orch.state.store import StateStore
 
 
@@ -24,7 +24,7 @@ class Desk:
         """The answer to a request."""
         self.now += 1_000_000_000
         context = Context(now=self.now, ids=lambda: f"{next(self._ids):08d}-0000-0000-0000-000000000000")
-        decision = carry_out(operation, self.store.snapshot(), arguments, context)
+        decision = execute(operation, self.store.snapshot(), arguments, context)
         for command in decision.commands[:-1]:
             self.store.apply(self.store.index + 1, command)
         answer = decision.answer(self.store.index + bool(decision.commands), self.store.snapshot())

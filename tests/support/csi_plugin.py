@@ -39,7 +39,7 @@ CONTROLLER_CAN = (1, 2, 3, 5, 6, 7, 9)
 """Create, attach, list volumes, snapshots, list them, clone, expand."""
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """What the specification says must fail."""
 
     def __init__(self, code: Any, text: str) -> None:
@@ -49,7 +49,7 @@ class Refused(Exception):
 
 def demand(value: Any, what: str) -> Any:
     if not value:
-        raise Refused(CODE.INVALID_ARGUMENT, f"{what} is missing")
+        raise Rejected(CODE.INVALID_ARGUMENT, f"{what} is missing")
     return value
 
 
@@ -84,7 +84,7 @@ class Plugin:
     def volume(self, request: Any) -> dict[str, Any]:
         volume = self.state["volumes"].get(demand(request.volume_id, "volume id"))
         if volume is None:
-            raise Refused(CODE.NOT_FOUND, f"there is no volume {request.volume_id}")
+            raise Rejected(CODE.NOT_FOUND, f"there is no volume {request.volume_id}")
         found: dict[str, Any] = volume
         return found
 
@@ -117,25 +117,25 @@ class Plugin:
         demand(request.volume_capabilities, "volume capabilities")
         least, most = request.capacity_range.required_bytes, request.capacity_range.limit_bytes
         if least > MAX_BYTES or (most and least > most):
-            raise Refused(CODE.OUT_OF_RANGE, f"{least} bytes are too many")
+            raise Rejected(CODE.OUT_OF_RANGE, f"{least} bytes are too many")
         known = next((one for one in self.state["volumes"].values() if one["name"] == request.name), None)
         if known is None:
             known = {"id": str(uuid.uuid4()), "name": request.name, "bytes": least or most or USUAL_BYTES}
             self.fill(known["id"], request.volume_content_source)
             self.state["volumes"][known["id"]] = known
         elif known["bytes"] < least or (most and known["bytes"] > most):
-            raise Refused(CODE.ALREADY_EXISTS, f"volume {request.name} has {known['bytes']} bytes")
+            raise Rejected(CODE.ALREADY_EXISTS, f"volume {request.name} has {known['bytes']} bytes")
         return {"volume": {**self.shown(known), "content_source": request.volume_content_source}}
 
     def fill(self, volume_id: str, source: Any) -> None:
         """Make a volume's folder, as a copy if that is wanted."""
         if snapshot := source.snapshot.snapshot_id:
             if snapshot not in self.state["snapshots"]:
-                raise Refused(CODE.NOT_FOUND, f"there is no snapshot {snapshot}")
+                raise Rejected(CODE.NOT_FOUND, f"there is no snapshot {snapshot}")
             shutil.copytree(self.data(snapshot), self.data(volume_id))
         elif clone := source.volume.volume_id:
             if clone not in self.state["volumes"]:
-                raise Refused(CODE.NOT_FOUND, f"there is no volume {clone}")
+                raise Rejected(CODE.NOT_FOUND, f"there is no volume {clone}")
             shutil.copytree(self.data(clone), self.data(volume_id))
         else:
             self.data(volume_id).mkdir()
@@ -150,7 +150,7 @@ class Plugin:
     def DeleteVolume(self, request: Any) -> dict[str, Any]:
         demand(request.volume_id, "volume id")
         if self.state["attached"].get(request.volume_id):
-            raise Refused(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is attached")
+            raise Rejected(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is attached")
         if self.state["volumes"].pop(request.volume_id, None):
             shutil.rmtree(self.data(request.volume_id))
         return {}
@@ -161,11 +161,11 @@ class Plugin:
         demand(request.HasField("volume_capability"), "volume capability")
         self.volume(request)
         if request.node_id not in self.state["nodes"]:
-            raise Refused(CODE.NOT_FOUND, f"there is no node {request.node_id}")
+            raise Rejected(CODE.NOT_FOUND, f"there is no node {request.node_id}")
         demand(not request.readonly, "the capability PUBLISH_READONLY, which readonly needs,")
         nodes = self.state["attached"].setdefault(request.volume_id, {})
         if nodes and request.node_id not in nodes and request.volume_capability.access_mode.mode in (1, 2, 6, 7):
-            raise Refused(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is attached to {next(iter(nodes))}")
+            raise Rejected(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is attached to {next(iter(nodes))}")
         nodes[request.node_id] = request.readonly
         return {"publish_context": {"attached-to": request.node_id}}
 
@@ -205,10 +205,10 @@ class Plugin:
         demand(request.name, "name")
         source = demand(request.source_volume_id, "source volume id")
         if source not in self.state["volumes"]:
-            raise Refused(CODE.NOT_FOUND, f"there is no volume {source}")
+            raise Rejected(CODE.NOT_FOUND, f"there is no volume {source}")
         known = next((one for one in self.state["snapshots"].values() if one["name"] == request.name), None)
         if known is not None and known["source"] != source:
-            raise Refused(CODE.ALREADY_EXISTS, f"snapshot {request.name} is of another volume")
+            raise Rejected(CODE.ALREADY_EXISTS, f"snapshot {request.name} is of another volume")
         if known is None:
             known = {"id": str(uuid.uuid4()), "name": request.name, "source": source, "time": int(time.time())}
             shutil.copytree(self.data(source), self.data(known["id"]))
@@ -244,9 +244,9 @@ class Plugin:
         demand(request.HasField("volume_capability"), "volume capability")
         self.volume(request)
         if self.node not in self.state["attached"].get(request.volume_id, {}) and request.publish_context:
-            raise Refused(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is not attached to {self.node}")
+            raise Rejected(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is not attached to {self.node}")
         if set(self.state["staged"].get(request.volume_id, {})) - {request.staging_target_path} and self.is_alone:
-            raise Refused(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is staged at another path")
+            raise Rejected(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is staged at another path")
         mounted = request.volume_capability.mount
         self.state["mount_options"] = [mounted.fs_type, *mounted.mount_flags]
         mount(self.data(request.volume_id), request.staging_target_path)
@@ -258,7 +258,7 @@ class Plugin:
         demand(request.staging_target_path, "staging target path")
         targets = self.state["staged"].get(request.volume_id, {}).get(request.staging_target_path)
         if targets:
-            raise Refused(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is still published at {targets}")
+            raise Rejected(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is still published at {targets}")
         unmount(request.staging_target_path)
         self.state["staged"].get(request.volume_id, {}).pop(request.staging_target_path, None)
         return {}
@@ -270,7 +270,7 @@ class Plugin:
         self.volume(request)
         staged = self.state["staged"].get(request.volume_id, {})
         if demand(request.staging_target_path, "staging target path") not in staged:
-            raise Refused(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is not staged there")
+            raise Rejected(CODE.FAILED_PRECONDITION, f"volume {request.volume_id} is not staged there")
         Path(request.target_path).mkdir(exist_ok=True)
         mount(Path(request.staging_target_path), request.target_path, read_only=request.readonly)
         targets = staged[request.staging_target_path]
@@ -280,7 +280,7 @@ class Plugin:
     def NodeExpandVolume(self, request: Any) -> dict[str, Any]:
         volume = self.volume(request)
         if not is_mounted(demand(request.volume_path, "volume path")):
-            raise Refused(CODE.NOT_FOUND, f"volume {request.volume_id} is not at {request.volume_path}")
+            raise Rejected(CODE.NOT_FOUND, f"volume {request.volume_id} is not at {request.volume_path}")
         return {"capacity_bytes": volume["bytes"]}
 
     def NodeUnpublishVolume(self, request: Any) -> dict[str, Any]:
@@ -302,7 +302,7 @@ def snapshot_shown(one: Mapping[str, Any]) -> dict[str, Any]:
 
 def page(entries: list[dict[str, Any]], request: Any) -> dict[str, Any]:
     if request.starting_token and not request.starting_token.isdecimal():
-        raise Refused(CODE.ABORTED, f"there is no page {request.starting_token}")
+        raise Rejected(CODE.ABORTED, f"there is no page {request.starting_token}")
     start = int(request.starting_token or 0)
     end = start + (request.max_entries or len(entries))
     return {"entries": entries[start:end], "next_token": str(end) if end < len(entries) else ""}
@@ -331,7 +331,7 @@ def answering(plugin: Plugin, method: str) -> Any:
         with plugin.turn():
             try:
                 answered = find_message(f"{method}Response")(**call(request))
-            except Refused as refused:
+            except Rejected as refused:
                 context.abort(refused.code, str(refused))
             if "Get" not in method and method != "Probe":
                 plugin.state["calls"].append(f"{method} {plugin.node}")

@@ -22,7 +22,7 @@ from orch.model.evaluation import Plan
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
 from orch.model.node import READY
 from orch.model.values import SECOND
-from orch.requests import Context, carry_out
+from orch.requests import Context, execute
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot
@@ -116,7 +116,7 @@ class SmallWorld:
         context = Context(now=self.now, ids=self.ids)
         for _ in range(2):
             try:
-                self.write(carry_out(operation, self.store.snapshot(), arguments, context).commands)
+                self.write(execute(operation, self.store.snapshot(), arguments, context).commands)
                 return
             except LeaderDied:
                 self.elect()

@@ -36,7 +36,7 @@ def due(store: StateStore) -> list[tuple[str, What]]:
     return [(one.claim.allocation_id, one.what) for one in steps(store.snapshot(), volume_of(store))]
 
 
-def carry_out(store: StateStore) -> None:
+def execute(store: StateStore) -> None:
     """All that is due now, as if each call had succeeded."""
     for step in list(steps(store.snapshot(), volume_of(store))):
         apply(store, step.done(now=1))
@@ -55,10 +55,10 @@ def test_node_gives_it_back_before_a_controller_detaches_it() -> None:
     apply(store, taken("alloc0"))
     apply(store, ended("alloc0"))
     assert due(store) == [("alloc0", "take down")]
-    carry_out(store)
+    execute(store)
     assert due(store) == [("alloc0", "detach")]
     assert volume_of(store).write_allocs  # nobody else may have it yet
-    carry_out(store)
+    execute(store)
     assert due(store) == []
     assert not volume_of(store).write_allocs
 
@@ -83,7 +83,7 @@ def test_what_is_due_first(case: str) -> None:
         apply(store, change)
     assert due(store) == [("alloc0", what)]
     while due(store):
-        carry_out(store)
+        execute(store)
     assert not volume_of(store).write_allocs and not volume_of(store).past_claims
 
 
@@ -92,9 +92,9 @@ def test_volume_stays_attached_while_a_neighbour_uses_it() -> None:
     apply(store, taken("alloc0"))
     apply(store, taken("alloc1"))
     apply(store, ended("alloc0"))
-    carry_out(store)
+    execute(store)
     assert due(store) == [("alloc0", "free")]
-    carry_out(store)
+    execute(store)
     apply(store, ended("alloc1"))
-    carry_out(store)
+    execute(store)
     assert due(store) == [("alloc1", "detach")]

@@ -42,11 +42,11 @@ def test_docker_with_windows_python(wine: Wine, tmp_path: Path) -> None:
 
 CONFINED = """
 import pytest
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 files = Confined("alloc")
 assert files.read_bytes("own") == b"own"
 for action in (files.read_bytes, lambda path: files.write(path, "x")):
-    with pytest.raises((OSError, EscapesFolder), match="link"):
+    with pytest.raises((OSError, EscapesDirectory), match="link"):
         action("out/secret")
 Confined(".").remove("alloc")
 """

@@ -311,14 +311,14 @@ class Replica:
             self._saver.look(self.store)
             while (ready := self.core.ready()) is not None:
                 try:
-                    await self._carry_out(ready)
+                    await self._execute(ready)
                 except StorageError as error:
                     self._on_fatal(str(error))
                     return
                 self.core.advance(ready)
                 self._saver.look(self.store)
 
-    async def _carry_out(self, ready: Ready) -> None:
+    async def _execute(self, ready: Ready) -> None:
         if ready.soft_state is not None:
             self._metrics.role(ready.soft_state.role)
             _pulse(self._other_leader)

@@ -106,7 +106,7 @@ def tick_seconds(settings: Mapping[str, Any]) -> float:
     return TICK_SECONDS * int(settings.get("raft_multiplier", 1))
 
 
-def clock_trouble(state: Snapshot, now: int) -> str:
+def clock_error(state: Snapshot, now: int) -> str:
     """The error if a new leader's clock is behind the state; empty otherwise."""
     behind = max((one.modify_time for one in state.evals()), default=0) - now
     if behind < CLOCK_TOLERANCE:

@@ -6,7 +6,7 @@ import asyncio
 import socket
 from typing import Final, final
 
-from orch.actors.rpc.tunnels import CLIENTS, TunnelMouths
+from orch.actors.rpc.tunnels import CLIENTS, TunnelListeners
 
 RETRY_SECONDS: Final = 5.0
 """The interval between attempts to bind a port that is in use."""
@@ -18,7 +18,7 @@ YIELD_SECONDS: Final = 15.0
 class ApiPort:
     """Holds the port while no server on this host does."""
 
-    def __init__(self, mouths: TunnelMouths, host: str, port: int) -> None:
+    def __init__(self, mouths: TunnelListeners, host: str, port: int) -> None:
         self._mouths = mouths
         self._address = (host, port)
         self._listener: socket.socket | None = None

@@ -17,7 +17,7 @@ from orch.interfaces import ExecSession
 from orch.model.codec import pack, to_json, unpack
 from orch.model.errors import NotFound, SystemFailure
 from orch.runtime.client import Client
-from orch.runtime.fs.volume_plugins import VolumeWish
+from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.runtime.operations import Operations
 
 Arguments = Mapping[str, Any]
@@ -51,7 +51,9 @@ VOLUME_FIELDS: Final = ("name", "plugin", "parameters", "namespace", "node_pool"
 CHANGES: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
     "host.change_metadata": lambda does, client, a: does.change_metadata(a["meta"]),
     "host.create_volume": lambda does, client, a: client.volumes.create(
-        VolumeWish(id=a["volume_id"], node_id=client.node_id, **{name: a[name] for name in VOLUME_FIELDS if name in a})
+        HostVolumeRequest(
+            id=a["volume_id"], node_id=client.node_id, **{name: a[name] for name in VOLUME_FIELDS if name in a}
+        )
     ),
     "host.register_volume": lambda does, client, a: client.volumes.register(a["volume_id"], a["name"], a["path"]),
     "host.delete_volume": lambda does, client, a: client.volumes.delete(a["volume_id"]),

@@ -20,7 +20,7 @@ from orch.actors.messages import (
 )
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.streams import Parts
-from orch.actors.rpc.tunnels import TunnelMouths
+from orch.actors.rpc.tunnels import TunnelListeners
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExchange, decrypt_reply
 from orch.model.codec import pack, unpack
 from orch.model.csi import VolumeGrant
@@ -39,7 +39,7 @@ class ServersForTasks:
     """Implements `interfaces.Servers` for one node."""
 
     def __init__(
-        self, servers: Servers, loop: asyncio.AbstractEventLoop, proof: ReportAllocs, mouths: TunnelMouths
+        self, servers: Servers, loop: asyncio.AbstractEventLoop, proof: ReportAllocs, mouths: TunnelListeners
     ) -> None:
         """`proof` is an empty report of the node: it carries the node's ID, secret and epoch."""
         self._servers = servers

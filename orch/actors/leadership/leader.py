@@ -24,7 +24,7 @@ from orch.actors.leadership.csi_endpoint import CSIEndpoint
 from orch.actors.leadership.leader_metrics import leader_measures, time_evaluation
 from orch.actors.leadership.lost_hosts import LostHosts
 from orch.actors.leadership.plan_apply import PlanApplier
-from orch.actors.leadership.rejections import Refusals
+from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.leadership.scheduler_liveness import SchedulerLiveness
 from orch.actors.leadership.view_feed import ViewFeed, encoded
 from orch.actors.leadership.watchdog import Watchdog
@@ -70,7 +70,7 @@ class Leader:
         self._clock = clock
         self._ids = ids
         self.epoch = ids()
-        self.refusals = Refusals(replica.telemetry)
+        self.refusals = PlanRejections(replica.telemetry)
         self.queues = LeaderQueues(ids=ids, rng=rng, broker=BrokerProxy(replica.core.status().term))
         self.queues.broker.on_timing = partial(time_evaluation, replica.telemetry)
         self.plans = PlanApplier(

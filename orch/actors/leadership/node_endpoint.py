@@ -12,8 +12,8 @@ from typing import Final, Protocol
 
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
-from orch.actors.leadership.rejections import Refusals
-from orch.actors.messages import LeaveNode, NodeAnswer, NodeWork, PollNode, RegisterNode, ReportAllocs
+from orch.actors.leadership.rejections import PlanRejections
+from orch.actors.messages import LeaveNode, NodeResponse, NodeWork, PollNode, RegisterNode, ReportAllocs
 from orch.model.alloc import Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.command import (
@@ -71,7 +71,9 @@ class _Caller:
 class NodeEndpoint:
     """Serves node agents during one leadership term."""
 
-    def __init__(self, replica: Replica, heartbeats: Heartbeats, *, clock: Clock, ids: Ids, refusals: Refusals) -> None:
+    def __init__(
+        self, replica: Replica, heartbeats: Heartbeats, *, clock: Clock, ids: Ids, refusals: PlanRejections
+    ) -> None:
         self._replica = replica
         self._heartbeats = heartbeats
         self._clock = clock
@@ -99,7 +101,7 @@ class NodeEndpoint:
             if (alloc.alloc_modify_index == event.index or event.deleted) and alloc.node_id in self._listeners:
                 self._listeners[alloc.node_id].ring(event.index)
 
-    async def register(self, request: RegisterNode) -> NodeAnswer:
+    async def register(self, request: RegisterNode) -> NodeResponse:
         """Register a node, or update its fingerprint."""
         node = request.node
         self._check_epoch(node.id, request.epoch)
@@ -108,7 +110,7 @@ class NodeEndpoint:
         if request.is_back and snapshot.node(node.id) is not None:
             commands += nodes.update_drain(snapshot, node.id, None, now=now, ids=self._ids, mark_eligible=True)
         index = await self._write(commands)
-        return NodeAnswer(index=index, ttl_ms=self._hear(node.id))
+        return NodeResponse(index=index, ttl_ms=self._hear(node.id))
 
     async def leave(self, request: LeaveNode) -> bool:
         """Drain a node whose host is leaving; returns whether the node was eligible."""
@@ -147,7 +149,7 @@ class NodeEndpoint:
         gone = None if is_restored else caller.gone_since(request.index)
         return NodeWork(ttl_ms=ttl, allocs=self._allocs(request.node_id, request.index, gone), is_restored=is_restored)
 
-    async def report(self, request: ReportAllocs) -> NodeAnswer:
+    async def report(self, request: ReportAllocs) -> NodeResponse:
         """Write a node's allocation and service updates."""
         self._check(request.node_id, request.secret_id, request.epoch)
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
@@ -155,7 +157,7 @@ class NodeEndpoint:
             snapshot, request.node_id, request.allocs, now=now, ids=self._ids, after_restore=request.after_restore
         )
         self._note_strange(request, news)
-        return NodeAnswer(index=await self._write([*news, *_services(request)]), ttl_ms=self._hear(request.node_id))
+        return NodeResponse(index=await self._write([*news, *_services(request)]), ttl_ms=self._hear(request.node_id))
 
     async def report_all(self, requests: Iterable[ReportAllocs]) -> dict[str, str]:
         """Write the updates of many nodes in one command. Returns the errors by node."""

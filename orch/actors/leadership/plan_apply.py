@@ -15,8 +15,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.actors.consensus.replica import Applied, Replica
-from orch.actors.leadership.rejections import Refusals
-from orch.actors.messages import PlanAnswer, Proposal, SubmitPlans
+from orch.actors.leadership.rejections import PlanRejections
+from orch.actors.messages import PlanResponse, Proposal, SubmitPlans
 from orch.broker.apply import plan_command
 from orch.broker.deliveries import Deliveries
 from orch.broker.inflight_plans import InflightPlans
@@ -36,8 +36,8 @@ log: Final = logging.getLogger("orch.leader")
 MAX_AHEAD: Final = 64
 """The maximum number of in-flight plans."""
 
-Answer = asyncio.Future[PlanAnswer]
-Waiting = tuple[Evaluation | None, Answer]
+ApiResponse = asyncio.Future[PlanResponse]
+Waiting = tuple[Evaluation | None, ApiResponse]
 """The evaluation's final state if its plan is accepted, and the future for the scheduler's response."""
 
 
@@ -52,7 +52,7 @@ class PlanApplier:
         now: Callable[[], int],
         ids: Callable[[], str],
         on_end: Callable[[], None],
-        refusals: Refusals,
+        refusals: PlanRejections,
         rejections: RejectionPolicy,
     ) -> None:
         """`on_end` is called when a plan acks its evaluation, because the job's next evaluation may then be ready."""
@@ -95,18 +95,18 @@ class PlanApplier:
         self._loads.observe(events, self._replica.store.snapshot())
         self._news.set()
 
-    async def submit(self, request: SubmitPlans) -> tuple[PlanAnswer, ...]:
+    async def submit(self, request: SubmitPlans) -> tuple[PlanResponse, ...]:
         """What is accepted of each plan, once it is applied."""
         return tuple(await asyncio.gather(*map(self._propose, request.proposals)))
 
-    async def _propose(self, proposal: Proposal) -> PlanAnswer:
+    async def _propose(self, proposal: Proposal) -> PlanResponse:
         plan = _plan_of(proposal)
         if self._broker.outstanding(plan.eval_id) != plan.eval_token:
             text = f"evaluation {plan.eval_id} was given to another scheduler since"
             self._refusals.count("plan.submit", "StaleToken", text)
-            return PlanAnswer(refusal=text, is_held=False)
+            return PlanResponse(refusal=text, is_held=False)
         self._broker.pause_timer(plan.eval_id, plan.eval_token)
-        answer: Answer = asyncio.get_running_loop().create_future()
+        answer: ApiResponse = asyncio.get_running_loop().create_future()
         began = time.perf_counter()
         self._queue.enqueue(plan, (proposal.finish, answer))
         self._work.set()
@@ -116,7 +116,7 @@ class PlanApplier:
             raise
         except OrchError as error:
             self._refusals.note("plan.submit", error)
-            found = PlanAnswer(refusal=str(error))
+            found = PlanResponse(refusal=str(error))
         finally:
             self._replica.telemetry.since("nomad.nomad.plan.submit", began)
             is_held = self._broker.outstanding(plan.eval_id) == plan.eval_token
@@ -176,7 +176,7 @@ class PlanApplier:
                 return
             result = self._rejections.judge(result, now=self._now())
             if _is_empty(result):
-                answer.set_result(PlanAnswer(result=result))
+                answer.set_result(PlanResponse(result=result))
                 return
             is_whole = not (result.rejected_nodes or result.refresh_index or plan.node_preemptions)
             command = plan_command(
@@ -195,12 +195,12 @@ class PlanApplier:
         written.add_done_callback(lambda _: telemetry.since("nomad.nomad.plan.apply", offered))
         written.add_done_callback(lambda done: self._written(serial, result, is_whole, done, answer))
 
-    def _reject_for_quota(self, answer: Answer, index: int) -> None:
+    def _reject_for_quota(self, answer: ApiResponse, index: int) -> None:
         """Reject a whole plan. The response waits for the in-flight plans, so that the retry sees their usage."""
 
         def respond(_: object = None) -> None:
             if not answer.done():
-                answer.set_result(PlanAnswer(result=PlanResult(refresh_index=index)))
+                answer.set_result(PlanResponse(result=PlanResult(refresh_index=index)))
 
         if self._last_write is None:
             respond()
@@ -208,7 +208,7 @@ class PlanApplier:
             self._last_write.add_done_callback(respond)
 
     def _written(
-        self, serial: int, result: PlanResult, is_whole: bool, written: asyncio.Future[Applied], answer: Answer
+        self, serial: int, result: PlanResult, is_whole: bool, written: asyncio.Future[Applied], answer: ApiResponse
     ) -> None:
         self._ahead.drop(serial)
         self._quotas.drop(serial)
@@ -225,7 +225,7 @@ class PlanApplier:
                 # The job was stopped meanwhile (R-111). The scheduler must not keep counting these allocations.
                 is_whole, result = False, replace(result, node_allocation={}, refresh_index=index)
             told = None if is_whole else replace(result, alloc_index=index)
-            answer.set_result(PlanAnswer(is_whole=is_whole, alloc_index=index, result=told))
+            answer.set_result(PlanResponse(is_whole=is_whole, alloc_index=index, result=told))
 
 
 def _plan_of(proposal: Proposal) -> Plan:

@@ -12,7 +12,7 @@ log: Final = logging.getLogger("orch.refusals")
 
 
 @final
-class Refusals:
+class PlanRejections:
     """Counts rejections by request and reason, and logs the first of each kind in a leadership term."""
 
     def __init__(self, telemetry: Telemetry) -> None:

@@ -114,7 +114,7 @@ class TunnelEnds:
 
 
 @final
-class TunnelMouths:
+class TunnelListeners:
     """The node side of tunnels: the proxy listeners of one node, on the agent's event loop."""
 
     def __init__(self, servers: Servers) -> None:

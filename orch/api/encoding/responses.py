@@ -41,7 +41,7 @@ def encoded(body: Any) -> msgspec.Raw:
     return msgspec.Raw(_encoder.encode(body))
 
 
-def json_answer(request: web.Request, body: Any, headers: Mapping[str, str], status: int = 200) -> web.Response:
+def json_response(request: web.Request, body: Any, headers: Mapping[str, str], status: int = 200) -> web.Response:
     """Plain data as JSON, indented if the client requests that."""
     pretty = request.query.get("pretty")
     if pretty is not None and pretty != "0":
@@ -52,17 +52,17 @@ def json_answer(request: web.Request, body: Any, headers: Mapping[str, str], sta
     return answer(request, data, JSON, headers, status)
 
 
-def text_answer(request: web.Request, text: str, headers: Mapping[str, str], status: int) -> web.Response:
+def text_response(request: web.Request, text: str, headers: Mapping[str, str], status: int) -> web.Response:
     """A sentence."""
     return answer(request, text.encode("utf-8", "replace"), TEXT, headers, status)
 
 
-def error_answer(request: web.Request, error: OrchError) -> web.Response:
+def error_response(request: web.Request, error: OrchError) -> web.Response:
     """An error response with its status code."""
-    return text_answer(request, str(error), {}, error.status)
+    return text_response(request, str(error), {}, error.status)
 
 
-def empty_answer(request: web.Request, headers: Mapping[str, str], status: int) -> web.Response:
+def empty_response(request: web.Request, headers: Mapping[str, str], status: int) -> web.Response:
     """A response without a body. As in Nomad, its headers announce compression if the client accepts it."""
     encoding = {"Content-Encoding": "gzip"} if "gzip" in request.headers.get("Accept-Encoding", "") else {}
     return web.Response(headers={**headers, **encoding}, status=status)

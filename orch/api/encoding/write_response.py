@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from orch.api.server.routes import Answer
+from orch.api.server.routes import ApiResponse
 
 
-def written(reply: Mapping[str, Any]) -> Answer:
+def written(reply: Mapping[str, Any]) -> ApiResponse:
     """An empty response with the write's index in its header."""
-    return Answer(headers={"X-Nomad-Index": str(reply["Index"])})
+    return ApiResponse(headers={"X-Nomad-Index": str(reply["Index"])})

@@ -18,8 +18,8 @@ from orch.api.encoding.wire import ZERO_TIME, full
 from orch.api.encoding.write_response import written
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import Order, page
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import PAGED, Answer, Found, ask, call, read
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest
@@ -40,9 +40,9 @@ RESET_FILE: Final = "acl-bootstrap-reset"
 """A file with this name in a server's data directory, containing the last bootstrap's index, allows a new bootstrap."""
 
 
-def stored(reply: Mapping[str, Any], name: str, kind: type[R], show: Callable[[R], Any]) -> Answer:
+def stored(reply: Mapping[str, Any], name: str, kind: type[R], show: Callable[[R], Any]) -> ApiResponse:
     """The record that an operation wrote, with the write's index."""
-    return Answer(show(unpack(reply[name], kind)), headers={"X-Nomad-Index": str(reply["Index"])})
+    return ApiResponse(show(unpack(reply[name], kind)), headers={"X-Nomad-Index": str(reply["Index"])})
 
 
 def one_of(found: R | None, missing: str, table_index: int, show: Callable[[R], Any]) -> Found:
@@ -123,7 +123,7 @@ def one_token(state: Snapshot, query: Query) -> Found:
     accessor_id, own = query.path["accessor_id"], query.holder.token
     query.demand(query.holder.rights.is_management or (own is not None and own.accessor_id == accessor_id))
     if len(accessor_id) != ID_LENGTH:
-        raise Refused("acl token lookup failed: index error: UUID must be 36 characters")
+        raise Rejected("acl token lookup failed: index error: UUID must be 36 characters")
     token = state.acl_token(accessor_id)
     return one_of(token, "ACL token not found", state.table_index("acl_token"), token_json)
 
@@ -174,7 +174,7 @@ async def make_one_time(server: Server, query: Query) -> Any:
     """Create a one-time secret that can be exchanged for the caller's token."""
     token = query.holder.token
     if token is None or token is ANONYMOUS:
-        raise Refused("acl token lookup failed: missing secret id")
+        raise Rejected("acl token lookup failed: missing secret id")
     reply = await ask(server, "acl.onetime.make", {"AccessorID": token.accessor_id})
     return {"Index": reply["Index"], "OneTimeToken": one_time_json(reply["OneTimeToken"])}
 

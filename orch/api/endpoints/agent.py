@@ -22,8 +22,8 @@ from orch.api.encoding.agent_config import config_json, is_debug
 from orch.api.encoding.wire import rfc3339
 from orch.api.server.members import full_name, leader_address, members, remote_members, tell_leader
 from orch.api.server.node_proxy import HOSTNAME, chosen_node
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import ANY_METHOD, Answer, call, raw
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
 from orch.client import objects
 from orch.model.errors import BadRequest, Forbidden, NotFound
 from orch.model.node import READY
@@ -86,7 +86,7 @@ def _client_stats(server: Server, group: Iterable[ServerFacts]) -> dict[str, Any
     """The node on this server's host, if there is one."""
     try:
         node = server.state().node(chosen_node(server, Query()))
-    except Refused:
+    except Rejected:
         return {}
     assert node is not None, "it was found a moment ago"
     known = [one.address for one in group if one.is_alive]
@@ -132,7 +132,7 @@ async def health(server: Server, query: Query) -> Any:
         found["server"] = _verdict(bool(server.replica.leader), "No cluster leader")
     if all(one["ok"] for one in found.values()):
         return found
-    return Answer(json.dumps(found), status=500)
+    return ApiResponse(json.dumps(found), status=500)
 
 
 def _verdict(ok: bool, problem: str) -> dict[str, Any]:
@@ -149,7 +149,7 @@ async def gossip_keys(server: Server, query: Query) -> Any:
         raise NotFound("resource not found")
     if query.path["what"] != "list" and query.body is None:
         raise BadRequest("Request body is empty")
-    raise Refused("1/1 nodes reported failure")
+    raise Rejected("1/1 nodes reported failure")
 
 
 @call("/v1/status/leader", methods=("GET",), gives=str)

@@ -18,7 +18,7 @@ from orch.api.encoding.json_text import read_json
 from orch.api.encoding.numbers import go_bool
 from orch.api.server.cors import check_tokenless
 from orch.api.server.node_proxy import ask_host, node_of_alloc, opened, parts_of
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import raw
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.job import Task
@@ -89,7 +89,7 @@ async def _session(
 ) -> web.StreamResponse:
     """Always open the websocket, because errors are reported through it too."""
     if request.headers.get("Upgrade", "").lower() != "websocket":
-        raise Refused("websocket connection not found in context")
+        raise Rejected("websocket connection not found in context")
     socket = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, heartbeat=30.0, timeout=1.0, compress=False)
     await socket.prepare(request)
     try:

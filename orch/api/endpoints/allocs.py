@@ -11,8 +11,8 @@ from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import BY_AGE, page
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import ANY_METHOD, PAGED, Answer, Found, ask, call, read
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import ANY_METHOD, PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.alloc import Allocation
 from orch.requests.preconditions import ALLOCATION
@@ -45,9 +45,9 @@ def list_allocs(state: Snapshot, query: Query) -> Found:
 
 
 def check_id(text: str, complaint: str) -> None:
-    """Raises: Refused when the string is not a valid ID."""
+    """Raises: Rejected when the string is not a valid ID."""
     if len(text) != ID_LENGTH:
-        raise Refused(f"{complaint}index error: UUID must be 36 characters")
+        raise Rejected(f"{complaint}index error: UUID must be 36 characters")
 
 
 @read("/v1/allocation/{alloc_id}", gives=objects.Allocation)
@@ -86,11 +86,11 @@ async def stop(server: Server, query: Query) -> Any:
     }
     check_id(alloc_id, "alloc lookup failed: ")
     if server.state().alloc(alloc_id) is None:
-        return Answer("allocation not found", status=404)
+        return ApiResponse("allocation not found", status=404)
     return await ask(server, "alloc.stop", arguments)
 
 
 @call("/v1/allocation/{alloc_id}/{other:.*}", methods=ANY_METHOD)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an allocation."""
-    return Answer("resource not found", status=404)
+    return ApiResponse("resource not found", status=404)

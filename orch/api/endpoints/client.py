@@ -13,12 +13,12 @@ from aiohttp import web
 from orch.actors.server import Server
 from orch.api.encoding.bodies import kind_of
 from orch.api.encoding.numbers import go_bool, go_int
-from orch.api.encoding.responses import TEXT, json_answer, text_answer
+from orch.api.encoding.responses import TEXT, json_response, text_response
 from orch.api.endpoints.keyring import AUDIENCE
 from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import Sender, ask_alloc, ask_host, chosen_node, node_of_alloc, opened, parts_of, relay
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import ANY_METHOD, Answer, call, raw
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.record import Record
@@ -45,12 +45,12 @@ async def files(server: Server, query: Query, request: web.Request) -> web.Strea
         case "stat":
             if not query.text("path"):
                 raise BadRequest("must provide a file name")
-            return json_answer(request, await ask_alloc(server, alloc_id, "host.stat", path=query.text("path")), {})
+            return json_response(request, await ask_alloc(server, alloc_id, "host.stat", path=query.text("path")), {})
         case "cat" | "readat":
             try:
                 return await _content(server, query, request)
             except OrchError as error:  # the message with status 200, as Nomad's clients expect
-                return text_answer(request, str(error), {}, 200)
+                return text_response(request, str(error), {}, 200)
         case "stream":
             return await _follow_file(server, query, request)
         case "logs":
@@ -89,7 +89,7 @@ async def _content(server: Server, query: Query, request: web.Request) -> web.St
                 sender = Sender(request, {"Content-Type": safe_type(part), **NO_SCRIPTS})
                 await sender.begin()
             await sender.send(part)
-        return text_answer(request, "", {}, 200) if sender is None else await sender.end()
+        return text_response(request, "", {}, 200) if sender is None else await sender.end()
 
 
 def safe_type(head: bytes) -> str:
@@ -113,7 +113,7 @@ async def _follow_file(server: Server, query: Query, request: web.Request) -> we
         "follow": go_bool(query.text("follow"), "failed to parse follow field to boolean: ", default=True),
     }
     if offset < 0:
-        raise Refused(f"can't seek to offset {offset}: invalid argument")
+        raise Rejected(f"can't seek to offset {offset}: invalid argument")
     node_id = node_of_alloc(server, alloc_id)
     try:
         return await relay(server, request, node_id, "host.file", {"Content-Type": TEXT}, **wanted)
@@ -192,9 +192,9 @@ async def restart(server: Server, query: Query) -> Any:
     await check_first(server, query, ALLOCATION, alloc_id)
     alloc = server.state().alloc(alloc_id)
     if alloc is not None and alloc.is_terminal:  # its node may have garbage-collected it
-        raise Refused("restart of an alloc that should not run")
+        raise Rejected("restart of an alloc that should not run")
     await ask_alloc(server, alloc_id, "host.restart", task=wanted.task_name, all_tasks=wanted.all_tasks)
-    return Answer(DONE, indexed=False)
+    return ApiResponse(DONE, indexed=False)
 
 
 @call(
@@ -210,14 +210,14 @@ async def signal(server: Server, query: Query) -> Any:
     wanted = query.read(SignalRequest)
     await check_first(server, query, ALLOCATION, query.path["alloc_id"])
     await ask_alloc(server, query.path["alloc_id"], "host.signal", task=wanted.task, signal=wanted.signal or "SIGINT")
-    return Answer(DONE, indexed=False)
+    return ApiResponse(DONE, indexed=False)
 
 
 @call("/v1/client/allocation/{alloc_id}/pause", methods=("GET",))
 async def schedule_state(server: Server, query: Query) -> Any:
     """Whether a task is paused: none has a schedule."""
     node_of_alloc(server, query.path["alloc_id"])
-    return Answer(NO_SCHEDULES, status=500)
+    return ApiResponse(NO_SCHEDULES, status=500)
 
 
 @call("/v1/client/allocation/{alloc_id}/pause")
@@ -226,7 +226,7 @@ async def pause(server: Server, query: Query) -> Any:
     wanted = query.read(PauseRequest, optional=True)
     if wanted.schedule_state not in SCHEDULE_STATES:
         raise BadRequest("Not a valid task schedule state")
-    return Answer(NO_SCHEDULES, status=500)
+    return ApiResponse(NO_SCHEDULES, status=500)
 
 
 @call("/v1/client/allocation/{alloc_id}/stats", methods=("GET",), gives=objects.AllocResourceUsage)
@@ -245,7 +245,7 @@ async def checks(server: Server, query: Query, request: web.Request) -> web.Stre
     """Newest result of each health check; null if there is none."""
     found: Mapping[str, Any] = await ask_alloc(server, query.path["alloc_id"], "host.checks")
     shown = {check_id: {"Status": "pending", "Output": "", **check} for check_id, check in found.items()}
-    return json_answer(request, shown or None, {})
+    return json_response(request, shown or None, {})
 
 
 @call("/v1/client/allocation/{alloc_id}/gc", methods=("GET", "PUT", "POST"), gives=None)
@@ -259,7 +259,7 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
     """The data of an allocation as a tar file."""
     alloc_id = query.path["alloc_id"]
     if server.state().alloc(alloc_id) is None:
-        raise Refused("allocation not found")
+        raise Rejected("allocation not found")
     headers = {"Content-Type": "application/octet-stream"}
     return await relay(server, request, node_of_alloc(server, alloc_id), "host.snapshot", headers, alloc_id=alloc_id)
 
@@ -267,7 +267,7 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
 @call("/v1/client/allocation/{rest:.*}", methods=ANY_METHOD)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an allocation."""
-    return Answer("resource not found", status=404)
+    return ApiResponse("resource not found", status=404)
 
 
 # --- the host --------------------------------------------------------------------------------------------------------

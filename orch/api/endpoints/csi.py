@@ -13,8 +13,8 @@ from orch.api.encoding.wire import full
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import BY_ID, page
-from orch.api.server.query import FALSE, TRUE, Query, Refused
-from orch.api.server.routes import ANY_METHOD, Answer, Found, ask, call, read
+from orch.api.server.query import FALSE, TRUE, Query, Rejected
+from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model import csi
 from orch.model.codec import pack, to_json, unpack
@@ -116,7 +116,7 @@ def _find_writable(state: Snapshot, query: Query) -> CSIVolume | None:
 def _known(state: Snapshot, query: Query) -> CSIVolume:
     volume = _find_writable(state, query)
     if volume is None:
-        raise Refused(f"volume not found: {query.path['volume_id']}")
+        raise Rejected(f"volume not found: {query.path['volume_id']}")
     return volume
 
 
@@ -124,7 +124,7 @@ def _known(state: Snapshot, query: Query) -> CSIVolume:
 async def other_method(server: Server, query: Query) -> Any:
     """Any other path under a volume."""
     if query.method == "GET":
-        return Answer("Invalid method", status=405)
+        return ApiResponse("Invalid method", status=405)
     raise NotFound("resource not found")
 
 
@@ -160,10 +160,10 @@ class CSIVolumeRequest(Record):
 
 
 def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
-    """The volumes of a request. Raises: BadRequest, Refused, Forbidden."""
+    """The volumes of a request. Raises: BadRequest, Rejected, Forbidden."""
     definitions = query.read(CSIVolumeRequest).volumes
     if not definitions:
-        raise Refused("missing volume definition")
+        raise Rejected("missing volume definition")
     found = []
     for one in definitions:
         namespace = query.text("namespace") or one.namespace or "default"
@@ -178,7 +178,7 @@ def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
             check_volume(volume, is_new=is_new)
             find_plugin(server.state(), volume.plugin_id)
         except UserError as error:
-            raise Refused(str(error)) from error
+            raise Rejected(str(error)) from error
         found.append(volume)
     return found
 
@@ -204,7 +204,7 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
     try:
         volume = updated_volume(known, volume)
     except UserError as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error
     if not needs_expansion(volume):
         return volume
     answer = await _ask_plugin(
@@ -218,13 +218,13 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
 
 
 async def _ask_plugin(server: Server, plugin_id: str, method: str, request: csi.Message, ability: str = "") -> Any:
-    """Call a controller of the plugin. Raises: Refused for a user's error, SystemFailure."""
+    """Call a controller of the plugin. Raises: Rejected for a user's error, SystemFailure."""
     about = {"plugin": plugin_id, "method": method, "request": request}
     try:
         node = find_controller(server.state(), plugin_id, ability)
         return unpack(await server.ask_node(node, "host.csi", pack(about), timeout=PLUGIN_SECONDS), Any)
     except UserError as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error
 
 
 @call("/v1/volumes", "/v1/volume/csi/{volume_id}", gives=objects.CSIVolumeCreateResponse, takes=CSIVolumeRequest)
@@ -237,7 +237,7 @@ async def register_csi(server: Server, query: Query) -> Any:
             answer = await _ask_plugin(server, volume.plugin_id, "ValidateVolumeCapabilities", request)
             if "confirmed" not in answer:
                 why = answer.get("message") or "no reason given"
-                raise Refused(f'the plugin "{volume.plugin_id}" cannot use volume "{volume.id}" like this: {why}')
+                raise Rejected(f'the plugin "{volume.plugin_id}" cannot use volume "{volume.id}" like this: {why}')
     return await _keep(server, query, volumes)
 
 
@@ -286,7 +286,7 @@ async def delete_csi(server: Server, query: Query) -> Any:
     """Delete a volume and its data through its plugin."""
     volume = _known(server.state(), query)
     if claims_of(volume):
-        raise Refused(f"volume in use: {volume.id}")
+        raise Rejected(f"volume in use: {volume.id}")
     request = {"volume_id": volume.external_id, "secrets": {**volume.secrets, **query.plugin_secrets}}
     await _ask_plugin(server, volume.plugin_id, "DeleteVolume", request, "supports_create_delete")
     return await ask(server, "csi.deregister", {"Namespace": volume.namespace, "ID": volume.id})
@@ -301,10 +301,10 @@ async def detach_csi(server: Server, query: Query) -> Any:
     state = server.state()
     volume = _find_writable(state, query)
     if volume is None:
-        raise Refused("no such volume")
+        raise Rejected("no such volume")
     held = [claim for claim in claims_of(volume) if claim.node_id.startswith(node)]
     if users := [claim.allocation_id for claim in held if not has_ended(state, claim)]:
-        raise Refused(f"volume {volume.id} is in use on that node by allocations {', '.join(users)}: stop them first")
+        raise Rejected(f"volume {volume.id} is in use on that node by allocations {', '.join(users)}: stop them first")
     return await ask(server, "csi.detach", {"Namespace": volume.namespace, "ID": volume.id, "Node": node})
 
 
@@ -342,7 +342,7 @@ def _external(entry: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-class SnapshotWish(Record):
+class SnapshotRequest(Record):
     """A volume snapshot to create."""
 
     source_volume_id: str = ""
@@ -355,7 +355,7 @@ class SnapshotWish(Record):
 class CSISnapshotCreateRequest(Record):
     """Snapshots to create."""
 
-    snapshots: tuple[SnapshotWish, ...] = ()
+    snapshots: tuple[SnapshotRequest, ...] = ()
 
 
 @call("/v1/volumes/snapshot", gives=objects.CSISnapshotCreateResponse, takes=CSISnapshotCreateRequest)
@@ -365,7 +365,7 @@ async def create_snapshots(server: Server, query: Query) -> Any:
     for wish in query.read(CSISnapshotCreateRequest).snapshots:
         volume = server.state().csi_volume(query.namespace, wish.source_volume_id)
         if volume is None:
-            raise Refused(f"no such volume: {wish.source_volume_id}")
+            raise Rejected(f"no such volume: {wish.source_volume_id}")
         request = {
             "source_volume_id": volume.external_id,
             "name": wish.name,

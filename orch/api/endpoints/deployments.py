@@ -12,7 +12,7 @@ from orch.api.encoding.wire import full
 from orch.api.endpoints.allocs import check_id
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import BY_AGE, every, page
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
@@ -39,7 +39,7 @@ def list_deployments(state: Snapshot, query: Query) -> Found:
 def one_deployment(state: Snapshot, query: Query) -> Found:
     """One deployment."""
     if not query.path["deployment_id"]:
-        raise Refused("missing deployment ID")
+        raise Rejected("missing deployment ID")
     check_id(query.path["deployment_id"], "deployment lookup failed: ")
     found = state.deployment(query.path["deployment_id"])
     if found is None:
@@ -124,7 +124,7 @@ async def pause(server: Server, query: Query) -> Any:
 async def fail(server: Server, query: Query) -> Any:
     """Fail a deployment. The body is ignored."""
     if not query.path["deployment_id"]:
-        raise Refused("missing deployment ID")
+        raise Rejected("missing deployment ID")
     return await ask(server, "deployment.fail", _checked(query))
 
 

@@ -14,7 +14,7 @@ from orch.api.endpoints.allocs import check_id
 from orch.api.filtering.evaluate import compile_filter
 from orch.api.server.dry_views import catch_up, dry_view
 from orch.api.server.pagination import BY_AGE, every, page
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
@@ -54,12 +54,12 @@ def count(state: Snapshot, query: Query) -> Found:
 
 
 def chosen(evaluations: Iterable[Evaluation], text: str) -> Iterator[Evaluation]:
-    """The evaluations that match a filter. Raises: Refused for an invalid filter."""
+    """The evaluations that match a filter. Raises: Rejected for an invalid filter."""
     try:
         found = compile_filter(text) if text else None
         yield from (one for one in evaluations if found is None or found.matches(one))
     except BadRequest as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error
 
 
 @read("/v1/evaluation/{eval_id}", gives=objects.Evaluation, params={"related": str})

@@ -61,7 +61,7 @@ _parts: Final = Texts(50_000)
 """The parts of a node that rarely change, such as attributes. They make up most of each node event."""
 
 
-class Wish(NamedTuple):
+class Subscription(NamedTuple):
     """A subscription: topics with their keys, and a namespace; `*` matches any. `rights` limits the events."""
 
     topics: frozenset[tuple[str, str]]
@@ -79,9 +79,9 @@ class Batch:
         self.events = events
         self.next: Batch | None = None
         self._texts: dict[int, bytes] = {}
-        self._told: dict[Wish, tuple[Batch, bytes]] = {}
+        self._told: dict[Subscription, tuple[Batch, bytes]] = {}
 
-    def line_for(self, wish: Wish) -> bytes:
+    def line_for(self, wish: Subscription) -> bytes:
         """The batch as a subscriber receives it; empty if no event matches."""
         topics = {topic for topic, _ in wish.topics}
         joined = b",".join(
@@ -93,7 +93,7 @@ class Batch:
         )
         return b'{"Index":%d,"Events":[%b]}\n' % (self.index, joined) if joined else b""
 
-    def told_until(self, end: int, wish: Wish) -> tuple[Batch, bytes]:
+    def told_until(self, end: int, wish: Subscription) -> tuple[Batch, bytes]:
         """The framed payload that starts at this batch, and its last batch; built once for equal subscriptions.
 
         The payload ends at the serial `end`, or at the size limit of one write.
@@ -130,7 +130,7 @@ class Hub:
         """How often the API has stopped. The API may start again, as after a port conflict, and keeps its hub."""
         self.told = self.newest
         """The last batch that has been published to subscribers."""
-        self._followers: dict[Wish, dict[asyncio.Future[Batch], Write]] = {}
+        self._followers: dict[Subscription, dict[asyncio.Future[Batch], Write]] = {}
         self._timer: asyncio.Handle | None = None
         self._pause = FIRST_PAUSE
         self._heartbeat: asyncio.TimerHandle | None = None
@@ -194,7 +194,7 @@ class Hub:
         before.next = first
         return before
 
-    async def follow(self, place: Batch, wish: Wish, write: Write) -> Batch:
+    async def follow(self, place: Batch, wish: Subscription, write: Write) -> Batch:
         """Write all events after this position to a subscriber, until its buffer is full.
 
         Returns the position that was reached. Raises: ConnectionError.
@@ -292,7 +292,7 @@ def read_topics(texts: tuple[str, ...]) -> frozenset[tuple[str, str]]:
     return frozenset(wanted or {(ALL, ALL)})
 
 
-def is_wanted(event: Event, wish: Wish) -> bool:
+def is_wanted(event: Event, wish: Subscription) -> bool:
     """Whether a subscription matches this event."""
     if event.namespace and wish.namespace not in (ALL, event.namespace):
         return False
@@ -305,7 +305,7 @@ def is_wanted(event: Event, wish: Wish) -> bool:
 async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Events as lines of JSON, one for each command; `{}` shows that the stream lives."""
     index = go_int(query.text("index"), "Unable to parse index: ", kind="Atoi") if query.text("index") else 0
-    wish = Wish(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
+    wish = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
     hub = hub_of(server)
     place, closings = hub.start(index), hub.closings
     sender = Sender(request, {"Content-Type": "application/json", "Cache-Control": "no-cache"}, may_compress=False)

@@ -17,7 +17,7 @@ from orch.api.encoding.wire import full, time_or_null
 from orch.api.endpoints.job_writes import check_document, job_document, off_loop
 from orch.api.endpoints.multiregion import local_copy
 from orch.api.server.dry_views import catch_up, dry_view
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call
 from orch.api.server.worker_process import ParseRequest, ValidateRequest, verdict, work_apart
 from orch.api.server.worker_process import parse as parse_file
@@ -67,7 +67,7 @@ async def plan(server: Server, query: Query) -> Any:
         except BadRequest:
             raise
         except UserError as error:
-            raise Refused(str(error)) from error
+            raise Rejected(str(error)) from error
         existing = state.job(prepared.job.namespace, prepared.job.id)
         catch_up(view, server)
         started = time.perf_counter_ns()

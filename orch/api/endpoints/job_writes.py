@@ -15,8 +15,8 @@ from orch.api.encoding.bodies import Blob, Unsigned
 from orch.api.encoding.wire import full
 from orch.api.endpoints import multiregion
 from orch.api.server.if_match import if_match, if_match_param
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import Answer, ask, call
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import ApiResponse, ask, call
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
 from orch.model.multiregion import StopOptions
@@ -66,7 +66,7 @@ def job_document(
 ) -> dict[str, Any]:
     """The job of a request body, in the request's region and namespace.
 
-    Raises: BadRequest for an invalid document or another job than the path's, Refused for another region, Forbidden
+    Raises: BadRequest for an invalid document or another job than the path's, Rejected for another region, Forbidden
     without `capability` in the namespace or without the capabilities that the job's volumes and tasks require.
     """
     if job is None:
@@ -80,7 +80,7 @@ def job_document(
     own = str(server.settings["region"])
     region = query.text("region") or known.get("region") or own
     if region not in (own, DEFAULT_REGION) and spanning(job) is None:
-        raise Refused("No path to region")
+        raise Rejected("No path to region")
     rest = {key: value for key, value in _with_merged_maps(job).items() if key.lower() not in ("region", "namespace")}
     namespace = query.text("namespace") or known.get("namespace") or DEFAULT_NAMESPACE
     if not query.holder.rights.is_management:
@@ -301,7 +301,7 @@ async def revert(server: Server, query: Query) -> Any:
         query.demand(old is None or may_submit(query.holder.rights, query.namespace, old.to_json(), "revert-job"))
     versions = {"JobVersion": request.job_version, "EnforcePriorVersion": request.enforce_prior_version}
     reply = await ask(server, "job.revert", {**checked_job(query), **versions})
-    return Answer(reply, headers={"X-Nomad-KnownLeader": "false", "X-Nomad-LastContact": "0"})
+    return ApiResponse(reply, headers={"X-Nomad-KnownLeader": "false", "X-Nomad-LastContact": "0"})
 
 
 class JobStabilityRequest(Record):
@@ -345,7 +345,7 @@ async def tag(server: Server, query: Query) -> Any:
         "IsRemoved": query.method == "DELETE",
     }
     reply = await ask(server, "job.tag", {**job_of(query), **arguments})
-    return Answer(reply, indexed=False)
+    return ApiResponse(reply, indexed=False)
 
 
 class ScalingRequest(Record):
@@ -374,7 +374,7 @@ async def scale(server: Server, query: Query) -> Any:
     arguments = {**checked_job(query), **full(request), "Group": request.target["Group"]}
     try:
         return await ask(server, "job.scale", arguments)
-    except Refused as error:
+    except Rejected as error:
         if isinstance(error.__cause__, NotFound):
             raise error.__cause__ from None
         raise

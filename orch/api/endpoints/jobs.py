@@ -15,7 +15,7 @@ from orch.api.encoding.stubs import alloc_stub, job_json, job_stub, summary_json
 from orch.api.encoding.wire import full
 from orch.api.endpoints.multiregion import with_overflows
 from orch.api.server.pagination import BY_CHANGE, BY_NAME, Page, every, page
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, read
 from orch.client import objects
 from orch.model.errors import BadRequest
@@ -188,7 +188,7 @@ def actions(state: Snapshot, query: Query) -> Found:
     """Commands that may be run in the job's tasks."""
     job = state.job(query.namespace, query.path["job_id"])
     if job is None:
-        raise Refused(f'Unknown job "{query.path["job_id"]}"')
+        raise Rejected(f'Unknown job "{query.path["job_id"]}"')
     found = [
         {**action.to_json(), "TaskName": task.name, "TaskGroupName": group.name}
         for group in job.task_groups
@@ -227,14 +227,14 @@ def versions(state: Snapshot, query: Query) -> Found:
 def _diffs(found: tuple[Job, ...], tag: str, version: int | None) -> list[Any]:
     """Each version compared with the one before it, or with the one of a tag or number.
 
-    Raises: Refused when there is no such version.
+    Raises: Rejected when there is no such version.
     """
     if not tag and version is None:
         pairs: Iterable[tuple[Job, Job]] = pairwise(found)
     else:
         base = next((job for job in found if (_tag(job) == tag if tag else job.version == version)), None)
         if base is None:
-            raise Refused(f'tag "{tag}" not found' if tag else f"version {version} not found")
+            raise Rejected(f'tag "{tag}" not found' if tag else f"version {version} not found")
         pairs = ((job, base) for job in found)
     return [full(job_diff(old, new, contextual=True)) for new, old in pairs]
 

@@ -15,7 +15,7 @@ from orch.api.encoding.bodies import Duration
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
 from orch.api.server.query import Query
-from orch.api.server.routes import ANY_METHOD, Answer, Found, ask, call, read
+from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.codec import pack
 from orch.model.errors import Conflict, NotFound
@@ -81,7 +81,7 @@ async def delete_key(server: Server, query: Query) -> Any:
 @call("/v1/operator/keyring/{rest:.*}", methods=ANY_METHOD)
 async def no_such_key_operation(server: Server, query: Query) -> Any:
     """Any other keyring path."""
-    return Answer("Invalid method", status=405)
+    return ApiResponse("Invalid method", status=405)
 
 
 class IntroductionRequest(Record):

@@ -12,7 +12,7 @@ from orch.actors.multiregion import FOR_PEERS, ROUTE
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Blob
 from orch.api.server.idempotency import name_of
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call
 from orch.federation.membership import region_names
 from orch.model import multiregion as states
@@ -84,7 +84,7 @@ async def _converse(server: Server, conversation: Conversation[Report]) -> Repor
     except (BadRequest, Forbidden):
         raise
     except UserError as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error
 
 
 async def _briefly(server: Server, is_done: Callable[[Snapshot], bool]) -> None:
@@ -140,10 +140,10 @@ async def _roll_out(server: Server, message: Message) -> dict[str, Any]:
 
 
 def check_not_away(state: Snapshot, namespace: str, job_id: str) -> None:
-    """Raises: Refused if a job without overflow regions would take the ID of an unfinished overflow job."""
+    """Raises: Rejected if a job without overflow regions would take the ID of an unfinished overflow job."""
     record = overflow.away(state, namespace, job_id)
     if record is not None and record.job_status != DEAD:
-        raise Refused(f'an overflow job has the ID "{job_id}"; stop it first. {status.overflow_description(record)}')
+        raise Rejected(f'an overflow job has the ID "{job_id}"; stop it first. {status.overflow_description(record)}')
 
 
 async def stop(

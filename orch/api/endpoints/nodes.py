@@ -21,7 +21,7 @@ from orch.api.endpoints.allocs import check_id
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.members import members
 from orch.api.server.pagination import BY_ID, BY_NAME, Order, every, page
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
 from orch.model.codec import pack, to_json
@@ -47,7 +47,7 @@ def list_nodes(state: Snapshot, query: Query) -> Found:
     found = find_by_prefix(state, "nodes", prefix) if prefix else state.nodes()
     try:
         with_resources, with_os = query.flag("resources"), query.flag("os")
-    except Refused as error:
+    except Rejected as error:
         raise BadRequest(f"Failed to parse node list fields: {error}") from error
 
     def show(node: Node) -> msgspec.Raw:

@@ -15,7 +15,7 @@ from orch.api.encoding.wire import full
 from orch.api.endpoints.raft import cas
 from orch.api.server.members import tell_leader
 from orch.api.server.query import Query
-from orch.api.server.routes import Answer, Found, ask, call, raw, read
+from orch.api.server.routes import ApiResponse, Found, ask, call, raw, read
 from orch.client import objects
 from orch.model.codec import to_json
 from orch.model.errors import BadRequest, NotFound, UserError
@@ -130,10 +130,10 @@ async def license_file(server: Server, query: Query, request: web.Request) -> we
 @call("/v1/operator/license")
 async def put_license(server: Server, query: Query) -> Any:
     """orch needs no licence."""
-    return Answer("orch does not support licenses and does not need one", status=501)
+    return ApiResponse("orch does not support licenses and does not need one", status=501)
 
 
 @call("/v1/operator/utilization", methods=("POST",))
 async def utilization(server: Server, query: Query) -> Any:
     """Reports for a licence."""
-    return Answer("orch does not support license utilization reports", status=501)
+    return ApiResponse("orch does not support license utilization reports", status=501)

@@ -11,8 +11,8 @@ from orch.api.encoding.bodies import Duration, Unsigned
 from orch.api.encoding.numbers import go_int
 from orch.api.encoding.wire import full, rfc3339
 from orch.api.server.members import full_name, members
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import ANY_METHOD, Answer, ask, call
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import ANY_METHOD, ApiResponse, ask, call
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
 from orch.model.history import AutopilotConfig
@@ -36,7 +36,7 @@ async def raft_configuration(server: Server, query: Query) -> Any:
         }
         for one in await members(server)
     ]
-    return Answer({"Servers": found, "Index": 0}, indexed=False)
+    return ApiResponse({"Servers": found, "Index": 0}, indexed=False)
 
 
 @call("/v1/operator/raft/peer", gives=dict[str, Any], params={"host": str, "non_voting": bool})
@@ -69,7 +69,7 @@ async def promote_peer(server: Server, query: Query) -> None:
 
 def _known_server(server: Server, query: Query) -> int:
     if (target := _server_id(server, query.text("id"))) == 0:
-        raise Refused(f'id "{query.text("id")}" was not found in the Raft configuration')
+        raise Rejected(f'id "{query.text("id")}" was not found in the Raft configuration')
     return target
 
 
@@ -163,7 +163,7 @@ def cas(query: Query) -> int | None:
 async def autopilot_health(server: Server, query: Query) -> Any:
     """The health of each server and the failure tolerance, according to the leader."""
     shown = health_json(await server.group_health())
-    return Answer(shown, status=200 if shown["Healthy"] else 429)
+    return ApiResponse(shown, status=200 if shown["Healthy"] else 429)
 
 
 def health_json(group: GroupHealth) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import Found, read
 from orch.client import objects
 from orch.model.errors import UserError
@@ -68,7 +68,7 @@ def fuzzy(state: Snapshot, query: Query) -> Found:
         try:
             found = yield from search_fuzzy(state, request.text, contexts, query.namespace)
         except UserError as error:
-            raise Refused(str(error)) from error
+            raise Rejected(str(error)) from error
         return {
             "Matches": {
                 context: [_match(match) for match in matches]

@@ -8,7 +8,7 @@ from typing import Any, Final
 from orch.actors.server import Server
 from orch.api.encoding.wire import ZERO_TIME
 from orch.api.server.query import Query
-from orch.api.server.routes import ANY_METHOD, Answer, Call, Found, call, read
+from orch.api.server.routes import ANY_METHOD, ApiResponse, Call, Found, call, read
 from orch.model.errors import BadRequest
 from orch.state.snapshot import Snapshot
 
@@ -26,7 +26,7 @@ NAMELESS: Final[Mapping[str, tuple[int, str]]] = {
 
 def _nameless(status: int, text: str) -> Call:
     async def answer(server: Server, query: Query) -> Any:
-        return Answer(text, status=status)
+        return ApiResponse(text, status=status)
 
     return answer
 
@@ -69,4 +69,4 @@ def own_token(state: Snapshot, query: Query) -> Found:
 )
 async def not_supported(server: Server, query: Query) -> Any:
     """Sentinel policies and sizing recommendations."""
-    return Answer("orch does not support Sentinel policies or sizing recommendations", status=501)
+    return ApiResponse("orch does not support Sentinel policies or sizing recommendations", status=501)

@@ -18,8 +18,8 @@ from orch.api.encoding.responses import GUESSED
 from orch.api.encoding.wire import full
 from orch.api.server.idempotency import name_of
 from orch.api.server.pagination import Order, page
-from orch.api.server.query import ANY_NAMESPACE, Query, Refused
-from orch.api.server.routes import PAGED, Answer, Found, call, read
+from orch.api.server.query import ANY_NAMESPACE, Query, Rejected
+from orch.api.server.routes import PAGED, ApiResponse, Found, call, read
 from orch.client import objects
 from orch.model.codec import pack
 from orch.model.errors import BadRequest, Conflict, NotFound
@@ -115,7 +115,7 @@ async def write(server: Server, query: Query) -> Any:
             raise BadRequest("1 error occurred:\n\t* TTL must be between 10 seconds and 24 hours\n\n")
     except BadRequest as error:
         headers = {"X-Nomad-Index": str(server.state().table_index("variables"))}
-        return Answer(f"RPC Error:: 400,{error}", status=400, headers=headers)
+        return ApiResponse(f"RPC Error:: 400,{error}", status=400, headers=headers)
     key = await server.secrets.key(server.replica)
     sealed = server.secrets.seal(key, namespace, path, request.items)
     if lock is not None:
@@ -170,13 +170,13 @@ async def _apply(server: Server, query: Query, op: str, variable: StoredVariable
         else:
             shown = _whole(server, query, found, lock_id)
         headers = {"Content-Type": GUESSED, "X-Nomad-Index": str(state.table_index("variables"))}
-        return Answer(shown, status=409, headers=headers)
+        return ApiResponse(shown, status=409, headers=headers)
     index = {"X-Nomad-Index": str(reply["Index"])}
     if op in ("delete", "delete-cas"):
-        return Answer(status=204, headers=index)
+        return ApiResponse(status=204, headers=index)
     await server.replica.read_barrier()
     found = server.state().variable(variable.namespace, variable.path)
-    return Answer(_whole(server, query, found or variable, lock_id), headers=index)
+    return ApiResponse(_whole(server, query, found or variable, lock_id), headers=index)
 
 
 def _whole(server: Server, query: Query, variable: StoredVariable, lock_id: str) -> dict[str, Any]:
@@ -213,7 +213,7 @@ async def _acquire(
 async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
     """Renew the lock on the leader."""
     if held.lock is None:
-        raise Refused("1 error occurred:\n\t* missing lock ID\n\n")
+        raise Rejected("1 error occurred:\n\t* missing lock ID\n\n")
     try:
         await server.handle("tell", pack(Tell(what="renew", lock=(held.namespace, held.path, held.lock.id))))
     except Conflict as error:
@@ -235,7 +235,7 @@ async def _release(server: Server, query: Query, held: StoredVariable) -> Any:
         await server.replica.read_barrier()
     found = server.state().variable(held.namespace, held.path)
     if found is None or found.lock is None:
-        raise Refused(GONE if found is None else FREE)
+        raise Rejected(GONE if found is None else FREE)
     answer = await _apply(server, query, "lock-release", held)
     return copy(answer, body={name: value for name, value in answer.body.items() if name != "Items"})
 

@@ -14,8 +14,8 @@ from orch.api.endpoints.csi import list_csi_volumes
 from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import Order, page
-from orch.api.server.query import Query, Refused
-from orch.api.server.routes import PAGED, Answer, Found, ask, call, read
+from orch.api.server.query import Query, Rejected
+from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.codec import to_json
 from orch.model.errors import OrchError, UserError
@@ -51,7 +51,7 @@ def list_volumes(state: Snapshot, query: Query) -> Found:
     """The volumes of one type; CSI by default."""
     kind = query.text("type")
     if kind not in ("", "csi", "host"):
-        return Found(Answer("resource not found", status=404), is_bare=True)
+        return Found(ApiResponse("resource not found", status=404), is_bare=True)
     if kind == "":
         return Found([], is_bare=True)
     if kind == "csi":
@@ -105,19 +105,19 @@ class VolumeRequest(Record):
 
 
 def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
-    """The volume of a request with its id. Raises: BadRequest, Refused, Forbidden without the capability."""
+    """The volume of a request with its id. Raises: BadRequest, Rejected, Forbidden without the capability."""
     volume = query.read(VolumeRequest).volume
     if volume is None:
-        raise Refused("missing volume definition")
+        raise Rejected("missing volume definition")
     now, namespace = server.clock.now(), query.text("namespace") or volume.namespace or "default"
     query.demand(query.holder.rights.allows(namespace, capability))
     known = server.state().host_volume(namespace, volume.id) if volume.id else None
     if volume.id and known is None:
-        raise Refused(f"no such volume: {volume.id}")
+        raise Rejected(f"no such volume: {volume.id}")
     try:
         checked = check_volume(volume)
     except UserError as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error
     return replace(
         checked,
         id=known.id if known else server.ids(),
@@ -143,7 +143,7 @@ async def create(server: Server, query: Query) -> Any:
     try:
         node = place_volume(server.state(), volume)
     except UserError as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error
     try:
         path = await ask_host(
             server,
@@ -159,7 +159,7 @@ async def create(server: Server, query: Query) -> Any:
             capacity_max=volume.requested_capacity_max_bytes,
         )
     except OrchError as error:
-        raise Refused(f"HostVolume.Create error: {error}") from error
+        raise Rejected(f"HostVolume.Create error: {error}") from error
     return await _keep(server, replace(volume, node_id=node.id, node_pool=node.node_pool, host_path=path))
 
 
@@ -168,14 +168,14 @@ async def register(server: Server, query: Query) -> Any:
     """Register an existing directory of a host as a volume."""
     volume = _wanted(server, query, "host-volume-register")
     if not volume.host_path:
-        raise Refused("cannot register volume: host path is required")
+        raise Rejected("cannot register volume: host path is required")
     if server.state().node(volume.node_id) is None:
-        raise Refused(f'cannot register volume: node ID is required and must exist, not "{volume.node_id}"')
+        raise Rejected(f'cannot register volume: node ID is required and must exist, not "{volume.node_id}"')
     wanted = {"volume_id": volume.id, "name": volume.name, "path": volume.host_path}
     try:
         await ask_host(server, volume.node_id, "host.register_volume", **wanted)
     except OrchError as error:
-        raise Refused(f"HostVolume.Register error: {error}") from error
+        raise Rejected(f"HostVolume.Register error: {error}") from error
     return await _keep(server, volume)
 
 
@@ -191,9 +191,9 @@ async def delete(server: Server, query: Query) -> Any:
     state, volume_id = server.state(), query.path["volume_id"]
     volume = _find(state, query)
     if volume is None:
-        raise Refused(f"no such volume: {volume_id}")
+        raise Rejected(f"no such volume: {volume_id}")
     if users := volume_users(state, volume):
-        raise Refused(f"volume {volume_id} in use by allocations: [{' '.join(users)}]")
+        raise Rejected(f"volume {volume_id} in use by allocations: [{' '.join(users)}]")
     await check_first(server, query, HOST_VOLUME, volume_id, volume.namespace)
     try:
         await ask_host(server, volume.node_id, "host.delete_volume", volume_id=volume_id)

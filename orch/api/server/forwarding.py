@@ -21,7 +21,7 @@ from orch.api.server.connection_limits import origin_of
 from orch.api.server.gateway import MAX_MESSAGE, end_to_end, relay_websocket
 from orch.api.server.idempotency import KEY_HEADER
 from orch.api.server.node_proxy import Sender
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.federation.replication import KINDS
 from orch.model.codec import pack, unpack
 from orch.model.errors import Forbidden, OrchError
@@ -79,7 +79,7 @@ async def by_content(server: Server, request: web.Request, path: str, query: Que
 
 
 async def check_unused(server: Server, path: str, query: Query) -> None:
-    """Reject the deletion of a namespace or node pool that a follower uses. Raises: Refused.
+    """Reject the deletion of a namespace or node pool that a follower uses. Raises: Rejected.
 
     A follower that cannot be asked does not block the deletion: that follower keeps the object while it is in use.
     """
@@ -96,7 +96,7 @@ async def check_unused(server: Server, path: str, query: Query) -> None:
 
     reachable = [region for region, peer in regions.duties.peers.items() if not peer.error]
     if problems := [found for found in await asyncio.gather(*map(usage, reachable)) if found]:
-        raise Refused("; ".join(problems))
+        raise Rejected("; ".join(problems))
 
 
 def job_region(path: str, query: Query) -> str:

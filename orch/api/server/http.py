@@ -22,7 +22,7 @@ from orch.actors.secrets import Secrets
 from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.encoding.json_text import read_json, read_large_json
-from orch.api.encoding.responses import empty_answer, error_answer, json_answer, text_answer
+from orch.api.encoding.responses import empty_response, error_response, json_response, text_response
 from orch.api.endpoints.event_stream import hub_of
 from orch.api.server import audit, forwarding
 from orch.api.server.auth import Authorizer, authorizer_of, check_task, offered
@@ -39,11 +39,11 @@ from orch.api.server.gateway import Gateway
 from orch.api.server.grpc_relay import Relays
 from orch.api.server.idempotency import KEY_HEADER, Names, names
 from orch.api.server.listener import open_port
-from orch.api.server.lists import in_turns, list_answer
+from orch.api.server.lists import in_turns, list_response
 from orch.api.server.pagination import Page
 from orch.api.server.query import SECOND, Query
 from orch.api.server.router import Place, Router
-from orch.api.server.routes import DEAF, ROUTES, Answer, Found, Route
+from orch.api.server.routes import DEAF, ROUTES, ApiResponse, Found, Route
 from orch.api.server.tls import files_of
 from orch.model.errors import BadRequest, OrchError
 
@@ -111,7 +111,7 @@ def make_app(server: Server) -> web.Application:
         try:
             return await _dispatch(server, queries, router, gate, request)
         except OrchError as error:
-            answer = error_answer(request, error)
+            answer = error_response(request, error)
             if isinstance(error, HalfRead):
                 answer.force_close()
             return answer
@@ -119,7 +119,7 @@ def make_app(server: Server) -> web.Application:
             raise
         except Exception:
             log.exception("%s %s failed", request.method, request.path)
-            return text_answer(request, "Internal error: the server's log has the details", {}, 500)
+            return text_response(request, "Internal error: the server's log has the details", {}, 500)
 
     app = web.Application(client_max_size=MAX_BODY)
     app.on_response_prepare.extend((share, audit.record_response))
@@ -200,7 +200,7 @@ async def _dispatch(
     method = _method(request, place)
     route = place.methods.get(method)
     if route is None:
-        return text_answer(request, "Invalid method", {}, 405)
+        return text_response(request, "Invalid method", {}, 405)
     body = None if route.kind == "raw" or method == "GET" else await read_request_body(request, is_json=route.is_json)
     query = make_query(request, method, place.parts, body, secrets=server.secrets)
     key = request.headers.get(KEY_HEADER)
@@ -222,7 +222,7 @@ async def _dispatch(
     if route.kind == "call":
         reply = await route.handler(server, query)
         if entry is not None:
-            entry.note_response(reply.body if isinstance(reply, Answer) else reply)
+            entry.note_response(reply.body if isinstance(reply, ApiResponse) else reply)
         return _called(request, reply)
     result: web.StreamResponse = await route.handler(server, query, request)
     return result
@@ -282,15 +282,15 @@ async def _read(
         return _called(request, found.body)
     headers = {**read_headers(server, found.index), **found.headers}
     if found.missing:
-        return text_answer(request, found.missing, headers, 404)
+        return text_response(request, found.missing, headers, 404)
     body = found.body() if callable(found.body) else found.body
     if isinstance(body, Page):
-        return await list_answer(request, body, headers)
+        return await list_response(request, body, headers)
     body = await in_turns(body) if isinstance(body, Generator) else body
     if isinstance(body, dict) and body.get("KnownLeader") is True:  # some responses repeat these headers
         replica = server.replica
         body = {**body, "KnownLeader": bool(replica.leader), "LastContact": replica.last_contact_ms * 1_000_000}
-    return json_answer(request, body, headers)
+    return json_response(request, body, headers)
 
 
 async def _blocking_read(server: Server, queries: BlockingQueries, lookup: Lookup, query: Query) -> Found:
@@ -322,15 +322,15 @@ def read_headers(server: Server, index: int) -> dict[str, str]:
 
 
 def _called(request: web.Request, result: Any) -> web.Response:
-    reply = result if isinstance(result, Answer) else Answer(result)
+    reply = result if isinstance(result, ApiResponse) else ApiResponse(result)
     headers = dict(reply.headers)
     if reply.indexed and isinstance(reply.body, Mapping) and isinstance(reply.body.get("Index"), int):
         headers.setdefault("X-Nomad-Index", str(reply.body["Index"]))
     if reply.body is None:
-        return empty_answer(request, headers, reply.status)
+        return empty_response(request, headers, reply.status)
     if isinstance(reply.body, str) and reply.status >= 400:
-        return text_answer(request, reply.body, headers, reply.status)
-    return json_answer(request, reply.body, headers, reply.status)
+        return text_response(request, reply.body, headers, reply.status)
+    return json_response(request, reply.body, headers, reply.status)
 
 
 # --- requests --------------------------------------------------------------------------------------------------------

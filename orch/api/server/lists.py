@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from aiohttp import web
 
-from orch.api.encoding.responses import FAST, GZIP, JSON, LARGE, encoded, json_answer
+from orch.api.encoding.responses import FAST, GZIP, JSON, LARGE, encoded, json_response
 from orch.api.server.pagination import Page
 from orch.state.steps import Steps
 
@@ -46,7 +46,7 @@ class _TimeSlices:
             self._since = self._clock()
 
 
-async def list_answer(request: web.Request, page: Page, headers: Mapping[str, str]) -> web.StreamResponse:
+async def list_response(request: web.Request, page: Page, headers: Mapping[str, str]) -> web.StreamResponse:
     """The items as a JSON list, with the token of the next page as a header.
 
     Raises: BadRequest for a filter that fits no record.
@@ -58,7 +58,7 @@ async def list_answer(request: web.Request, page: Page, headers: Mapping[str, st
             items = next(page.batches)
         except StopIteration as end:
             token = {"X-Nomad-NextToken": end.value} if end.value else {}
-            return json_answer(request, msgspec.Raw(b"[%b]" % b",".join(parts)), {**headers, **token})
+            return json_response(request, msgspec.Raw(b"[%b]" % b",".join(parts)), {**headers, **token})
         if items:
             parts.append(_inner(items))
             size += len(parts[-1])

@@ -15,7 +15,7 @@ from orch.actors.rpc.streams import Parts
 from orch.actors.server import Server
 from orch.api.encoding.responses import FAST, GZIP
 from orch.api.server.connection_limits import Passing
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.state.prefixes import ID_LENGTH
@@ -34,11 +34,11 @@ async def ask_host(server: Server, node_id: str, method: str, **arguments: Any) 
 
 
 def node_of_alloc(server: Server, alloc_id: str) -> str:
-    """The node of an allocation. Raises: BadRequest, Refused, NotFound."""
+    """The node of an allocation. Raises: BadRequest, Rejected, NotFound."""
     if not alloc_id:
         raise BadRequest("must provide a valid alloc id")
     if len(alloc_id) != ID_LENGTH:
-        raise Refused("alloc lookup failed: index error: UUID must be 36 characters")
+        raise Rejected("alloc lookup failed: index error: UUID must be 36 characters")
     alloc = server.state().alloc(alloc_id)
     if alloc is None:
         raise NotFound(f'Unknown allocation "{alloc_id}"')
@@ -50,19 +50,19 @@ async def ask_alloc(server: Server, alloc_id: str, method: str, **arguments: Any
     return await ask_host(server, node_of_alloc(server, alloc_id), method, alloc_id=alloc_id, **arguments)
 
 
-def chosen_node(server: Server, query: Query, named: str = "", *, unknown: type[UserError] = Refused) -> str:
-    """The node that a request names, or else the node on this server's host. Raises: Refused, `unknown`."""
+def chosen_node(server: Server, query: Query, named: str = "", *, unknown: type[UserError] = Rejected) -> str:
+    """The node that a request names, or else the node on this server's host. Raises: Rejected, `unknown`."""
     node_id = query.text("node_id") or named
     if node_id:
         if len(node_id) != ID_LENGTH:
-            raise Refused("node lookup failed: index error: UUID must be 36 characters")
+            raise Rejected("node lookup failed: index error: UUID must be 36 characters")
         if server.state().node(node_id) is None:
             raise unknown(f"Unknown node {node_id}")
         return node_id
     here = socket.gethostname()
     own = [node.id for node in server.state().nodes() if node.attributes.get(HOSTNAME) == here]
     if not own:
-        raise Refused("no node runs on this server's host: select a node with node_id")
+        raise Rejected("no node runs on this server's host: select a node with node_id")
     return min(own)
 
 

@@ -28,7 +28,7 @@ EVERYBODY: Final = Principal()
 """The caller when ACLs are disabled, who may do everything."""
 
 
-class Refused(UserError):
+class Rejected(UserError):
     """A user error for which Nomad's clients expect status 500."""
 
     status = 500
@@ -78,12 +78,12 @@ class Query:
         return self.values.get(name, default)
 
     def flag(self, name: str, default: bool = False) -> bool:
-        """A boolean parameter. Raises: Refused for anything else."""
+        """A boolean parameter. Raises: Rejected for anything else."""
         value = self.values.get(name, "")
         if value == "":
             return default
         if value not in TRUE | FALSE:
-            raise Refused(f'Failed to parse value of "{name}" ({value}) as a bool: strconv.ParseBool: '
+            raise Rejected(f'Failed to parse value of "{name}" ({value}) as a bool: strconv.ParseBool: '
                           f'parsing "{value}": invalid syntax')  # fmt: skip
         return value in TRUE
 
@@ -92,22 +92,22 @@ class Query:
         return self.values.get(name, "") in TRUE
 
     def number(self, name: str) -> int | None:
-        """An integer parameter, None if it was not sent. Raises: Refused for anything else."""
+        """An integer parameter, None if it was not sent. Raises: Rejected for anything else."""
         value = self.values.get(name, "")
         if value == "":
             return None
         if not _NUMBER.fullmatch(value):
-            raise Refused(f'Failed to parse value of "{name}" ({value}) as a int: strconv.Atoi: '
+            raise Rejected(f'Failed to parse value of "{name}" ({value}) as a int: strconv.Atoi: '
                           f'parsing "{value}": invalid syntax')  # fmt: skip
         return int(value)
 
     def count(self, name: str) -> int | None:
-        """A non-negative integer parameter, None if it was not sent. Raises: Refused for anything else."""
+        """A non-negative integer parameter, None if it was not sent. Raises: Rejected for anything else."""
         value = self.values.get(name, "")
         if value == "":
             return None
         if not value.isascii() or not value.isdecimal() or int(value) >= 2**64:
-            raise Refused(f'Failed to parse value of "{name}" ({value}) as a uint64: strconv.ParseUint: '
+            raise Rejected(f'Failed to parse value of "{name}" ({value}) as a uint64: strconv.ParseUint: '
                           f'parsing "{value}": invalid syntax')  # fmt: skip
         return int(value)
 
@@ -158,4 +158,4 @@ class Query:
         return int(value or 0)
 
 
-__all__ = ["ANY_NAMESPACE", "MAX_WAIT", "SECOND", "Query", "Refused"]
+__all__ = ["ANY_NAMESPACE", "MAX_WAIT", "SECOND", "Query", "Rejected"]

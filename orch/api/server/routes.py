@@ -28,7 +28,7 @@ from aiohttp import web
 
 from orch.actors.server import Server
 from orch.api.server.idempotency import name_of
-from orch.api.server.query import Query, Refused
+from orch.api.server.query import Query, Rejected
 from orch.model.errors import BadRequest, Forbidden, PreconditionFailed, UserError
 from orch.model.record import Record
 from orch.state.snapshot import Snapshot
@@ -52,7 +52,7 @@ class Found:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ApiResponse:
     """A call's result when plain data is not enough. `indexed`: the body's `Index` is also sent as a header."""
 
     body: Any = None
@@ -158,4 +158,4 @@ async def ask(server: Server, operation: str, arguments: Mapping[str, Any]) -> A
     except (BadRequest, Forbidden, PreconditionFailed):
         raise
     except UserError as error:
-        raise Refused(str(error)) from error
+        raise Rejected(str(error)) from error

@@ -34,7 +34,7 @@ from orch.interfaces import (
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 
 assert sys.platform == "linux"
 
@@ -89,8 +89,8 @@ class PluginDriver:
     def start_task(self, task: TaskConfig) -> TaskHandle:
         return self.start_telling(task, lambda text: None, threading.Event())
 
-    def start_telling(self, task: TaskConfig, tell: Callable[[str], None], called_off: threading.Event) -> TaskHandle:
-        """The plugin protocol cannot cancel a start, so `called_off` has no effect."""
+    def start_telling(self, task: TaskConfig, tell: Callable[[str], None], cancellation: threading.Event) -> TaskHandle:
+        """The plugin protocol cannot cancel a start, so `cancellation` has no effect."""
         problems = self.validate(task.config)
         if problems:
             raise DriverError("; ".join(problems))
@@ -181,7 +181,7 @@ class PluginDriver:
         deadline = time.monotonic() + LAST_OUTPUT
         paths = [Path(path) for path in (pipes.stdout_path, pipes.stderr_path) if path != os.devnull]
         for path in paths:  # confined, because the FIFOs of an adopted task can be in its log directory
-            with contextlib.suppress(OSError, EscapesFolder):
+            with contextlib.suppress(OSError, EscapesDirectory):
                 Confined(path.parents[1], follow=False).write(f"{path}.end", b"")
         while self._supervisors.wait(_collector(handle.id), LOOK_AGAIN) is None and time.monotonic() < deadline:
             for path in paths:
@@ -247,7 +247,7 @@ def _collector(task_id: str) -> str:
 
 def _wake_reader(pipe: Path) -> None:
     """Unblock a reader that waits for a writer."""
-    with contextlib.suppress(OSError, EscapesFolder), Confined(pipe.parents[1], follow=False).open(pipe) as opened:
+    with contextlib.suppress(OSError, EscapesDirectory), Confined(pipe.parents[1], follow=False).open(pipe) as opened:
         if stat.S_ISFIFO(opened.handle.stat().st_mode):
             os.close(opened.handle.reopen(os.O_WRONLY | os.O_NONBLOCK))
 

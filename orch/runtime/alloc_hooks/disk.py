@@ -36,7 +36,7 @@ class DiskHook(AllocHook):
         elif previous and self._disk.migrate:
             context.is_migrating = True
             try:
-                problem = fetch_disk(previous, folders, tasks, context.shared.servers, context.called_off)
+                problem = fetch_disk(previous, folders, tasks, context.shared.servers, context.cancellation)
             finally:
                 context.is_migrating = False
             folders.build()

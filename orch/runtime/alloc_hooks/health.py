@@ -30,7 +30,7 @@ class HealthHook(AllocHook):
 
     def update(self) -> None:
         """The allocation may have joined another deployment."""
-        if not self.context.called_off.is_set():
+        if not self.context.cancellation.is_set():
             self._watch.begin(self.context.alloc, self.context.job, self.context.group)
 
     def check(self) -> None:

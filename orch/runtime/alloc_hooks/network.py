@@ -32,7 +32,7 @@ class NetworkHook(AllocHook):
         context = self.context
         group, shared = context.group, context.shared
         if not context.has_run:
-            prove_free(ports_of(context.alloc, *(task.name for task in group.tasks)), context.called_off.wait)
+            prove_free(ports_of(context.alloc, *(task.name for task in group.tasks)), context.cancellation.wait)
         if self.may_block:
             give_way()
         wanted = wanted_network(group)

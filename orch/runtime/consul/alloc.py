@@ -51,15 +51,15 @@ class AllocConsul:
         if not mine and task not in self._orders:
             return
 
-        def carry_out() -> None:
-            self._register(alloc, task, mine, place_of, carry_out)
+        def execute() -> None:
+            self._register(alloc, task, mine, place_of, execute)
 
         with self._lock:
-            self._orders[task] = carry_out
+            self._orders[task] = execute
         if any(one.identity is not None for one in mine):
-            self._shared.workers.submit(carry_out)  # to log in may take long
+            self._shared.workers.submit(execute)  # to log in may take long
         else:
-            carry_out()
+            execute()
 
     def deregister(self, task: str | None) -> None:
         """Deregister the services of a task, or all services if `task` is None."""

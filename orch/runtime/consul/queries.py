@@ -46,7 +46,7 @@ class Queries:
         self._watches: dict[Query, _Watch] = {}
         self._slots = threading.BoundedSemaphore(MAX_BLOCKING)
 
-    def subscribe(self, query: Query, asker: Asker) -> Any:
+    def subscribe(self, query: Query, asker: Querier) -> Any:
         """The latest response, None for 404. `asker` is notified of changes until it unsubscribes.
 
         Raises: SystemFailure, with the reason, until Consul has responded once.
@@ -58,7 +58,7 @@ class Queries:
             watch.askers.add(asker)
         return watch.value()
 
-    def unsubscribe(self, query: Query, asker: Asker) -> None:
+    def unsubscribe(self, query: Query, asker: Querier) -> None:
         """The query stops with its last subscriber."""
         with self._lock:
             watch = self._watches.get(query)
@@ -76,7 +76,7 @@ class Queries:
 
 
 @final
-class Asker:
+class Querier:
     """The subscriptions of one task's templates. `changed` is called, in any thread, when a response changes."""
 
     def __init__(self, queries: Queries, token: str = "") -> None:
@@ -109,7 +109,7 @@ class _Watch:
     """One query and the thread that repeats it."""
 
     def __init__(self, query: Query, consul: Consul, slots: threading.BoundedSemaphore) -> None:
-        self.askers: set[Asker] = set()
+        self.askers: set[Querier] = set()
         self._query = query
         self._consul = consul
         self._slots = slots

@@ -13,8 +13,8 @@ from orch.model.alloc import TaskEvent
 from orch.model.errors import Forbidden, OrchError
 from orch.model.job import Task, TaskGroup
 from orch.runtime.config import ConsulCluster, Shared
-from orch.runtime.consul.queries import Asker
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.consul.queries import Querier
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 
 FILE: Final = "consul_token"
 """In the task's secrets directory."""
@@ -36,7 +36,7 @@ class TaskTokens:
         self._known: dict[str, tuple[str, ConsulCluster]] = {}
 
     def enter(
-        self, task: Task, group: TaskGroup, note: Callable[[TaskEvent], None], called_off: threading.Event
+        self, task: Task, group: TaskGroup, note: Callable[[TaskEvent], None], cancellation: threading.Event
     ) -> str:
         """The task's token; "" if it has no Consul identity. Waits while Consul is unreachable.
 
@@ -48,7 +48,7 @@ class TaskTokens:
         if token := self.known(task, group):
             return token
         told = ""
-        while not called_off.is_set():
+        while not cancellation.is_set():
             try:
                 identity = self._shared.servers.identity(self._alloc_id, task.name, f"consul_{name}")
                 token = cluster.upkeep.consul.login(identity, is_service=False)
@@ -60,7 +60,7 @@ class TaskTokens:
                 if str(problem) != told:
                     told = str(problem)
                     note(events.hook_message(f"cannot log in to Consul yet: {told}"))
-                called_off.wait(LOGIN_AGAIN)
+                cancellation.wait(LOGIN_AGAIN)
         return ""
 
     def known(self, task: Task, group: TaskGroup) -> str:
@@ -68,15 +68,15 @@ class TaskTokens:
         _, cluster = self._login(task, group)
         if task.name not in self._known and cluster is not None:
             files = Confined(self._directory_of(task.name), follow=False)
-            with suppress(OSError, UnicodeDecodeError, EscapesFolder):  # the task may have put anything there
+            with suppress(OSError, UnicodeDecodeError, EscapesDirectory):  # the task may have put anything there
                 if token := files.read_bytes(f"secrets/{FILE}").decode().strip():
                     self._known[task.name] = token, cluster
         return self._known[task.name][0] if task.name in self._known else ""
 
-    def asker(self, task: Task, group: TaskGroup) -> Asker | None:
+    def asker(self, task: Task, group: TaskGroup) -> Querier | None:
         """The query client for the task's templates; None without a Consul cluster."""
         _, cluster = self._cluster(task, group)
-        return None if cluster is None else Asker(cluster.queries, self.known(task, group))
+        return None if cluster is None else Querier(cluster.queries, self.known(task, group))
 
     def leave(self) -> None:
         """Revoke the tokens."""

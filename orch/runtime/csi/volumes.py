@@ -91,7 +91,7 @@ class StorageVolumes:
     # --- the beginning of an allocation ----------------------------------------------------------------------
 
     def mount(
-        self, alloc: Allocation, group: TaskGroup, called_off: threading.Event, tell: Tell
+        self, alloc: Allocation, group: TaskGroup, cancellation: threading.Event, tell: Tell
     ) -> Mapping[str, MountedVolume]:
         """Mount a group's CSI volumes that are not mounted yet. Returns all of the group's volumes by label.
 
@@ -100,30 +100,30 @@ class StorageVolumes:
         """
         names = [name for name, request in group.volumes.items() if request.type == "csi"]
         try:
-            return {name: self._mount(alloc.id, name, called_off, tell) for name in names}
+            return {name: self._mount(alloc.id, name, cancellation, tell) for name in names}
         except (OrchError, OSError) as error:
             self.unmount(alloc.id)
             raise DriverError(str(error)) from error
 
-    def _mount(self, alloc_id: str, name: str, called_off: threading.Event, tell: Tell) -> MountedVolume:
+    def _mount(self, alloc_id: str, name: str, cancellation: threading.Event, tell: Tell) -> MountedVolume:
         known = self._known.get(_key(alloc_id, name))
         if known is not None and known.boot == self._boot:
             return known
-        grant = self._claim(alloc_id, name, called_off, tell)
+        grant = self._claim(alloc_id, name, cancellation, tell)
         with self._volume_lock(grant.namespace, grant.volume_id):
-            return _retry(lambda: self._stage_and_publish(alloc_id, name, grant), PATIENCE, called_off.wait, tell)
+            return _retry(lambda: self._stage_and_publish(alloc_id, name, grant), PATIENCE, cancellation.wait, tell)
 
-    def _claim(self, alloc_id: str, name: str, called_off: threading.Event, tell: Tell) -> VolumeGrant:
+    def _claim(self, alloc_id: str, name: str, cancellation: threading.Event, tell: Tell) -> VolumeGrant:
         """Claim the volume, waiting while a previous allocation releases it."""
         pause, told = PAUSE, ""
         while True:
             try:
-                return _retry(partial(self._servers.claim_volume, alloc_id, name), PATIENCE, called_off.wait, tell)
+                return _retry(partial(self._servers.claim_volume, alloc_id, name), PATIENCE, cancellation.wait, tell)
             except Conflict as error:
                 if str(error) != told:
                     told = str(error)
                     tell(f'Waiting for volume "{name}": {told}')
-            if called_off.wait(pause):
+            if cancellation.wait(pause):
                 raise SystemFailure(f'the allocation was stopped while waiting for volume "{name}"')
             pause = min(pause * 1.5, LONGEST_PAUSE)
 

@@ -34,7 +34,7 @@ Entry = tuple[handles.Handle, str]
 """A directory, and a name in it."""
 
 
-class EscapesFolder(OrchError):
+class EscapesDirectory(OrchError):
     """A path leads out of the allocation directory."""
 
     def __init__(self, message: str = "Path escapes the alloc directory") -> None:
@@ -53,7 +53,8 @@ class Confined:
     """The files below `root`, a directory that tasks cannot replace: an allocation's or a task's directory.
 
     Paths are relative to the root, or absolute paths below the root. Symlinks that stay below the root are followed,
-    unless `follow` is false: then any symlink is an error, which suits secrets. Methods raise EscapesFolder or OSError.
+    unless `follow` is false: then any symlink is an error, which suits secrets.
+    Methods raise EscapesDirectory or OSError.
     """
 
     def __init__(self, root: StrPath, *, follow: bool = True) -> None:
@@ -78,7 +79,7 @@ class Confined:
         """The directory that contains `path`, and the last component, which is not followed."""
         parts = [part for part in self._split(path) if part not in ("", ".")]
         if not parts or parts[-1] == "..":
-            raise EscapesFolder
+            raise EscapesDirectory
         with self.directory("/".join(parts[:-1]), create=create, owner=owner) as directory:
             yield directory, parts[-1]
 
@@ -91,7 +92,7 @@ class Confined:
         """Whether `path` leads to a regular file below the root. Never raises."""
         try:
             return stat.S_ISREG(self.stat(path).st_mode)
-        except (OSError, EscapesFolder):
+        except (OSError, EscapesDirectory):
             return False
 
     def open_regular(self, path: StrPath) -> int:
@@ -128,7 +129,7 @@ class Confined:
             listener = directory.listen(name)
         try:
             self.chmod(path, 0o666)
-        except (OSError, EscapesFolder):
+        except (OSError, EscapesDirectory):
             listener.close()
             raise
         return listener
@@ -160,7 +161,7 @@ class Confined:
         if not f"{text}/".startswith(f"{self.root}/"):
             real = _slashed(os.path.realpath(self.root))
             if not f"{text}/".startswith(f"{real}/"):
-                raise EscapesFolder
+                raise EscapesDirectory
             return text.removeprefix(real).split("/")
         return text.removeprefix(self.root).split("/")
 
@@ -171,7 +172,7 @@ class Confined:
 
         def go_up(levels: int) -> None:
             if levels > len(names):
-                raise EscapesFolder
+                raise EscapesDirectory
             for _ in range(levels):
                 stack.pop().close()
                 names.pop()
@@ -188,7 +189,7 @@ class Confined:
                     continue
                 if (target := stack[-1].link_target()) is not None:
                     if not self._follow:
-                        raise EscapesFolder(f"{'/'.join(names)} is a symlink, which is not allowed in this path")
+                        raise EscapesDirectory(f"{'/'.join(names)} is a symlink, which is not allowed in this path")
                     if (links := links + 1) > MAX_LINKS:
                         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
                     go_up(len(names) if _is_absolute(target) else 1)

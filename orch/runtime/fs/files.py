@@ -15,7 +15,7 @@ from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.record import Record
 from orch.platform import disk, handles
 from orch.runtime.fs.confined import Confined, Opened
-from orch.runtime.fs.confined import EscapesFolder as EscapesFolder
+from orch.runtime.fs.confined import EscapesDirectory as EscapesDirectory
 
 SNIFFED: Final = 512
 READ_SIZE: Final = 64 * 1024

@@ -16,7 +16,7 @@ from orch.interfaces import NodeStore, Write
 from orch.model.errors import Conflict, OrchError, UserError
 from orch.model.volume import ClientHostVolume
 from orch.runtime.fs.confined import Confined
-from orch.runtime.fs.volume_plugins import PLUGIN_DIR, VolumePlugins, VolumeWish
+from orch.runtime.fs.volume_plugins import PLUGIN_DIR, HostVolumeRequest, VolumePlugins
 
 PLUGIN: Final = "mkdir"
 
@@ -31,7 +31,7 @@ class HostVolumes:
         self._lock = threading.Lock()
         self._plugins = VolumePlugins(plugin_dir, folder)
         self._known = store.read("host_volume", ClientHostVolume)
-        self._made = store.read("volume_wish", VolumeWish)
+        self._made = store.read("volume_wish", HostVolumeRequest)
 
     def attributes(self) -> dict[str, str]:
         """Node attributes that list the available volume plugins."""
@@ -42,7 +42,7 @@ class HostVolumes:
         """What tasks can mount."""
         return {volume.name: volume for volume in self._known.values()}
 
-    def create(self, wish: VolumeWish) -> str:
+    def create(self, wish: HostVolumeRequest) -> str:
         """Create a volume and return its path. Idempotent.
 
         The plugin `mkdir` creates a directory, with the parameters `mode` (octal), `uid` and `gid`; other plugins are
@@ -63,7 +63,7 @@ class HostVolumes:
             self._remember(ClientHostVolume(name=wish.name, path=path, id=wish.id))
         return path
 
-    def _have_made(self, wish: VolumeWish) -> str:
+    def _have_made(self, wish: HostVolumeRequest) -> str:
         """Run a plugin. The request is stored first, so a volume that a crash left half created can be deleted."""
         if wish.id in self._known:
             return self._plugins.create(wish)
@@ -76,7 +76,7 @@ class HostVolumes:
                 self._remove(wish.id)
             raise
 
-    def _make_folder(self, wish: VolumeWish) -> str:
+    def _make_folder(self, wish: HostVolumeRequest) -> str:
         try:
             mode = int(wish.parameters.get("mode", "0700"), 8)
             owner = int(wish.parameters.get("uid", "-1")), int(wish.parameters.get("gid", "-1"))

@@ -20,7 +20,7 @@ from orch.interfaces import Servers
 from orch.model.errors import OrchError, SystemFailure
 from orch.platform import handles, users
 from orch.runtime.fs.alloc_dir import AllocDir
-from orch.runtime.fs.confined import Confined, EscapesFolder, set_times
+from orch.runtime.fs.confined import Confined, EscapesDirectory, set_times
 
 LOOK_AGAIN: Final = 0.5
 """Seconds between polls for the end of the previous allocation."""
@@ -33,12 +33,12 @@ def moving_folders(tasks: Sequence[str]) -> tuple[str, ...]:
 
 
 def fetch_disk(
-    previous: str, folders: AllocDir, tasks: Sequence[str], servers: Servers, called_off: threading.Event
+    previous: str, folders: AllocDir, tasks: Sequence[str], servers: Servers, cancellation: threading.Event
 ) -> str:
     """Wait until an allocation on another node is terminal and copy its data. Returns an error message, or ""."""
     try:
         while not servers.has_ended(previous):
-            if called_off.wait(LOOK_AGAIN):
+            if cancellation.wait(LOOK_AGAIN):
                 return ""
         unpack_disk(servers.alloc_data(previous), folders.root, moving_folders(tasks))
     except (OrchError, OSError, tarfile.TarError) as error:
@@ -57,7 +57,7 @@ def pack_disk(output: IO[bytes], root: Path, folders: Sequence[str]) -> None:
         while waiting:
             path = waiting.pop()
             with (
-                contextlib.suppress(FileNotFoundError, EscapesFolder),
+                contextlib.suppress(FileNotFoundError, EscapesDirectory),
                 files.parent(path) as (directory, name),
                 directory.child(name) as entry,
             ):
@@ -94,7 +94,7 @@ def _member(path: str, entry: handles.Handle, first_names: dict[tuple[int, int],
 def unpack_disk(data: Iterator[bytes], root: Path, folders: Sequence[str]) -> None:
     """Extract an archive of these directories below `root`, with owners, modes, times and links.
 
-    Raises: SystemFailure if the archive is truncated or names other paths; EscapesFolder, TarError, OSError.
+    Raises: SystemFailure if the archive is truncated or names other paths; EscapesDirectory, TarError, OSError.
     """
     pipe = _Pipe(data)
     files = Confined(root, follow=False)

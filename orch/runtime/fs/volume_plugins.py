@@ -20,7 +20,7 @@ PLUGIN_DIR: Final = "/opt/nomad/host_volume_plugins"
 TIMEOUT: Final = 60.0
 
 
-class VolumeWish(Record):
+class HostVolumeRequest(Record):
     """A requested volume. Capacities are in bytes, 0 for any; `path` is set once the volume exists."""
 
     id: str
@@ -54,7 +54,7 @@ class VolumePlugins:
                     continue
         return found
 
-    def create(self, wish: VolumeWish) -> str:
+    def create(self, wish: HostVolumeRequest) -> str:
         """Create a volume and return its path. Idempotent. Raises: OrchError with the plugin's message."""
         told = self._run(wish.plugin, "create", self._variables(wish))
         path = str(told.get("path") or "")
@@ -62,11 +62,11 @@ class VolumePlugins:
             raise OrchError(f'the volume plugin "{wish.plugin}" returned the path {path!r}, which does not exist')
         return path
 
-    def delete(self, wish: VolumeWish) -> None:
+    def delete(self, wish: HostVolumeRequest) -> None:
         """Have a volume removed with its data. Raises: OrchError."""
         self._run(wish.plugin, "delete", {**self._variables(wish), "DHV_CREATED_PATH": wish.path})
 
-    def _variables(self, wish: VolumeWish) -> dict[str, str]:
+    def _variables(self, wish: HostVolumeRequest) -> dict[str, str]:
         return {
             "DHV_VOLUME_ID": wish.id,
             "DHV_VOLUME_NAME": wish.name,

@@ -32,9 +32,9 @@ class ArtifactsHook(TaskHook):
         while self._remaining:
             artifact = self._remaining[0]
             try:
-                download(artifact, environment, config, self._owner(artifact), context.note, context.called_off)
+                download(artifact, environment, config, self._owner(artifact), context.note, context.cancellation)
             except ArtifactFailed as error:
-                raise SetupFailed(None if context.called_off.is_set() else error.event, recoverable=True) from None
+                raise SetupFailed(None if context.cancellation.is_set() else error.event, recoverable=True) from None
             del self._remaining[0]
 
     def restore(self) -> None:

@@ -21,7 +21,7 @@ class TaskHook:
         self.context = context
 
     def prestart(self) -> None:
-        """Runs before every start of the task; may block until `context.called_off`. Raises: SetupFailed."""
+        """Runs before every start of the task; may block until `context.cancellation`. Raises: SetupFailed."""
 
     def restore(self) -> None:
         """Runs instead of `prestart` for a task that an earlier agent started; must not disturb the task."""

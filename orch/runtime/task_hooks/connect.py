@@ -62,7 +62,7 @@ class ConnectHook(TaskHook):
         """The built-in proxy has its settings on its command line, so an in-place update restarts the proxy."""
         if not is_builtin_proxy(self.context.task):
             return None
-        context, is_over, started_with = self.context, self.context.called_off, self._settings_file.read_text()
+        context, is_over, started_with = self.context, self.context.cancellation, self._settings_file.read_text()
 
         def check() -> None:
             if is_over.is_set():
@@ -153,7 +153,7 @@ class ConnectHook(TaskHook):
         """Repeat a step until it succeeds. Raises: SetupFailed if the start is cancelled or Consul denies access."""
         give_way()
         context, reported, tries = self.context, "", 0
-        while not context.called_off.is_set():
+        while not context.cancellation.is_set():
             try:
                 return step()
             except Forbidden as error:
@@ -163,7 +163,7 @@ class ConnectHook(TaskHook):
                 if tries >= QUIET_TRIES and str(error) != reported:
                     reported = str(error)
                     context.note(events.hook_message(f"waiting for Consul: {reported}"))
-            context.called_off.wait(RETRY_SECONDS)
+            context.cancellation.wait(RETRY_SECONDS)
         raise SetupFailed(None)
 
     def _socket(self, name: str) -> str:

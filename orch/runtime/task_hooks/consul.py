@@ -15,7 +15,7 @@ class ConsulHook(TaskHook):
     def prestart(self) -> None:
         """Log in; waits for Consul."""
         context = self.context
-        if token := context.consul.enter(context.task, context.alloc.group, context.note, context.called_off):
+        if token := context.consul.enter(context.task, context.alloc.group, context.note, context.cancellation):
             context.files.write(f"secrets/{FILE}", token, mode=context.secret_mode, owner=context.owner)
             self._expose(token)
 

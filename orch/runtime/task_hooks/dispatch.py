@@ -10,7 +10,7 @@ from typing import final
 from orch.lifecycle import events
 from orch.model.snappy import unwrap
 from orch.runtime.context import SetupFailed
-from orch.runtime.fs.confined import EscapesFolder
+from orch.runtime.fs.confined import EscapesDirectory
 from orch.runtime.task_hooks.base import TaskHook
 
 
@@ -31,5 +31,5 @@ class DispatchHook(TaskHook):
             raise escapes
         try:
             context.alloc.folders.files.write(path, unwrap(base64.b64decode(payload)), owner=context.owner)
-        except EscapesFolder:
+        except EscapesDirectory:
             raise escapes from None

@@ -9,7 +9,7 @@ from typing import final
 from orch.lifecycle import events
 from orch.model.service import Identity
 from orch.runtime.context import SetupFailed, TaskControl
-from orch.runtime.fs.confined import EscapesFolder
+from orch.runtime.fs.confined import EscapesDirectory
 from orch.runtime.identity_watch import IdentityWatch
 from orch.runtime.prepare_lock import give_way
 from orch.runtime.task_hooks.base import TaskHook, Watch
@@ -34,7 +34,7 @@ class IdentityHook(TaskHook):
         task, tokens = self.context.task, {}
         for identity in (task.identity, *task.identities):
             if identity is not None and identity.env and identity.file:
-                with suppress(OSError, UnicodeDecodeError, EscapesFolder):
+                with suppress(OSError, UnicodeDecodeError, EscapesDirectory):
                     tokens[identity.name or "default"] = self.context.files.read_bytes(self._path(identity)).decode()
         self.context.keep_secret(tokens.values())
         self._expose(tokens)
@@ -77,7 +77,7 @@ class IdentityHook(TaskHook):
             path = self._path(identity)
             try:
                 context.files.write(path, token, mode=context.secret_mode, owner=context.owner)
-            except EscapesFolder:
+            except EscapesDirectory:
                 text = f'the file of identity "{identity.name or "default"}", {path}, is outside the task directory'
                 raise SetupFailed(events.setup_failure(text)) from None
         return token

@@ -19,7 +19,7 @@ class SecretsHook(TaskHook):
         """Read every secret; waits for those that are missing."""
         context = self.context
         if context.task.secrets:
-            context.secrets = wait_for_secrets(context.task, self._readers(), context.note, context.called_off)
+            context.secrets = wait_for_secrets(context.task, self._readers(), context.note, context.cancellation)
             context.keep_secret(context.secrets.values())
 
     def restore(self) -> None:
@@ -38,7 +38,7 @@ class SecretsHook(TaskHook):
         if session is None:
             return {"nomad": read_variable}
         vault = VaultSecrets(session)
-        vault.begin_anew()
+        vault.reset()
 
         def read_vault(secret: Secret) -> Mapping[str, Any]:
             return vault.read(fill(secret.path)).plain

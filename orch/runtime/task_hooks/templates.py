@@ -29,7 +29,7 @@ class TemplatesHook(TaskHook):
         policy = context.task.restart_policy or context.alloc.group.restart_policy
         try:
             templates = self._open()
-            templates.start(context.called_off, rewrite=policy is not None and policy.render_templates)
+            templates.start(context.cancellation, rewrite=policy is not None and policy.render_templates)
         except TemplateFailed as error:
             raise SetupFailed(events.killing_failed_task(str(error))) from None
         context.template_env = templates.variables

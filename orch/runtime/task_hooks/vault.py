@@ -17,7 +17,7 @@ class VaultHook(TaskHook):
     def prestart(self) -> None:
         """Log in; waits for Vault."""
         if (session := self._open()) is not None:
-            session.enter(self.context.note, self.context.called_off)
+            session.enter(self.context.note, self.context.cancellation)
             self._expose(session)
 
     def restore(self) -> None:

@@ -18,8 +18,8 @@ from orch.lang.gotemplate.sprig import SPRIG
 from orch.lang.gotemplate.values import Slice, Table
 from orch.model.service import ServiceRegistration
 from orch.runtime.consul.functions import ConsulFunctions
-from orch.runtime.consul.queries import Asker
-from orch.runtime.fs.confined import EscapesFolder
+from orch.runtime.consul.queries import Querier
+from orch.runtime.fs.confined import EscapesDirectory
 from orch.runtime.templates import values
 from orch.runtime.templates.dependencies import ENV, Dependencies
 from orch.runtime.templates.task_files import TaskFiles
@@ -63,7 +63,7 @@ class Sources:
     stands_in: bool = False
     """Whether Consul's `service` function reads orch's own service catalog."""
     vault: VaultSecrets | None = None
-    consul: Asker | None = None
+    consul: Querier | None = None
     keep_secret: Callable[[Iterable[str]], None] = lambda values: None
     """Gets every secret value that is read, to redact it from task events."""
 
@@ -168,9 +168,9 @@ class TemplateData:
         def fetch() -> bytes:
             try:
                 if escapes:
-                    raise EscapesFolder
+                    raise EscapesDirectory
                 return TaskFiles(environment.folders.task).read(on_host)
-            except EscapesFolder:
+            except EscapesDirectory:
                 raise TemplateError(f"{path} escapes the alloc directory") from None
             except OSError as error:
                 raise TemplateError(f"{path}: {error.strerror}") from None

@@ -16,7 +16,7 @@ from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.job import Template
 from orch.model.values import SECOND
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.templates.data import Sources
 from orch.runtime.templates.dependencies import Round
 from orch.runtime.templates.render import TemplateFailed, TemplateFile, Version
@@ -80,7 +80,7 @@ class TaskTemplates:
         """
         with self._lock:
             if self.sources.vault is not None:
-                self.sources.vault.begin_anew()
+                self.sources.vault.reset()
             fresh = [file for file in self._files if rewrite or not file.version.output]
             needed = [file for file in self._files if file in fresh or not file.exists]
             for file in fresh:
@@ -92,7 +92,7 @@ class TaskTemplates:
 
     def adopt(self) -> None:
         """Take over the files that an earlier agent rendered."""
-        with suppress(OSError, EscapesFolder, msgspec.MsgspecError):
+        with suppress(OSError, EscapesDirectory, msgspec.MsgspecError):
             self._saved = msgspec.json.decode(self._private.read_bytes(SAVED), type=list[Version])
         with self._lock:
             for index, file in enumerate(self._files):
@@ -113,7 +113,7 @@ class TaskTemplates:
         try:
             self._private.write(SAVED, msgspec.json.encode(versions), mode=0o600)
             self._saved = versions
-        except (OSError, EscapesFolder) as error:
+        except (OSError, EscapesDirectory) as error:
             log.warning("cannot save the template state of %s: %s", self._private.root, error)
 
     def close(self) -> None:

@@ -11,7 +11,7 @@ from orch.lang.gotemplate import TemplateError, execute, parse
 from orch.lang.gotemplate.quoting import to_bytes
 from orch.model.errors import OrchError
 from orch.model.job import Template
-from orch.runtime.fs.confined import EscapesFolder
+from orch.runtime.fs.confined import EscapesDirectory
 from orch.runtime.templates.data import Sources, TemplateData
 from orch.runtime.templates.dependencies import Dependencies, Round
 from orch.runtime.templates.env_file import EnvFile, EnvFileError, parse_env_file
@@ -86,7 +86,7 @@ class TemplateFile:
         try:
             content = self._files.read(self._destination())
             self.env = self._parse_env(content)
-        except (OSError, EscapesFolder, TemplateFailed):
+        except (OSError, EscapesDirectory, TemplateFailed):
             content = b""
         self.version, self.is_stale = saved or Version(output=_digest(content)), True
         try:
@@ -130,9 +130,9 @@ class TemplateFile:
             path, escapes = self._sources.environment.host_path(name, inside=False)
             try:
                 if escapes:
-                    raise EscapesFolder
+                    raise EscapesDirectory
                 self._source = self._files.read(path).decode(errors="surrogateescape")
-            except EscapesFolder:
+            except EscapesDirectory:
                 raise TemplateFailed(f"Template failed: source {name} escapes the alloc directory") from None
             except OSError as error:
                 raise TemplateFailed(f"Template failed: cannot read {name}: {_reason(error)}") from None
@@ -158,7 +158,7 @@ class TemplateFile:
         mode = int(template.perms or "644", 8) & 0o777  # a job must not create a setuid program
         try:
             self._files.write(self._destination(), output, mode, (uid, gid))
-        except EscapesFolder:
+        except EscapesDirectory:
             raise TemplateFailed(
                 f"Template failed: destination {template.dest_path} escapes the alloc directory"
             ) from None

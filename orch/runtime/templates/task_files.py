@@ -8,14 +8,14 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final, final
 
-from orch.runtime.fs.confined import Confined, EscapesFolder, Owner, StrPath
+from orch.runtime.fs.confined import Confined, EscapesDirectory, Owner, StrPath
 
 SHARED: Final = "alloc"
 
 
 @final
 class TaskFiles:
-    """Paths are absolute host paths. Methods raise EscapesFolder or OSError."""
+    """Paths are absolute host paths. Methods raise EscapesDirectory or OSError."""
 
     def __init__(self, task_dir: StrPath) -> None:
         self.task_dir = Path(task_dir)
@@ -36,7 +36,7 @@ class TaskFiles:
                     raise
                 existing, missing = existing.parent, [existing.name, *missing]
         if parts[:1] not in ((self.task_dir.name,), (SHARED,)) or ".." in parts:
-            raise EscapesFolder
+            raise EscapesDirectory
         return "/".join(parts)
 
     def destination(self, path: StrPath) -> str:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, Protocol
 
-from orch.interfaces import VaultAnswer
+from orch.interfaces import VaultResponse
 from orch.lang.gotemplate import Functions, TemplateError, go
 from orch.lang.gotemplate.values import Slice, Struct, Table
 from orch.model.errors import OrchError
@@ -21,7 +21,9 @@ class Rendering(Protocol):
 
     missing: list[str]
 
-    def read(self, key: str, fetch: Callable[[], VaultAnswer], essence: Callable[[VaultAnswer], Any]) -> VaultAnswer:
+    def read(
+        self, key: str, fetch: Callable[[], VaultResponse], essence: Callable[[VaultResponse], Any]
+    ) -> VaultResponse:
         """Read a dependency."""
 
     def hide(self, secrets: Iterable[str]) -> None:
@@ -31,7 +33,9 @@ class Rendering(Protocol):
 def vault_functions(secrets: Callable[[], VaultSecrets], into: Rendering) -> Functions:
     """A secret that cannot be read yet is added to `missing`, with the reason."""
 
-    def get(name: str, read: Callable[[], VaultAnswer], data: Mapping[str, str] | None = None) -> VaultAnswer | None:
+    def get(
+        name: str, read: Callable[[], VaultResponse], data: Mapping[str, str] | None = None
+    ) -> VaultResponse | None:
         try:
             answer = into.read(f"{name} {sorted((data or {}).items())}", read, without_request_id)
         except OrchError as error:
@@ -76,7 +80,7 @@ def _request(name: str, words: tuple[str, ...]) -> tuple[str, dict[str, str]]:
     return words[0].strip(), {key.strip(): value for key, _, value in pairs}
 
 
-def _secret(answer: VaultAnswer) -> Struct:
+def _secret(answer: VaultResponse) -> Struct:
     fields = {
         "RequestID": answer.request_id,
         "LeaseID": answer.lease_id,
@@ -112,7 +116,7 @@ def _wrap_info(info: Mapping[str, Any]) -> Struct:
     return Struct("*dependency.SecretWrapInfo", fields, is_nil=not info)
 
 
-def _certificate(answer: VaultAnswer) -> Struct:
+def _certificate(answer: VaultResponse) -> Struct:
     """Certificate, key and CA in PEM, each ending in a newline."""
     chain = answer.data.get("ca_chain") or ()
     fields = {

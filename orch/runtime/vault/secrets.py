@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
-from orch.interfaces import VaultAnswer
+from orch.interfaces import VaultResponse
 from orch.model.errors import Forbidden, NotFound, OrchError, UserError
 from orch.model.values import SECOND
 from orch.runtime.vault.session import Found, VaultSession
@@ -41,17 +41,17 @@ class VaultSecrets:
         self._failures: dict[str, Failure] = {}
         self._mounts: dict[str, str] = {}
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """The task is starting: read every secret again, except leased secrets and the results of writes."""
         self._failures.clear()
         for key, found in self._session.login.found.items():
             if not found.answer.lease_id and not key.startswith("write "):
                 self._session.remember(key, replace(found, due=0))
 
-    def read(self, path: str) -> VaultAnswer:
+    def read(self, path: str) -> VaultResponse:
         """The secret at a path. Raises: OrchError until a read has succeeded."""
 
-        def ask() -> VaultAnswer:
+        def ask() -> VaultResponse:
             answer = self._session.ask("GET", self._real_path(path, "data")[0])
             if not (answer.data or answer.auth or answer.wrap_info) or (
                 answer.data.get("data", "") is None and "metadata" in answer.data
@@ -61,27 +61,27 @@ class VaultSecrets:
 
         return self._response(f"read {path}", ask)
 
-    def list(self, path: str) -> VaultAnswer:
+    def list(self, path: str) -> VaultResponse:
         """The names below a path, as `keys`. Raises: OrchError until a read has succeeded."""
 
-        def ask() -> VaultAnswer:
+        def ask() -> VaultResponse:
             try:
                 return self._session.ask("GET", f"{self._real_path(path, 'metadata')[0].rstrip('/')}?list=true")
             except NotFound:
-                return VaultAnswer()
+                return VaultResponse()
 
         return self._response(f"list {path}", ask)
 
-    def write(self, path: str, data: Mapping[str, str]) -> VaultAnswer:
+    def write(self, path: str, data: Mapping[str, str]) -> VaultResponse:
         """The response to writing this data. Raises: OrchError until a write has succeeded."""
 
-        def ask() -> VaultAnswer:
+        def ask() -> VaultResponse:
             place, is_versioned = self._real_path(path, "data")
             return self._session.ask("PUT", place, {"data": data} if is_versioned else data)
 
         return self._response(f"write {path} {sorted(data.items())}", ask, is_write=True)
 
-    def _response(self, key: str, ask: Callable[[], VaultAnswer], *, is_write: bool = False) -> VaultAnswer:
+    def _response(self, key: str, ask: Callable[[], VaultResponse], *, is_write: bool = False) -> VaultResponse:
         now = time.time_ns()
         known, failure = self._session.login.found.get(key), self._failures.get(key)
         if known is not None and now < (failure.due if failure else known.due):
@@ -117,7 +117,7 @@ class VaultSecrets:
             return None
         return replace(known, due=time.time_ns() + _part(answer.seconds, 0.5))
 
-    def _found(self, answer: VaultAnswer, *, is_write: bool) -> Found:
+    def _found(self, answer: VaultResponse, *, is_write: bool) -> Found:
         now, data = time.time_ns(), answer.data
         if answer.token and answer.seconds:  # a token that the template created; nothing renews it
             due = now + _part(answer.seconds, 0.9)

@@ -17,7 +17,7 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
-from orch.interfaces import Vault, VaultAnswer
+from orch.interfaces import Vault, VaultResponse
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.errors import NotFound, OrchError, SystemFailure, UserError
@@ -26,7 +26,7 @@ from orch.model.record import Record
 from orch.model.values import SECOND
 from orch.runtime.config import Shared
 from orch.runtime.fs.alloc_dir import AllocDir
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.prepare_lock import give_way
 from orch.spec.task_env import Tokens
 
@@ -42,7 +42,7 @@ KEPT: Final = "private/vault"
 class Found(Record):
     """A cached response. `due`: when to renew or read it again, in ns since the epoch."""
 
-    answer: VaultAnswer
+    answer: VaultResponse
     due: int = 0
 
 
@@ -72,10 +72,10 @@ class VaultSession:
         self._lock = threading.Lock()
         self._doubted = 0
 
-    def enter(self, note: Callable[[TaskEvent], None], called_off: threading.Event) -> None:
+    def enter(self, note: Callable[[TaskEvent], None], cancellation: threading.Event) -> None:
         """Get a valid token, waiting while Vault is unreachable. Raises: UserError if Vault denies the login."""
         delay, told = FIRST_DELAY, ""
-        while not called_off.is_set():
+        while not cancellation.is_set():
             try:
                 self.keep_up()
                 return
@@ -85,7 +85,7 @@ class VaultSession:
                 if str(error) != told:
                     told = str(error)
                     note(events.hook_message(f"Waiting for a Vault token: {told}"))
-            called_off.wait(delay)
+            cancellation.wait(delay)
             delay = min(2 * delay, MAX_DELAY)
 
     def keep_up(self) -> bool:
@@ -135,7 +135,7 @@ class VaultSession:
         now = time.time_ns()
         return now + int((self.login.until - now) * random.uniform(0.4, 0.55))
 
-    def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> VaultAnswer:
+    def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> VaultResponse:
         """One request with the task's token. Raises: OrchError."""
         return self.vault.ask(method, path, body, token=self.login.token, namespace=self.config.namespace)
 
@@ -186,7 +186,7 @@ class VaultSession:
             return
 
 
-def without_request_id(answer: VaultAnswer) -> VaultAnswer:
+def without_request_id(answer: VaultResponse) -> VaultResponse:
     """A response without the one field that differs on every read."""
     return replace(answer, request_id="")
 
@@ -236,7 +236,7 @@ class VaultSessions:
             files.write(path, text, owner=owner, mode=0o600 if path == KEPT else mode)
 
         session = VaultSession(vault, config, sign, write)
-        with suppress(OSError, EscapesFolder):  # nothing was saved, or the task replaced the file
+        with suppress(OSError, EscapesDirectory):  # nothing was saved, or the task replaced the file
             session.recall(files.read_bytes(KEPT))
         self._sessions[task.name] = session
         return session
@@ -250,7 +250,7 @@ class VaultSessions:
             return
         try:
             session = self.open(task, (0, 0), 0o600)
-            with suppress(EscapesFolder):
+            with suppress(EscapesDirectory):
                 self._files(task).remove(KEPT)
         except (OSError, NotFound) as error:
             log.warning("cannot revoke the Vault token of task %s: %s", task.name, error)

@@ -19,7 +19,7 @@ from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
 from orch.model.record import Record
 from orch.scheduling.ask import Ask, Grant
 from orch.scheduling.draw import draw_from
-from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, Sight, look, rows_served, standing_obstacles
+from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, FilterInput, look, rows_served, standing_obstacles
 from orch.scheduling.explanation.suggestions import SHOWN_NODES, Remedy, remedies
 from orch.scheduling.feasibility.feasible import ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
@@ -194,7 +194,7 @@ def _placer(overlay: Overlay, bundle: EvalBundle, job: Job, group: TaskGroup, *,
     return Placer(overlay, ask, nodes, draw_from("explain"), volumes=volume_check(bundle, group), is_system=is_system)
 
 
-def _lines(view: ClusterView, sight: Sight) -> tuple[Obstacles, ...]:
+def _lines(view: ClusterView, sight: FilterInput) -> tuple[Obstacles, ...]:
     """One line for each set of filter reasons, the most frequent first."""
     counts = np.bincount(sight.codes, minlength=len(sight.texts))
     lines = []

@@ -39,7 +39,7 @@ TOO_FEW: Final = {"cores": "too few free cores", "numa-cores": "too few free cor
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class FilterInput:
     """The filter reasons of all nodes: `texts[codes[i]]` are the reasons of `rows[i]`."""
 
     rows: Ints
@@ -57,7 +57,7 @@ def is_room(obstacle: str) -> bool:
     return obstacle.startswith(EXHAUSTED_PREFIX)
 
 
-def look(placer: Placer, alloc_name: str) -> Sight:
+def look(placer: Placer, alloc_name: str) -> FilterInput:
     """Find the filter reasons of every candidate node for the allocation with this name.
 
     Ports and devices are checked only on nodes that have no other reason.
@@ -104,7 +104,7 @@ def look(placer: Placer, alloc_name: str) -> Sight:
             parts = (state, *memo.values[lack], more, MAX_ALLOCS if full else "", room)
             texts.append(tuple(part for part in parts if part))
         codes[place] = code
-    return Sight(rows, codes, texts)
+    return FilterInput(rows, codes, texts)
 
 
 def rows_served(placer: Placer) -> frozenset[int]:

@@ -16,7 +16,7 @@ import numpy as np
 from orch.model.gang import gang_size
 from orch.model.record import Record
 from orch.scheduling.arrays import Ints
-from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, Sight, is_room
+from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, FilterInput, is_room
 from orch.scheduling.feasibility.constraint import DISTINCT_HOSTS
 from orch.scheduling.feasibility.distinct import distinct_rules
 from orch.scheduling.overlay import Overlay
@@ -110,7 +110,7 @@ class FreeCapacity:
         return found
 
 
-def remedies(placer: Placer, alone: Overlay, sight: Sight, missing: int) -> tuple[Remedy, ...]:
+def remedies(placer: Placer, alone: Overlay, sight: FilterInput, missing: int) -> tuple[Remedy, ...]:
     """What would help, the most useful first. `alone`: the cluster without any allocation of the group."""
     usage = placer.ask.usage
     need = np.array([usage.cpu, usage.memory, usage.disk])

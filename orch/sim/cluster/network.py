@@ -24,7 +24,7 @@ SLOW_TAIL: Final = 0.002
 NOBODY: Final = Context()
 """In-flight messages belong to no process."""
 
-Answer = asyncio.Future[bytes]
+ApiResponse = asyncio.Future[bytes]
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class _Actor:
     process: Process
     receiver: Receiver
     host: str
-    asked: dict[Answer, str]
+    asked: dict[ApiResponse, str]
     """The callers that wait for a response, with the method."""
 
 
@@ -83,7 +83,7 @@ class Network:
     async def call(self, host: str, target: str, method: str, payload: bytes, timeout: float) -> bytes:
         """One call; see `Peers.call`."""
         self.calls[method] += 1
-        answer: Answer = self._loop.create_future()
+        answer: ApiResponse = self._loop.create_future()
         expiry = self._loop.call_later(min(timeout, MAX_CALL_SECONDS), _expire, answer, target, method, timeout)
         link = (host, target)
         # Computation takes no virtual time, so planning time is added to the plan's latency.
@@ -96,7 +96,7 @@ class Network:
         finally:
             expiry.cancel()
 
-    def _arrive(self, host: str, target: str, method: str, payload: bytes, answer: Answer) -> None:
+    def _arrive(self, host: str, target: str, method: str, payload: bytes, answer: ApiResponse) -> None:
         actor = self._actors.get(target)
         if actor is None:
             _fail(answer, NoActor(f"no actor is named {target}"))
@@ -108,7 +108,7 @@ class Network:
             actor.asked[answer] = method
             self._loop.create_task(self._serve(actor, host, method, payload, answer), context=actor.process.context)
 
-    async def _serve(self, actor: _Actor, host: str, method: str, payload: bytes, answer: Answer) -> None:
+    async def _serve(self, actor: _Actor, host: str, method: str, payload: bytes, answer: ApiResponse) -> None:
         reply = await answer_in_envelope(actor.receiver, method, payload)
         actor.asked.pop(answer, None)
         if (actor.host, host) in self.cut or (self.loss and self._rng.random() < self.loss):
@@ -139,19 +139,19 @@ class _View:
         self._network.on_restart(target)
 
 
-def _answer(answer: Answer, reply: bytes) -> None:
+def _answer(answer: ApiResponse, reply: bytes) -> None:
     if not answer.done():
         answer.set_result(reply)
 
 
-def _fail(answer: Answer, error: OrchError) -> None:
+def _fail(answer: ApiResponse, error: OrchError) -> None:
     if not answer.done():
         answer.set_exception(error)
 
 
-def _went_away(answer: Answer, target: str, method: str) -> None:
+def _went_away(answer: ApiResponse, target: str, method: str) -> None:
     _fail(answer, Timeout(f"{target} disconnected during {method}; the outcome is unknown"))
 
 
-def _expire(answer: Answer, target: str, method: str, timeout: float) -> None:
+def _expire(answer: ApiResponse, target: str, method: str, timeout: float) -> None:
     _fail(answer, Timeout(f"{target} did not respond to {method} within {timeout:g} s"))

@@ -100,7 +100,7 @@ class ClusterRun:
         loop.call_later(3.0, self._users.begin)
         loop.call_later(5.0, self._nemesis.begin)
         while loop.time() < self._options.duration:
-            self._go_on()
+            self._resume()
         self._nemesis.heal()
         self._users.end()
         healed = loop.time()
@@ -113,7 +113,7 @@ class ClusterRun:
                 deadline = loop.time() + HEAL_SECONDS
             if loop.time() >= deadline:
                 raise Violation("liveness", f"{HEAL_SECONDS:g} s after all faults: {problem}")
-            self._go_on()
+            self._resume()
         self._check_histories()
         return ClusterOutcome(
             trace=f"{self.checkers.trace:08x}",
@@ -123,7 +123,7 @@ class ClusterRun:
             probes=dict(self.cluster.probes),
         )
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         """Run for one second, then check."""
         loop = self.cluster.loop
         try:

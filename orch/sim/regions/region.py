@@ -23,7 +23,7 @@ from orch.model.evaluation import Evaluation, Plan
 from orch.model.job import BATCH, SERVICE
 from orch.model.node import READY
 from orch.model.values import SECOND
-from orch.requests import Context, carry_out
+from orch.requests import Context, execute
 from orch.requests.multiregion import offers
 from orch.requests.multiregion.driver import Driver
 from orch.requests.multiregion.messages import Call, Report, arguments_of
@@ -90,7 +90,7 @@ class Region:
                 return respond(fit)
             message = replace(message, report=fit)
         try:
-            decision = carry_out(call.operation, self.state, arguments_of(message), context)
+            decision = execute(call.operation, self.state, arguments_of(message), context)
         except UserError as error:
             return respond(error)
         report = unpack(decision.answer(self.store.index + 1, self.state), Report)

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from orch.api.endpoints.event_stream import KEPT, PAUSE, Batch, Hub, Wish, hub_of, is_wanted, read_topics
+from orch.api.endpoints.event_stream import KEPT, PAUSE, Batch, Hub, Subscription, hub_of, is_wanted, read_topics
 from orch.api.server.http import serve
 from orch.api.server.node_proxy import unframed
 from orch.client.sync_client import Client
@@ -29,7 +29,7 @@ EVENT = Event(
     filter_keys=("web", "d1"),
     payload=Allocation(id="a1"),
 )
-WISH = Wish(read_topics(()), "*")
+WISH = Subscription(read_topics(()), "*")
 FIRST, LAST = 100_001, 101_500
 
 
@@ -49,7 +49,7 @@ FIRST, LAST = 100_001, 101_500
     ],
 )
 def test_a_listener_gets_its_topics_keys_and_namespace(topics: tuple[str, ...], namespace: str, wanted: bool) -> None:
-    assert is_wanted(EVENT, Wish(read_topics(topics), namespace)) is wanted
+    assert is_wanted(EVENT, Subscription(read_topics(topics), namespace)) is wanted
 
 
 def test_a_topic_with_two_keys_is_refused() -> None:

@@ -30,7 +30,7 @@ async def test_others_are_answered_while_a_long_list_is_sent(encoding: str, monk
     events: list[str] = []
 
     async def long_list(request: web.Request) -> web.StreamResponse:
-        return await lists.list_answer(request, all_evals(events), {"X-Nomad-Index": "7"})
+        return await lists.list_response(request, all_evals(events), {"X-Nomad-Index": "7"})
 
     async def other(_: web.Request) -> web.Response:
         events.append("other")

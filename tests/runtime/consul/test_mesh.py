@@ -17,7 +17,7 @@ from orch.model.alloc import Allocation
 from orch.model.errors import UserError
 from orch.model.job import Job
 from orch.model.resources import AllocatedResources, PortMapping, SharedResources
-from orch.requests import Context, carry_out
+from orch.requests import Context, execute
 from orch.runtime.consul.mesh import group_on_node, mesh_attributes
 from orch.runtime.consul.sidecars import builtin_arguments, sidecar_body
 from orch.scheduling.ask import Ask
@@ -53,7 +53,7 @@ def registered(connect: dict[str, Any], **service: Any) -> Job:
     services = [{"Name": "api", "PortLabel": "http", "Connect": connect, **service}]
     job = {"ID": "api", "TaskGroups": [{"Name": "g", "Networks": [network], "Services": services, "Tasks": [task]}]}
     store, arguments = StateStore(), {"Job": job, "JobID": "api", "Namespace": "default"}
-    for command in carry_out("job.register", store.snapshot(), arguments, Context(now=1, ids=lambda: "id")).commands:
+    for command in execute("job.register", store.snapshot(), arguments, Context(now=1, ids=lambda: "id")).commands:
         store.apply(store.index + 1, command)
     return next(store.snapshot().jobs())
 

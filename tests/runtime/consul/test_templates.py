@@ -13,7 +13,7 @@ from orch.integrations.consul import ConsulAgent, place_of
 from orch.lang.gotemplate import TemplateError, execute, parse
 from orch.lang.gotemplate.functions import FUNCTIONS
 from orch.runtime.consul.functions import ConsulFunctions
-from orch.runtime.consul.queries import MIN_INTERVAL, Asker, Queries
+from orch.runtime.consul.queries import MIN_INTERVAL, Querier, Queries
 from tests.support.consul import TestConsul, consul
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
@@ -37,13 +37,13 @@ def agent() -> Iterator[TestConsul]:
 
 
 @pytest.fixture(scope="module")
-def asker(agent: TestConsul) -> Iterator[Asker]:
-    asker = Asker(Queries(ConsulAgent(place_of(f"127.0.0.1:{agent.port}"))))
+def asker(agent: TestConsul) -> Iterator[Querier]:
+    asker = Querier(Queries(ConsulAgent(place_of(f"127.0.0.1:{agent.port}"))))
     yield asker
     asker.close()
 
 
-def render(asker: Asker, source: str) -> tuple[str, list[str]]:
+def render(asker: Querier, source: str) -> tuple[str, list[str]]:
     """What a template gives, and what it waits for."""
     missing: list[str] = []
     functions = {**FUNCTIONS, **ConsulFunctions(asker.ask, missing.append).all()}
@@ -81,7 +81,7 @@ NODE = "{{ with node }}{{ .Node.Address }}{{ range .Services }} {{ .Service }}{{
         ('{{ range caRoots }}{{ .Active }}{{ end }} {{ with caLeaf "web" }}{{ .Service }}{{ end }}', "true web", ""),
     ],
 )
-def test_functions_give_what_is_in_consul(asker: Asker, source: str, text: str, missing: str) -> None:
+def test_functions_give_what_is_in_consul(asker: Querier, source: str, text: str, missing: str) -> None:
     assert render(asker, source) == (text, missing.split())
 
 
@@ -95,7 +95,7 @@ def test_functions_give_what_is_in_consul(asker: Asker, source: str, text: str, 
         ("{{ datacenters true true }}", "datacenters: wrong number of arguments, expected 0 or 1, but got 2"),
     ],
 )
-def test_odd_arguments_are_refused(asker: Asker, source: str, reason: str) -> None:
+def test_odd_arguments_are_refused(asker: Querier, source: str, reason: str) -> None:
     with pytest.raises(TemplateError) as refused:
         render(asker, source)
     assert reason in str(refused.value)
@@ -140,7 +140,7 @@ class Recording(ConsulAgent):  # type: ignore[misc]
 
 def test_a_busy_key_is_read_at_a_limited_rate_from_any_server(agent: TestConsul) -> None:
     consul = Recording(agent.port)
-    asker, began = Asker(Queries(consul)), time.monotonic()
+    asker, began = Querier(Queries(consul)), time.monotonic()
     try:
         asker.ask("kv/busy")
         for number in range(200):

@@ -15,7 +15,7 @@ import pytest
 
 from orch.platform import LINUX
 from orch.runtime.fs.alloc_dir import AllocDir
-from orch.runtime.fs.confined import Confined, EscapesFolder
+from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.fs.migrate import pack_disk, unpack_disk
 from orch.runtime.fs.mounts import mount_memory, unmount
 from orch.runtime.supervisor.rotate import RotatingFile
@@ -62,7 +62,7 @@ def test_no_path_leaves_the_root(root: Path, outside: Path, operation: str) -> N
         (root / "local" / name).symlink_to(target)
     before = state(outside)
     for path in ("local/abs", "local/rel", "local/chain", "local/proc", "local/up/../outside", "../outside", outside):
-        with pytest.raises(EscapesFolder):
+        with pytest.raises(EscapesDirectory):
             OPERATIONS[operation](Confined(root), str(path))
     assert state(outside) == before
 
@@ -74,7 +74,7 @@ def test_symlinks_below_the_root_are_followed_unless_forbidden(root: Path) -> No
     Confined(root).write("relative/a/b", "text", mode=0o640)
     assert Confined(root).read_bytes(root / "absolute/a/b") == b"text"
     assert (root / "local/a/b").stat().st_mode & 0o777 == 0o640
-    with pytest.raises(EscapesFolder, match="relative is a symlink"):
+    with pytest.raises(EscapesDirectory, match="relative is a symlink"):
         Confined(root, follow=False).read_bytes("relative/a/b")
     with pytest.raises(OSError, match="Too many levels"):
         Confined(root).read_bytes("loop")
@@ -105,7 +105,7 @@ def test_a_directory_swapped_for_a_symlink_during_writes_leaks_nothing(root: Pat
     swapper.start()
     try:
         for _ in range(500):
-            with suppress(OSError, EscapesFolder), Confined(root).parent("place/marker") as (directory, name):
+            with suppress(OSError, EscapesDirectory), Confined(root).parent("place/marker") as (directory, name):
                 os.close(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, dir_fd=directory.fd))
     finally:
         done.set()
@@ -159,7 +159,7 @@ def test_cleanup_keeps_the_data_of_a_mounted_volume(root: Path, outside: Path) -
 
 def test_a_secret_is_not_written_through_a_symlink(root: Path, outside: Path) -> None:
     (root / "secrets").symlink_to(outside)
-    with pytest.raises(EscapesFolder):
+    with pytest.raises(EscapesDirectory):
         Confined(root, follow=False).write("secrets/marker", "token", mode=0o600)
     assert (outside / "marker").read_text() == "host data"
 
@@ -206,7 +206,7 @@ def test_cve_2024_6717_a_symlink_replacing_a_directory_changes_no_host_mode(root
             member.type, member.linkname, member.mode = kind, str(outside), 0o777
             archive.addfile(member)
     mode = outside.stat().st_mode
-    with pytest.raises(EscapesFolder):
+    with pytest.raises(EscapesDirectory):
         unpack_disk(iter([output.getvalue()]), root, ["local"])
     assert outside.stat().st_mode == mode
 

@@ -8,7 +8,7 @@ import pytest
 
 from orch.model.errors import Conflict, OrchError, UserError
 from orch.runtime.fs.host_volumes import HostVolumes
-from orch.runtime.fs.volume_plugins import VolumeWish
+from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.storage.node_db import NodeDatabase
 
 
@@ -19,7 +19,7 @@ def opened(folder: Path) -> tuple[HostVolumes, NodeDatabase]:
 
 def test_a_volume_is_a_folder_with_the_wanted_mode_and_survives_a_restart(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
-    path = Path(volumes.create(VolumeWish(id="v1", name="data", plugin="mkdir", parameters={"mode": "0750"})))
+    path = Path(volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir", parameters={"mode": "0750"})))
     assert path.is_dir()
     assert path.stat().st_mode & 0o777 == 0o750
     store.close()
@@ -43,13 +43,13 @@ def test_a_registered_folder_is_forgotten_but_never_deleted(tmp_path: Path) -> N
 
 def test_names_are_unique_and_bad_wishes_are_explained(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
-    volumes.create(VolumeWish(id="v1", name="data", plugin="mkdir", parameters={}))
+    volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir", parameters={}))
     with pytest.raises(Conflict, match="volume name already exists on this node"):
-        volumes.create(VolumeWish(id="v2", name="data", plugin="mkdir", parameters={}))
+        volumes.create(HostVolumeRequest(id="v2", name="data", plugin="mkdir", parameters={}))
     with pytest.raises(UserError, match='no volume plugin "nfs"'):
-        volumes.create(VolumeWish(id="v3", name="other", plugin="nfs", parameters={}))
+        volumes.create(HostVolumeRequest(id="v3", name="other", plugin="nfs", parameters={}))
     with pytest.raises(UserError, match="mode must be octal"):
-        volumes.create(VolumeWish(id="v3", name="other", plugin="mkdir", parameters={"mode": "rwx"}))
+        volumes.create(HostVolumeRequest(id="v3", name="other", plugin="mkdir", parameters={"mode": "rwx"}))
     with pytest.raises(UserError, match="it is not a directory"):
         volumes.register("v3", "other", str(tmp_path / "nothing"))
     assert list(volumes.by_name()) == ["data"]
@@ -78,11 +78,11 @@ def test_a_program_can_make_volumes(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
     versions = {"plugins.host_volume.mkdir.version": "1.0.0", "plugins.host_volume.small.version": "0.3.1"}
     assert volumes.attributes() == versions
-    wish = VolumeWish(id="v1", name="data", plugin="small", capacity_min=10, parameters={"fs": "xfs"})
+    wish = HostVolumeRequest(id="v1", name="data", plugin="small", capacity_min=10, parameters={"fs": "xfs"})
     path = Path(volumes.create(wish))
     assert path.joinpath("parameters").read_text() == '{"fs": "xfs"}\n'
     with pytest.raises(OrchError, match='plugin "small" failed to create: only 1000 bytes are left'):
-        volumes.create(VolumeWish(id="v2", name="more", plugin="small", capacity_min=2000))
+        volumes.create(HostVolumeRequest(id="v2", name="more", plugin="small", capacity_min=2000))
     store.close()
     again, store = opened(tmp_path)
     assert again.by_name()["data"].path == str(path)
@@ -107,7 +107,7 @@ def test_a_plugin_that_is_killed_at_work_leaves_nothing_for_good(tmp_path: Path)
     (plugins / "frail").write_text(SUICIDAL)
     (plugins / "frail").chmod(0o755)
     half_made, calm = tmp_path / "volumes" / "x-v1", plugins / "calm"
-    wish = VolumeWish(id="v1", name="data", plugin="frail")
+    wish = HostVolumeRequest(id="v1", name="data", plugin="frail")
     volumes, store = opened(tmp_path)
     with pytest.raises(OrchError, match='plugin "frail" failed to create: exit code -9'):
         volumes.create(wish)

@@ -31,7 +31,7 @@ def check(kind: str, **fields: Any) -> ServiceCheck:
 def web_server() -> Iterator[Address]:
     """Answers 200 for /up, else 503 with the path that was asked for."""
 
-    class Answer(http.server.BaseHTTPRequestHandler):
+    class ApiResponse(http.server.BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.send_response(200 if self.path == "/up" else 503)
             self.end_headers()
@@ -40,7 +40,7 @@ def web_server() -> Iterator[Address]:
         def log_message(self, *_: Any) -> None:
             """Say nothing."""
 
-    with http.server.HTTPServer(("127.0.0.1", 0), Answer) as server:
+    with http.server.HTTPServer(("127.0.0.1", 0), ApiResponse) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
         yield ("127.0.0.1", server.server_port)

@@ -8,14 +8,14 @@ from orch.model.alloc import Allocation
 from orch.model.job import Job, TaskGroup
 from orch.model.node import Node
 from orch.runtime.templates.data import Sources
-from orch.spec.task_env import Folders, TaskEnvironment, Workload, build
+from orch.spec.task_env import TaskDirs, TaskEnvironment, Workload, build
 from tests.support.node import FakeServers
 
 
 def environment(root: Path, **variables: str) -> TaskEnvironment:
     """The environment of the task `main` of the allocation at `root`."""
     (root / "main/local").mkdir(parents=True, exist_ok=True)
-    folders = Folders(str(root / "alloc"), str(root / "main/local"), str(root / "main/secrets"), str(root / "main"))
+    folders = TaskDirs(str(root / "alloc"), str(root / "main/local"), str(root / "main/secrets"), str(root / "main"))
     alloc = Allocation(id="a1", name="j.g[0]", job_id="j", task_group="g")
     job, group = Job(id="j"), TaskGroup(name="g")
     return build(Workload(Node(), alloc, job, group, None, "global", inside=folders, outside=folders, host=variables))

@@ -9,7 +9,7 @@ from orch.model.job import Artifact
 from orch.spec import artifact_source as source
 from orch.spec.artifact_source import ArtifactError
 from orch.spec.faults import Faults
-from orch.spec.task_env import Folders, TaskEnvironment
+from orch.spec.task_env import TaskDirs, TaskEnvironment
 from orch.spec.validate.files import check_artifact
 from tests.vectors.jobspec.shared import compare
 from tests.vectors.jobspec.wording import compare_messages
@@ -21,7 +21,7 @@ DIFFERS: Final[dict[str, str]] = {}
 
 def environment(variables: dict[str, str]) -> TaskEnvironment:
     """The one of the recording."""
-    folders = Folders(alloc="/d/A/alloc", local="/d/A/t/local", task="/d/A/t")
+    folders = TaskDirs(alloc="/d/A/alloc", local="/d/A/t/local", task="/d/A/t")
     return TaskEnvironment(variables, variables, {}, {}, {}, folders)
 
 

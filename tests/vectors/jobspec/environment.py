@@ -13,7 +13,7 @@ from orch.spec.canonicalize import canonicalize
 from orch.spec.names import has_reference
 from orch.spec.prepare import from_api_json
 from orch.spec.server import to_job
-from orch.spec.task_env import Folders, TaskEnvironment, Tokens, Workload
+from orch.spec.task_env import TaskDirs, TaskEnvironment, Tokens, Workload
 from tests.vectors.jobspec.shared import compare, with_settings
 from tests.vectors.support import Case, check_cases, documents
 
@@ -37,8 +37,8 @@ def workload(given: dict[str, Any]) -> Workload:
         group=group,
         task=task,
         region=given["Region"],
-        inside=Folders(*(given.get(name, "") for name in ("AllocDir", "TaskDir", "SecretsDir"))),
-        outside=Folders(
+        inside=TaskDirs(*(given.get(name, "") for name in ("AllocDir", "TaskDir", "SecretsDir"))),
+        outside=TaskDirs(
             *(given.get(name, "") for name in ("ClientAllocDir", "ClientTaskDir", "ClientSecrets", "ClientTaskRoot"))
         ),
         host={key: value for key, value in given["HostEnv"].items() if key not in skipped}
