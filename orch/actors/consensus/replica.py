@@ -104,6 +104,8 @@ class Replica:
         self._on_role = on_role
         self._on_fatal = on_fatal
         self.tick_seconds = tick_seconds
+        self.entry_bytes = 0
+        """The size of the entry that was applied last."""
         self._pending: dict[int, tuple[int, asyncio.Future[Applied], Command | None, float]] = {}
         self.telemetry = Telemetry()
         self._metrics = RaftMetrics(self.telemetry, tick_seconds)
@@ -391,6 +393,7 @@ class Replica:
             else:
                 waiter.set_result(Applied(self.store.index, events))
         if command is not None:
+            self.entry_bytes = len(entry.data)
             self._on_applied(self.store.index, command, events)
 
     async def _restore(self, entry: Entry, command: StateRestore) -> None:
