@@ -41,6 +41,7 @@ from orch.actors.messages import (
     ViewChanges,
     Work,
 )
+from orch.actors.rpc.leader_route import LeaderRoute
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import drop_tasks, end_tasks
 from orch.model.blocks import from_blocks, to_blocks
@@ -93,7 +94,7 @@ class Scheduler:
 
     def __init__(self, name: str, servers: Servers, *, shard: Shard | None = None, clock: Clock | None = None) -> None:
         self._name = name
-        self._servers = servers
+        self._servers = LeaderRoute(servers)
         self._shard = shard
         self._clock = clock or Clock()
         self._view = ClusterView()
@@ -106,17 +107,16 @@ class Scheduler:
         self._life = f"{name}/{self._clock.now()}"
         self._is_over = asyncio.Event()
         self._under_way: set[asyncio.Task[None]] = set()
-        self._task: asyncio.Task[None] | None = None
+        self._tasks: tuple[asyncio.Task[None], ...] = ()
 
     def start(self) -> None:
         """Start dequeuing evaluations."""
-        self._task = asyncio.create_task(self._run())
+        self._tasks = (asyncio.create_task(self._run()), asyncio.create_task(self._servers.watch()))
 
     async def close(self) -> None:
         """Stop; the leader redelivers the evaluations in progress."""
         self._is_over.set()
-        if self._task is not None:
-            await end_tasks((self._task, *self._under_way))
+        await end_tasks((*self._tasks, *self._under_way))
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Respond to `ping` with statistics, and to `lifeline` with whether this run is alive."""

@@ -53,6 +53,7 @@ from orch.actors.messages import (
 from orch.actors.multiregion import Multiregion
 from orch.actors.recent_log import ReadLog, read_log
 from orch.actors.regions.service import Regions
+from orch.actors.rpc.leader_route import WATCH_LEADER, WATCH_SECONDS
 from orch.actors.rpc.transport import NoActor, Peers
 from orch.actors.rpc.tunnels import TunnelEnds
 from orch.actors.secrets import Secrets, active_key
@@ -263,6 +264,10 @@ class Server:
         if method == "forward":
             inner = unpack(payload, Forwarded)
             return await self._lead_or_forward(inner.method, inner.payload, inner.hops)
+        if method == WATCH_LEADER:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self.replica.loss_of(unpack(payload, int)), WATCH_SECONDS)
+            return pack(self.replica.leader)
         if method == "catalog.services":
             wanted = unpack(payload, FindServices)
             if not wanted.name:

@@ -25,6 +25,15 @@ class Servers:
         self.peers = peers
         (rng or random.Random()).shuffle(self._names)
 
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The actor names of the known servers, in the order in which calls try them."""
+        return tuple(self._names)
+
+    def prefer(self, name: str) -> None:
+        """Try this server first."""
+        self._names.sort(key=lambda other: other != name)
+
     async def call(self, method: str, payload: bytes, *, timeout: float = 10.0) -> bytes:
         """One attempt at one server.
 
