@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from typing import Final
 
@@ -9,8 +10,9 @@ from orch.model.node import HostNetwork
 from orch.model.record import Record
 from orch.model.values import MILLISECOND, SECOND
 from orch.model.volume import ClientHostVolume
+from orch.platform import WINDOWS
 
-DEFAULT_DATA_DIR: Final = "/var/lib/orch"
+DEFAULT_DATA_DIR: Final = os.environ.get("PROGRAMDATA", "C:\\ProgramData") + "\\orch" if WINDOWS else "/var/lib/orch"
 
 
 class ServerSettings(Record):

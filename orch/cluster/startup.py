@@ -45,7 +45,7 @@ class Running(Record):
 
 def check_settings(settings: ClusterSettings) -> None:
     """Check complete settings without a cluster. Raises: UserError."""
-    if not Path(settings.data_dir).root:  # on Windows the default has no drive
+    if not Path(settings.data_dir).is_absolute():
         raise UserError(f"the data directory must be an absolute path, as each host has its own: {settings.data_dir!r}")
     check_options(settings.node_options)
     check_server_options(settings.server_options)

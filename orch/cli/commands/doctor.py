@@ -17,6 +17,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from orch.agent.settings import DEFAULT_DATA_DIR
 from orch.cli.command import Call, command, option, switch
 from orch.cli.troubles import troubles
 from orch.model.errors import OrchError
@@ -46,7 +47,7 @@ class Finding(NamedTuple):
 
 @command(
     "[options]",
-    option("data-dir", "Data directory to check on this machine.", "/var/lib/orch", "path"),
+    option("data-dir", "Data directory to check on this machine.", DEFAULT_DATA_DIR, "path"),
     option("ray-address", "Address of the Ray head. Overrides RAY_ADDRESS.", value="address"),
     switch("gpu", "Also run a short batch job with each driver to check that tasks can use an NVIDIA GPU."),
     option("gpu-image", "Container image for the GPU check; it needs python3.", value="image", needs="gpu"),
