@@ -113,6 +113,17 @@ class Wine:
         assert done.returncode == code, (done.stdout + done.stderr).decode("cp1252", "replace")
         return done.stdout
 
+    @contextmanager
+    def killing_daemons(self) -> Iterator[None]:
+        """At the end, kill the processes that were started within this context and have outlived their parents."""
+        before = set(psutil.Process(self._init).children(recursive=True))
+        try:
+            yield
+        finally:
+            for process in set(psutil.Process(self._init).children(recursive=True)) - before:
+                with suppress(psutil.NoSuchProcess):
+                    process.kill()
+
     def close(self, *, keep_prefix: bool = False) -> None:
         """End the pid namespace, and with it every process."""
         self._namespaces.communicate(timeout=TIMEOUT)
@@ -123,15 +134,23 @@ class Wine:
 class Console:
     """The CLI on a Windows console, which wine shows on a pseudo-terminal."""
 
-    def __init__(self, wine: Wine, *arguments: str) -> None:
+    def __init__(self, wine: Wine, *arguments: str, prelude: str = "") -> None:
+        """`prelude` is Python code that runs in the CLI's process before the CLI."""
         self.terminal, theirs = pty.openpty()
         fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 30, 100, 0, 0))
-        self.process = wine.start(*ORCH, *arguments, stdin=theirs, stdout=theirs, stderr=theirs, has_terminal=True)
+        streams = {"stdin": theirs, "stdout": theirs, "stderr": theirs}
+        self.process = wine.start("-c", f"{prelude}\n{ORCH[1]}", *arguments, has_terminal=True, **streams)
         os.close(theirs)
         self.screen = b""
 
     def type(self, text: str) -> None:
         os.write(self.terminal, text.encode())
+
+    def pass_ctrl_c(self) -> None:
+        """Let the console see Ctrl-C as a key. Wine leaves that key to the Linux terminal, which sends SIGINT."""
+        modes = termios.tcgetattr(self.terminal)
+        modes[3] &= ~termios.ISIG
+        termios.tcsetattr(self.terminal, termios.TCSANOW, modes)
 
     def shows(self, text: str) -> None:
         while text.encode() not in self.screen:
@@ -151,8 +170,8 @@ class Console:
 
 
 @contextmanager
-def console(wine: Wine, *arguments: str) -> Iterator[Console]:
-    opened = Console(wine, *arguments)
+def console(wine: Wine, *arguments: str, prelude: str = "") -> Iterator[Console]:
+    opened = Console(wine, *arguments, prelude=prelude)
     try:
         yield opened
     finally:
