@@ -57,7 +57,7 @@ STEPS: Final = (
     Step("check_the_plan", "orch.actors.leadership.plan_apply:PlanApplier._check", "ends"),
     Step("write_the_plan", "orch.storage.wal:WriteAheadLog.sync", "ends"),
     Step("apply_the_plan", "orch.state.store:StateStore.apply", "ends"),
-    Step("tell_listeners", "orch.api.endpoints.event_stream:Hub._tell", "begins"),
+    Step("tell_listeners", "orch.api.endpoints.event_stream:Hub._publish", "begins"),
 )
 
 

@@ -16,7 +16,7 @@ from types import ModuleType
 import pytest
 
 from orch.actors.leadership.node_endpoint import _Caller
-from orch.api.endpoints.event_stream import Batch
+from orch.api.endpoints.event_stream import Hub
 from orch.client.sync_client import Client
 from orch.model.command_base import Receipt
 from orch.raft.log import RaftLog
@@ -25,7 +25,7 @@ from orch.state.changes import ChangeLog
 from orch.state.holding import KeyLog
 from tests.support.cluster import LocalCluster, local_cluster, until
 
-BOUNDED = (CachedEval, RaftLog, ChangeLog, KeyLog, Batch, Receipt, _Caller)
+BOUNDED = (CachedEval, RaftLog, ChangeLog, KeyLog, Hub, Receipt, _Caller)
 """Caches and histories with a fixed limit."""
 FOREIGN = (ModuleType, type, logging.Logger, asyncio.AbstractEventLoop)
 TASK = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}, "Resources": {"CPU": 10, "MemoryMB": 16}}

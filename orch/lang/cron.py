@@ -15,9 +15,10 @@ from calendar import monthrange
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import date, datetime, tzinfo
-from functools import lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from orch.lang.text_cache import cache_short
 
 DAY: Final = 86_400
 """In seconds, the unit of this module."""
@@ -302,7 +303,7 @@ def _next_change(start: int, end: int, zone: tzinfo) -> int | None:
     return end
 
 
-@lru_cache(maxsize=1024)
+@cache_short(1024)
 def parse_cron(text: str) -> CronExpression:
     """Parse an expression.
 

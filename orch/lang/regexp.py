@@ -9,8 +9,9 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator
-from functools import lru_cache
 from typing import Any, Final, final
+
+from orch.lang.text_cache import cache_short
 
 MAX_LENGTH: Final = 10_000
 MAX_WORK: Final = 2_000_000_000
@@ -115,7 +116,7 @@ class Pattern:
         return _REFERENCE.sub(group, replacement)
 
 
-@lru_cache(maxsize=128)
+@cache_short(128, max_length=64 << 10)
 def compile_pattern(text: str) -> Pattern:
     """A cached `Pattern`. Raises: BadPattern."""
     return Pattern(text)

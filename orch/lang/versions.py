@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from functools import lru_cache
 from itertools import zip_longest
 from typing import Final
+
+from orch.lang.text_cache import cache_short
 
 _IDENT: Final = r"[0-9A-Za-z\-~]"
 _TAIL: Final = rf"(?:\.{_IDENT}+)*"
@@ -42,7 +43,7 @@ class Version:
     pre: str
 
 
-@lru_cache(maxsize=4096)
+@cache_short(4096)
 def parse_version(text: str) -> Version | None:
     """Read a version such as `1.6.0-beta1` or `v2`; None if it is malformed."""
     match = _VERSION.fullmatch(text) if len(text) <= _LONGEST else None
@@ -96,7 +97,7 @@ Check = tuple[str, Version]
 """An operator and the version on its right."""
 
 
-@lru_cache(maxsize=4096)
+@cache_short(4096)
 def parse_constraints(text: str, *, semver: bool) -> tuple[Check, ...] | None:
     """Read a list such as `>= 1.0, < 2.0`; None if any part is malformed."""
     if len(text) > _LONGEST * 16:

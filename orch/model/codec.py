@@ -25,6 +25,9 @@ FORMAT_VERSION: Final = 2
 """Format 2 added commands and optional fields, so format 1 is read unchanged."""
 MAX_SHARED: Final = 16 << 10
 """Size in bytes of the largest task groups that jobs share in memory."""
+FORM_BYTES: Final = 32 << 20
+MAX_FORMS: Final = 16
+"""The limits of the cache of newly encoded task groups."""
 _NUMBERS: Final = {kind: number for number, kind in CODES.items()}
 
 
@@ -41,38 +44,41 @@ def _from_plain(kind: type, value: Any) -> Any:
     raise NotImplementedError(f"{kind.__name__} has no decoded form")
 
 
-class _Same:
-    """A cache key that compares a frozen value by identity."""
-
-    __slots__ = ("value",)
-
-    def __init__(self, value: Any) -> None:
-        self.value = value
-
-    def __hash__(self) -> int:
-        return id(self.value)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Same) and self.value is other.value
-
-
 class _DecodedGroups(tuple[TaskGroup, ...]):
     """A job's groups with their encoding, which is reused for schedulers, nodes and snapshots."""
 
     form: bytes
 
 
-@lru_cache(maxsize=16)
-def _form_of_groups(same: _Same) -> bytes:
-    """The encoding of new groups, cached so that a thread can encode a large job in advance."""
-    return msgspec.msgpack.encode([group.to_short_json() for group in same.value])
+class _RecentForms:
+    """The encodings of new groups, cached so that a thread can encode a large job in advance.
+
+    The entries are replaced as a whole, so threads need no lock: a race only loses an entry.
+    """
+
+    def __init__(self) -> None:
+        self._entries: tuple[tuple[tuple[TaskGroup, ...], bytes], ...] = ()
+
+    def of(self, groups: tuple[TaskGroup, ...]) -> bytes:
+        for cached, form in self._entries:
+            if cached is groups:
+                return form
+        form = msgspec.msgpack.encode([group.to_short_json() for group in groups])
+        entries = ((groups, form), *self._entries[: MAX_FORMS - 1])
+        while len(entries) > 1 and sum([len(entry[1]) for entry in entries]) > FORM_BYTES:
+            entries = entries[:-1]
+        self._entries = entries
+        return form
+
+
+_forms: Final = _RecentForms()
 
 
 def _to_bytes(value: Any) -> Any:
     if not isinstance(value, Job) or not (groups := value.task_groups):
         return _to_plain(value)
     plain = value.to_short_json(without="TaskGroups")
-    form = groups.form if isinstance(groups, _DecodedGroups) else _form_of_groups(_Same(groups))
+    form = groups.form if isinstance(groups, _DecodedGroups) else _forms.of(groups)
     plain["TaskGroups"] = msgspec.Raw(form)
     return plain
 

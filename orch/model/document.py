@@ -23,6 +23,8 @@ D = TypeVar("D", bound="Document")
 
 MAX_SHARED: Final = 256
 """How many recent values of each type of flat block are shared between documents."""
+MAX_SHARED_LENGTH: Final = 1 << 10
+"""Characters in the longest block that is shared."""
 
 
 class Document(BaseModel):
@@ -166,12 +168,17 @@ def _decoder(kind: type[Document]) -> Convert:
 
     if any(field.kind not in (str, int, bool) for field in _fields(kind)):
         return decode
-    shared = lru_cache(MAX_SHARED)(lambda **values: decode(values))
+
+    @lru_cache(MAX_SHARED)
+    def shared(**values: Any) -> Document:
+        if sum(len(name) + len(str(value)) for name, value in values.items()) > MAX_SHARED_LENGTH:
+            raise OverflowError  # the cache keeps nothing of a call that raises
+        return decode(values)
 
     def decode_flat(values: Mapping[str, Any]) -> Document:
         try:
             return shared(**values)
-        except TypeError:  # an unknown key holds a list or a map
+        except (TypeError, OverflowError):  # an unknown key holds a list or a map, or the block is long
             return decode(values)
 
     return decode_flat

@@ -63,7 +63,7 @@ async def test_each_single_capability_sees_only_its_own_markers_on_every_route(t
         for name, token in tokens.items():
             await _walk(api, name, token, values, into=seen)
         hub = hub_of(api.cluster.server)
-        await until(lambda: hub.told is hub.newest)
+        await until(lambda: hub.published == hub.newest)
         hub.close()
         for name, stream in streams.items():
             text = (await stream).decode()

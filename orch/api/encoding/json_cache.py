@@ -2,30 +2,34 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Hashable
 from typing import Any, final
 
 import msgspec
 
 from orch.api.encoding.responses import encoded
+from orch.model.document import Document
+from orch.model.sized_cache import SizedCache
 
 
 @final
 class Texts:
-    """Encoded JSON by the key of its record. The oldest entry is evicted when the cache is full."""
+    """Encoded JSON by the key of its record, up to `max_bytes`.
 
-    def __init__(self, most: int) -> None:
-        self._most = most
-        self._kept: dict[Hashable, tuple[Any, Any, msgspec.Raw]] = {}
+    Documents are referenced weakly: a job's list entry is small, and must not keep a large deleted job in memory.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        self._cache: SizedCache[Hashable, tuple[Any, Any, msgspec.Raw]] = SizedCache(max_bytes)
 
     def of(self, key: Hashable, record: Any, show: Callable[[], Any], version: Any = None) -> msgspec.Raw:
         """The JSON that `show` gives for a record, cached while the record object and the version are unchanged."""
-        kept = self._kept.get(key)
-        if kept is not None and kept[0] is record and kept[1] == version:
-            return kept[2]
+        if (cached := self._cache.get(key)) is not None:
+            source, cached_version, text = cached
+            if (source() if type(source) is weakref.ref else source) is record and cached_version == version:
+                return text
         text = encoded(show())
-        self._kept.pop(key, None)
-        self._kept[key] = (record, version, text)
-        if len(self._kept) > self._most:
-            del self._kept[next(iter(self._kept))]
+        source = weakref.ref(record) if isinstance(record, Document) else record
+        self._cache.put(key, (source, version, text), len(text))
         return text

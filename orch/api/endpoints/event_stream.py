@@ -1,17 +1,19 @@
 """The event stream: the changes of applied commands, sent to subscribers as they happen.
 
-The hub keeps the last hundred commands that had events in a linked list, oldest first. An event is encoded once, when
-the first subscriber needs it. After a quiet period an event is sent at once; under load, events are batched for 10 ms,
-or 50 ms under heavy load. The hub writes one shared payload to all subscribers that are up to date and have the same
-subscription. A slow subscriber walks the list at its own pace and delays no other; a subscriber that falls too far
-behind is disconnected.
+The hub buffers the events of the last hundred commands, and of more commands while a subscriber is behind. An event is
+encoded when the first subscriber needs it. After a quiet period an event is sent at once; under load, events are
+batched for 10 ms, or 50 ms under heavy load. The hub writes one shared payload to all subscribers that are up to date
+and have the same subscription. A slow subscriber reads the buffer at its own pace and delays no other. A subscriber
+holds only a position, so the hub alone decides what stays in memory; a subscriber whose next events were dropped is
+disconnected.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Mapping
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, final
 from weakref import WeakKeyDictionary
 
@@ -36,15 +38,26 @@ from orch.model.errors import BadRequest
 from orch.model.job import Job
 from orch.model.node import Node
 from orch.model.security import ACLAuthMethod
+from orch.model.sized_cache import SizedCache
+
+log: Final = logging.getLogger("orch.api")
 
 KEPT: Final = 100
 """How many recent commands a new subscriber can replay."""
 MAX_BEHIND: Final = 10_000
-"""A subscriber that is this many commands behind is disconnected."""
+MAX_BYTES: Final = 64 << 20
+"""The limits of the buffer, in commands and in estimated bytes. A subscriber that is further behind is disconnected."""
+EVENT_BYTES: Final = 1 << 10
+"""The estimate for an event and its record, which is added to twice the size of the command's log entry."""
+CACHE_BYTES: Final = 4 << 20
+"""The limit of each of the two caches: encoded events, and payloads."""
 MAX_UNREAD: Final = 1 << 20
-"""A subscriber with this many unread bytes no longer receives the shared writes, and catches up alone."""
+"""A subscriber with this many unread bytes no longer receives the shared writes, and catches up alone.
+
+A payload also ends with the command that reaches this size.
+"""
 AT_ONCE: Final = 512
-"""Maximum commands whose events are sent in one batch."""
+"""Maximum commands whose events are sent in one payload."""
 FIRST_PAUSE: Final = 0.001
 PAUSE: Final = 0.01
 LONG_PAUSE: Final = 0.05
@@ -57,7 +70,7 @@ HEARTBEAT: Final = framed(b"{}\n")
 ALL: Final = "*"
 
 _encoder: Final = msgspec.json.Encoder()
-_parts: Final = Texts(50_000)
+_parts: Final = Texts(32 << 20)
 """The parts of a node that rarely change, such as attributes. They make up most of each node event."""
 
 
@@ -69,139 +82,93 @@ class Subscription(NamedTuple):
     rights: ACL = MANAGEMENT
 
 
-@final
-class Batch:
-    """The events of one command, and the way to the next."""
+class Batch(NamedTuple):
+    """The public events of one command, and the estimated bytes of their records."""
 
-    def __init__(self, index: int, events: tuple[Event, ...], serial: int = 0) -> None:
-        self.index = index
-        self.serial = serial
-        self.events = events
-        self.next: Batch | None = None
-        self._texts: dict[int, bytes] = {}
-        self._told: dict[Subscription, tuple[Batch, bytes]] = {}
-
-    def line_for(self, wish: Subscription) -> bytes:
-        """The batch as a subscriber receives it; empty if no event matches."""
-        topics = {topic for topic, _ in wish.topics}
-        joined = b",".join(
-            [
-                self._text(number)
-                for number, event in enumerate(self.events)
-                if (event.topic in topics or ALL in topics) and is_wanted(event, wish)
-            ]
-        )
-        return b'{"Index":%d,"Events":[%b]}\n' % (self.index, joined) if joined else b""
-
-    def told_until(self, end: int, wish: Subscription) -> tuple[Batch, bytes]:
-        """The framed payload that starts at this batch, and its last batch; built once for equal subscriptions.
-
-        The payload ends at the serial `end`, or at the size limit of one write.
-        """
-        told = self._told.get(wish)
-        if told is None:
-            batch, lines = self, [self.line_for(wish)]
-            while batch.next is not None and batch.next.serial <= end and len(lines) < AT_ONCE:
-                batch = batch.next
-                lines.append(batch.line_for(wish))
-            data = b"".join(lines)
-            told = self._told[wish] = (batch, framed(data) if data else b"")
-        return told
-
-    def _text(self, number: int) -> bytes:
-        """One event as JSON, encoded on first use, since most events have no subscriber."""
-        text = self._texts.get(number)
-        if text is None:
-            text = self._texts[number] = _encoder.encode(event_json(self.events[number]))
-        return text
+    raft_index: int
+    events: tuple[Event, ...]
+    size: int
 
 
 Write = Callable[[bytes], bool]
 """Sends a framed payload to a subscriber, and returns whether its buffer has space. Raises: ConnectionError."""
+Followers = dict[asyncio.Future[int], Write]
 
 
 @final
 class Hub:
-    """Buffers one server's events, and writes them to the subscribers that are up to date."""
+    """Buffers one server's events, and writes them to the subscribers that are up to date.
 
-    def __init__(self) -> None:
-        self.kept: deque[Batch] = deque([Batch(0, ())], maxlen=KEPT)
+    Batches are numbered from 1. A subscriber's position is the number of the last batch that the subscriber received.
+    """
+
+    def __init__(self, max_bytes: int = MAX_BYTES) -> None:
+        self.dropped = self.published = self.newest = 0
+        """The numbers of the last batch that was dropped, written to subscribers, and added."""
+        self.size = 0
+        """The estimated bytes of the buffered batches."""
         self.closings = 0
         """How often the API has stopped. The API may start again, as after a port conflict, and keeps its hub."""
-        self.told = self.newest
-        """The last batch that has been published to subscribers."""
-        self._followers: dict[Subscription, dict[asyncio.Future[Batch], Write]] = {}
+        self._max_bytes = max_bytes
+        self._batches: dict[int, Batch] = {}
+        self._texts: SizedCache[int, dict[int, bytes]] = SizedCache(CACHE_BYTES)
+        self._payloads: SizedCache[tuple[int, Subscription], tuple[int, bytes]] = SizedCache(CACHE_BYTES)
+        self._subscribers = 0
+        self._followers: dict[Subscription, Followers] = {}
         self._timer: asyncio.Handle | None = None
         self._pause = FIRST_PAUSE
         self._heartbeat: asyncio.TimerHandle | None = None
 
-    @property
-    def newest(self) -> Batch:
-        """The end of the list."""
-        return self.kept[-1]
-
-    def hear(self, index: int, events: tuple[Event, ...]) -> None:
-        """Add what a command changed."""
+    def add(self, index: int, events: tuple[Event, ...], command_bytes: int = 0) -> None:
+        """Buffer the events of a command, whose log entry has `command_bytes`."""
         public = tuple([event for event in events if not event.internal])
         if public:
-            batch = Batch(index, public, self.newest.serial + 1)
-            self.newest.next = batch
-            self.kept.append(batch)
+            self.newest += 1
+            batch = self._batches[self.newest] = Batch(index, public, 2 * command_bytes + EVENT_BYTES * len(public))
+            self.size += batch.size
             if self._timer is None:
                 self._pause = FIRST_PAUSE
-                self._timer = asyncio.get_running_loop().call_soon(self._tell)
+                self._timer = asyncio.get_running_loop().call_soon(self._publish)
 
-    def _tell(self) -> None:
-        """Write new events to the up-to-date subscribers, then pause."""
-        self._timer = None
-        before, self.told = self.told, self.newest
-        if before.next is not None:
-            pause = LONG_PAUSE if self.told.serial - before.serial > MANY else self._pause
-            self._timer = asyncio.get_running_loop().call_later(pause, self._tell)
-            self._pause = min(self._pause * 2, PAUSE)
-            for wish, followers in self._followers.items():
-                try:
-                    place, text = before.next.told_until(self.told.serial, wish)
-                except Exception:  # each subscriber then hits the error on its own, which fails only its request
-                    place, text = before, b""
-                if text or place is not self.told:
-                    _write(text, followers, place, is_all=place is self.told)
-
-    def _beat(self) -> None:
-        """Send a heartbeat on idle streams."""
-        self._heartbeat = None
-        if any(self._followers.values()):
-            self._heartbeat = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._beat)
-            for followers in self._followers.values():
-                _write(HEARTBEAT, followers, self.told)
-
-    def close(self) -> None:
-        """The API stops: end the streams of all current subscribers."""
-        self.closings += 1
-        for followers in self._followers.values():
-            for left in followers:
-                _release(left, self.told)
-
-    def start(self, index: int) -> Batch:
-        """The starting point that delivers all retained events from `index` on; 0 means all retained events."""
+    @contextmanager
+    def subscribed(self, index: int) -> Iterator[int]:
+        """Register a subscriber. Yields the position that replays the recent events from `index` on."""
         if self._timer is not None:
             self._timer.cancel()
-        self._tell()  # so that a new subscriber starts level with the others
-        first = next((batch for batch in self.kept if batch.index >= index and batch.events), None)
-        if first is None:
-            return self.newest
-        before = Batch(0, (), first.serial - 1)
-        before.next = first
-        return before
+        self._publish()  # so that a new subscriber starts level with the others
+        recent = range(max(self.dropped, self.newest - KEPT), self.newest)
+        position = next((before for before in recent if self._batches[before + 1].raft_index >= index), self.newest)
+        self._subscribers += 1
+        try:
+            yield position
+        finally:
+            self._subscribers -= 1
+            self._trim()
 
-    async def follow(self, place: Batch, wish: Subscription, write: Write) -> Batch:
-        """Write all events after this position to a subscriber, until its buffer is full.
+    def payload_after(self, position: int, wish: Subscription) -> tuple[int, bytes]:
+        """The next framed payload and the position after it, built once for equal subscriptions.
+
+        The position must be at least `dropped` and less than `published`.
+        """
+        payload = self._payloads.get((position, wish))
+        if payload is None:
+            end, last, lines, size = position, min(self.published, position + AT_ONCE), [], 0
+            while end < last and size < MAX_UNREAD:
+                end += 1
+                lines.append(self._line(end, wish))
+                size += len(lines[-1])
+            payload = (end, framed(b"".join(lines)) if size else b"")
+            self._payloads.put((position, wish), payload, size)
+        return payload
+
+    async def follow(self, position: int, wish: Subscription, write: Write) -> int:
+        """Write new events to an up-to-date subscriber until its buffer is full.
 
         Returns the position that was reached. Raises: ConnectionError.
         """
-        if place.serial < self.told.serial:
-            return place
-        left: asyncio.Future[Batch] = asyncio.get_running_loop().create_future()
+        if position < self.published:
+            return position
+        left: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         followers = self._followers.setdefault(wish, {})
         followers[left] = write
         if self._heartbeat is None:
@@ -209,25 +176,77 @@ class Hub:
         try:
             return await left
         finally:
-            del followers[left]
-            if not followers:
+            followers.pop(left, None)
+            if not self._followers.get(wish):
                 self._followers.pop(wish, None)
 
+    def close(self) -> None:
+        """The API stops: end the streams of all current subscribers."""
+        self.closings += 1
+        for followers in self._followers.values():
+            _write(b"", followers, self.published, is_all=False)
 
-def _write(text: bytes, followers: Mapping[asyncio.Future[Batch], Write], place: Batch, *, is_all: bool = True) -> None:
+    def _line(self, number: int, wish: Subscription) -> bytes:
+        """A batch as a subscriber receives it; empty if no event matches. Events are encoded on first use."""
+        batch, topics = self._batches[number], {topic for topic, _ in wish.topics}
+        wanted = [
+            at
+            for at, event in enumerate(batch.events)
+            if (event.topic in topics or ALL in topics) and is_wanted(event, wish)
+        ]
+        if not wanted:
+            return b""
+        texts = self._texts.get(number) or {}
+        if missing := {at: _encoder.encode(event_json(batch.events[at])) for at in wanted if at not in texts}:
+            texts |= missing
+            self._texts.put(number, texts, sum(map(len, texts.values())))
+        return b'{"Index":%d,"Events":[%b]}\n' % (batch.raft_index, b",".join([texts[at] for at in wanted]))
+
+    def _publish(self) -> None:
+        """Write new events to the up-to-date subscribers, then pause."""
+        self._timer = None
+        before, self.published = self.published, self.newest
+        if before < self.published:
+            pause = LONG_PAUSE if self.published - before > MANY else self._pause
+            self._timer = asyncio.get_running_loop().call_later(pause, self._publish)
+            self._pause = min(self._pause * 2, PAUSE)
+            for wish, followers in self._followers.items():
+                try:
+                    position, text = self.payload_after(before, wish)
+                except Exception:  # each subscriber then hits the error on its own, which fails only its request
+                    position, text = before, b""
+                if text or position < self.published:
+                    _write(text, followers, position, is_all=position == self.published)
+        self._trim()
+
+    def _trim(self) -> None:
+        """Drop the oldest batches beyond the limits, except the last published batch."""
+        is_any_behind = self._subscribers > sum(map(len, self._followers.values()))
+        excess = self.published - (MAX_BEHIND if is_any_behind else KEPT)
+        while self.dropped < self.published - 1 and (self.dropped < excess or self.size > self._max_bytes):
+            self.dropped += 1
+            self.size -= self._batches.pop(self.dropped).size
+
+    def _beat(self) -> None:
+        """Send a heartbeat on idle streams."""
+        self._heartbeat = None
+        if any(self._followers.values()):
+            self._heartbeat = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._beat)
+            for followers in self._followers.values():
+                _write(HEARTBEAT, followers, self.published)
+
+
+def _write(text: bytes, followers: Followers, position: int, *, is_all: bool = True) -> None:
     """Write to every connected subscriber; a subscriber whose buffer is full, or that needs more, continues alone."""
-    for left, write in followers.items():
+    for left, write in list(followers.items()):
         if not left.done():
             try:
-                if not ((write(text) if text else True) and is_all):
-                    left.set_result(place)
+                if (write(text) if text else True) and is_all:
+                    continue
+                left.set_result(position)
             except ConnectionError as error:
                 left.set_exception(error)
-
-
-def _release(left: asyncio.Future[Batch], place: Batch) -> None:
-    if not left.done():
-        left.set_result(place)
+        del followers[left]
 
 
 _hubs: Final[WeakKeyDictionary[Server, Hub]] = WeakKeyDictionary()
@@ -235,11 +254,10 @@ _hubs: Final[WeakKeyDictionary[Server, Hub]] = WeakKeyDictionary()
 
 def hub_of(server: Server) -> Hub:
     """The server's hub, which listens from the first call on."""
-    hub = _hubs.get(server)
-    if hub is None:
+    if server not in _hubs:
         hub = _hubs[server] = Hub()
-        server.observe(hub.hear)
-    return hub
+        server.observe(lambda index, events: hub.add(index, events, server.replica.entry_bytes))
+    return _hubs[server]
 
 
 # --- event encoding ---------------------------------------------------------------------------------------------------
@@ -303,23 +321,27 @@ def is_wanted(event: Event, wish: Subscription) -> bool:
 
 @raw("GET", "/v1/event/stream", gives=bytes, params={"index": str, "topic": list[str]})
 async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """Events as lines of JSON, one for each command; `{}` shows that the stream lives."""
+    """Events as lines of JSON, one for each command; `{}` is a heartbeat."""
     index = go_int(query.text("index"), "Unable to parse index: ", kind="Atoi") if query.text("index") else 0
     wish = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
     hub = hub_of(server)
-    place, closings = hub.start(index), hub.closings
     sender = Sender(request, {"Content-Type": "application/json", "Cache-Control": "no-cache"}, may_compress=False)
-    await sender.begin()
-    if request.transport is not None:
-        request.transport.set_write_buffer_limits(MAX_UNREAD)
-    await sender.send(b"{}\n")
-    while hub.closings == closings and hub.newest.serial - place.serial <= MAX_BEHIND:
-        if place.next is not None and place.serial < hub.told.serial:
-            place, text = place.next.told_until(hub.told.serial, wish)
-            if text:
-                sender.pass_on(text)
-            await asyncio.sleep(0)  # yield to other tasks
-        else:
-            place = await hub.follow(place, wish, sender.pass_on)
-        await sender.has_room()
+    closings = hub.closings
+    with hub.subscribed(index) as position:
+        await sender.begin()
+        if request.transport is not None:
+            request.transport.set_write_buffer_limits(MAX_UNREAD)
+        await sender.send(b"{}\n")
+        while hub.closings == closings:
+            if position < hub.dropped:
+                log.warning("closing the event stream of %s: the client reads too slowly", request.remote)
+                break
+            if position < hub.published:
+                position, text = hub.payload_after(position, wish)
+                if text:
+                    sender.pass_on(text)
+                await asyncio.sleep(0)  # yield to other tasks
+            else:
+                position = await hub.follow(position, wish, sender.pass_on)
+            await sender.has_room()
     return await sender.end()

@@ -98,8 +98,8 @@ def one_job(state: Snapshot, query: Query) -> Found:
     return about_job(state, query, lambda job: (lambda: _job_text(job, state), job.modify_index))
 
 
-_texts: Final = Texts(256)
-_stubs: Final = Texts(20_000)
+_texts: Final = Texts(4 << 20)
+_stubs: Final = Texts(16 << 20)
 
 
 def _job_text(job: Job, state: Snapshot) -> msgspec.Raw:

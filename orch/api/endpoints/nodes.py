@@ -36,8 +36,8 @@ from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
 
 BY_POOL_NAME = Order(lambda pool: pool.name, str, str)
-_texts: Final = Texts(1_000)
-_stubs: Final = Texts(20_000)
+_texts: Final = Texts(8 << 20)
+_stubs: Final = Texts(32 << 20)
 
 
 @read("/v1/nodes", gives=list[objects.NodeListStub], params={"prefix": str, "resources": bool, "os": bool, **PAGED})

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from fractions import Fraction
-from functools import lru_cache
 from math import isfinite, isnan
 from typing import Final
 
+from orch.lang.text_cache import cache_short
 from orch.lang.versions import matches_version
 from orch.model.node import DeviceAttribute
 from orch.scheduling.feasibility.constraint import (
@@ -58,7 +58,7 @@ def parse_bool(text: str) -> bool | None:
     return True if text in _TRUE else False if text in _FALSE else None
 
 
-@lru_cache(maxsize=4096)
+@cache_short(4096)
 def parse_attribute(text: str) -> Attribute:
     """Parse a user's value: `11 GiB`, `1.5`, `true`, or any string."""
     unit = next((unit for unit in _LONGEST_FIRST if text.endswith(unit)), "") if text[-1:].isalpha() else ""

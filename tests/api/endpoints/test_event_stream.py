@@ -1,17 +1,29 @@
-"""Who hears which events, and from where on."""
+"""Which events a subscriber receives, and what the buffer keeps."""
 
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import socket
 import urllib.parse
+import weakref
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from orch.api.endpoints.event_stream import KEPT, PAUSE, Batch, Hub, Subscription, hub_of, is_wanted, read_topics
+from orch.api.endpoints.event_stream import (
+    KEPT,
+    MAX_BYTES,
+    MAX_UNREAD,
+    PAUSE,
+    Hub,
+    Subscription,
+    hub_of,
+    is_wanted,
+    read_topics,
+)
 from orch.api.server.http import serve
 from orch.api.server.node_proxy import unframed
 from orch.client.sync_client import Client
@@ -48,68 +60,148 @@ FIRST, LAST = 100_001, 101_500
         (("Allocation",), "default", False),
     ],
 )
-def test_a_listener_gets_its_topics_keys_and_namespace(topics: tuple[str, ...], namespace: str, wanted: bool) -> None:
+def test_a_subscriber_gets_its_topics_keys_and_namespace(topics: tuple[str, ...], namespace: str, wanted: bool) -> None:
     assert is_wanted(EVENT, Subscription(read_topics(topics), namespace)) is wanted
 
 
-def test_a_topic_with_two_keys_is_refused() -> None:
+def test_a_topic_with_two_keys_is_rejected() -> None:
     with pytest.raises(BadRequest, match="Invalid key value pair for topic, topic: a:b:c"):
         read_topics(("a:b:c",))
 
 
-def heard(hub: Hub, place: Batch) -> list[int]:
-    """The indexes that follow a place."""
+def replayed(hub: Hub, index: int) -> list[int]:
+    """The indexes that a new subscriber receives from the buffer."""
     found = []
-    while place.next is not None and place.serial < hub.told.serial:
-        place = place.next
-        found.append(place.index)
+    with hub.subscribed(index) as position:
+        while position < hub.published:
+            position, text = hub.payload_after(position, WISH)
+            found += [json.loads(line)["Index"] for line in unframed(text).splitlines()]
     return found
 
 
-async def test_listeners_begin_where_they_ask_and_miss_nothing_after_that() -> None:
+async def test_subscribers_start_at_their_index_and_miss_nothing_after_that() -> None:
     hub, lines = Hub(), list[bytes]()
     for index in range(1, KEPT + 50):
-        hub.hear(index, (EVENT,))
-    hub.hear(10_000, ())
-    assert heard(hub, hub.start(0)) == list(range(50, 150))
-    assert heard(hub, hub.start(140)) == list(range(140, 150))
-    following = asyncio.create_task(hub.follow(hub.start(20_000), WISH, lambda text: bool(lines.append(text))))
-    await asyncio.sleep(0)
-    hub.hear(20_001, (EVENT,))
-    assert (await following).index == 20_001
+        hub.add(index, (EVENT,))
+    hub.add(10_000, ())
+    assert replayed(hub, 0) == list(range(50, 150))
+    assert replayed(hub, 140) == list(range(140, 150))
+    with hub.subscribed(20_000) as position:
+        following = asyncio.create_task(hub.follow(position, WISH, lambda text: bool(lines.append(text))))
+        await asyncio.sleep(0)
+        hub.add(20_001, (EVENT,))
+        assert await following == position + 1
     assert [unframed(line)[:14] for line in lines] == [b'{"Index":20001']
 
 
-async def test_listeners_who_keep_up_share_one_text() -> None:
+class Payload(dict[str, str]):
+    """A record that can be referenced weakly."""
+
+
+async def add_payloads(hub: Hub, count: int, size: int) -> list[weakref.ref[Payload]]:
+    """Add commands of `size` bytes, and wait until they are published."""
+    references = []
+    for index in range(count):
+        payload = Payload(Text="x" * size)
+        hub.add(index, (msgspec.structs.replace(EVENT, topic="Large", payload=payload),), size)
+        references.append(weakref.ref(payload))
+    await until(lambda: hub.published == hub.newest)
+    return references
+
+
+def alive(references: list[weakref.ref[Payload]]) -> int:
+    return sum(reference() is not None for reference in references)
+
+
+async def test_a_stalled_subscriber_holds_no_more_than_the_byte_limit() -> None:
+    hub = Hub(max_bytes=1 << 20)
+    with hub.subscribed(0) as position:
+        references = await add_payloads(hub, 50, 100_000)
+        assert alive(references) == 5 and hub.size <= 1 << 20
+        assert position < hub.dropped
+
+
+async def test_events_beyond_the_replay_stay_only_while_a_subscriber_is_behind() -> None:
+    """Without the cyclic garbage collector, which rarely runs in a server."""
+    hub = Hub()
+    gc.disable()
+    try:
+        with hub.subscribed(0) as position:
+            references = await add_payloads(hub, 1, 10)
+            hub.payload_after(position, WISH)
+            references += await add_payloads(hub, 3 * KEPT, 10)
+            assert alive(references) == len(references)
+        assert alive(references) == KEPT
+        with hub.subscribed(1 << 60) as position:
+            following = asyncio.create_task(hub.follow(position, WISH, lambda _: True))
+            await asyncio.sleep(0)
+            assert alive(await add_payloads(hub, 3 * KEPT, 10)) == KEPT
+            hub.close()
+            await following
+    finally:
+        gc.enable()
+
+
+async def test_a_command_above_the_byte_limit_still_reaches_subscribers() -> None:
+    hub = Hub(max_bytes=1000)
+    await add_payloads(hub, 3, 5000)
+    assert replayed(hub, 0) == [2]
+
+
+async def test_a_payload_ends_at_its_size_limit() -> None:
+    hub = Hub()
+    await add_payloads(hub, 10, MAX_UNREAD // 2)
+    assert hub.payload_after(0, WISH)[0] == 2
+    assert replayed(hub, 0) == list(range(10))
+
+
+async def test_a_subscriber_whose_events_were_dropped_gets_no_later_events(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, nodes=0, http=True) as cluster:
+        hub, port = hub_of(cluster.server), int(cluster.address.rpartition(":")[2])
+        await asyncio.to_thread(
+            Client(cluster.address).put, "/v1/node/pools", {"Name": "p", "Meta": {"k": "x" * 10**5}}
+        )
+        assert hub.size > 10**5, "the size of the log entry counts"
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"GET /v1/event/stream?topic=Large&namespace=* HTTP/1.0\r\nHost: x\r\n\r\n")
+        await reader.readuntil(b"{}\n")
+        large = msgspec.structs.replace(EVENT, topic="Large", payload={"Text": "x" * MAX_UNREAD})
+        for index in range(FIRST, FIRST + 5):
+            hub.add(index, (large,), MAX_BYTES // 4)
+        lines = (await asyncio.wait_for(reader.read(), 60)).splitlines()
+        writer.close()
+    assert [json.loads(line)["Index"] for line in lines if line != b"{}"] in ([], [FIRST])
+
+
+async def test_up_to_date_subscribers_share_one_payload() -> None:
     hub, texts = Hub(), (list[bytes](), list[bytes]())
     following = [
-        asyncio.create_task(hub.follow(hub.start(9), WISH, lambda text, into=into: into.append(text) or True))
-        for into in texts
+        asyncio.create_task(hub.follow(0, WISH, lambda text, into=into: into.append(text) or True)) for into in texts
     ]
     await asyncio.sleep(0)
     for index in range(1, 4):
-        hub.hear(index, (EVENT,))
+        hub.add(index, (EVENT,))
         await asyncio.sleep(0)
     await until(lambda: len(texts[0]) == 2)
     hub.close()
     await asyncio.gather(*following)
-    assert [unframed(text).count(b"\n") for text in texts[0]] == [1, 2], "what follows the first is told together"
+    assert [unframed(text).count(b"\n") for text in texts[0]] == [1, 2], "later events are batched"
     assert all(one is other for one, other in zip(*texts, strict=True))
 
 
-async def test_the_second_news_after_a_quiet_moment_does_not_wait_for_more() -> None:
-    """Whoever submits a job hears first that it is stored, and soon after that it is placed."""
+async def test_the_second_event_after_a_quiet_period_does_not_wait_for_more() -> None:
+    """A client that submits a job receives the registration, and soon afterwards the placement."""
     hub, told = Hub(), list[int]()
-    hub.hear(1, (EVENT,))
+    hub.add(1, (EVENT,))
     await asyncio.sleep(0)
-    hub.hear(2, (EVENT,))
-    asyncio.get_running_loop().call_later(PAUSE / 2, lambda: told.append(hub.told.index))
+    hub.add(2, (EVENT,))
+    asyncio.get_running_loop().call_later(PAUSE / 2, lambda: told.append(hub.published))
     await until(lambda: told)
     assert told == [2]
 
 
-async def test_everybody_hears_each_event_once_however_slowly_he_reads(tmp_path: Path) -> None:
-    """Who cannot follow goes on alone, and comes back to the others; nothing is lost or told twice on the way."""
+async def test_fast_and_slow_subscribers_receive_each_event_once(tmp_path: Path) -> None:
+    """A slow subscriber leaves the shared writes and rejoins them, without a gap or a duplicate."""
     async with local_cluster(tmp_path, nodes=0, http=True) as cluster:
         hub, port = hub_of(cluster.server), int(cluster.address.rpartition(":")[2])
         large = msgspec.structs.replace(EVENT, topic="Large", payload={"Text": "x" * 20_000})
@@ -131,7 +223,7 @@ async def test_everybody_hears_each_event_once_however_slowly_he_reads(tmp_path:
         listening = [asyncio.create_task(listen(pause)) for pause in (0, 0, 0.001, 0.002)]
         await until(lambda: len(ready) == len(listening))
         for index in range(FIRST, LAST + 1):
-            hub.hear(index, (large,))
+            hub.add(index, (large,))
             if index % 50 == 0:
                 await asyncio.sleep(0.001)
         for indexes in await asyncio.gather(*listening):
@@ -140,7 +232,7 @@ async def test_everybody_hears_each_event_once_however_slowly_he_reads(tmp_path:
 
 @pytest.mark.parametrize("version", ["1.1", "1.0"])
 def test_events_arrive_whole_over_each_version_of_http(address: str, version: str) -> None:
-    """Version 1.0 knows no parts with lengths of their own."""
+    """HTTP/1.0 has no chunked encoding."""
     place = urllib.parse.urlsplit(address)
     with socket.create_connection((str(place.hostname), place.port or 0), timeout=30) as listener:
         listener.sendall(f"GET /v1/event/stream?topic=NodePool HTTP/{version}\r\nHost: x\r\n\r\n".encode())
@@ -169,7 +261,7 @@ async def test_streams_work_after_the_api_failed_to_bind_a_port(tmp_path: Path) 
         writer.close()
 
 
-async def test_listeners_are_sent_home_when_the_server_stops(tmp_path: Path) -> None:
+async def test_streams_end_when_the_server_stops(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, http=True) as cluster:
         port = int(cluster.address.rpartition(":")[2])
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -177,4 +269,4 @@ async def test_listeners_are_sent_home_when_the_server_stops(tmp_path: Path) -> 
         await reader.readuntil(b"{}\n")
     rest = await asyncio.wait_for(reader.read(), 10)
     writer.close()
-    assert rest.endswith(b"0\r\n\r\n"), "the answer ends in order, not in the middle"
+    assert rest.endswith(b"0\r\n\r\n"), "the response ends with its last chunk"
