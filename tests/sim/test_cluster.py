@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Iterable
 from dataclasses import replace
-from itertools import count
 
 import pytest
 
@@ -22,12 +21,15 @@ from orch.sim.story import Story
 from orch.sim.worlds import CLUSTER
 from tests.sim.seeds import seeds_of_this_commit
 
-QUICK = (
-    "rolling updates ignore max_parallel",
-    "consistent reads ask nobody",
-    "stopped allocations are wanted again",
-)
-"""Found within a few runs; `orch sim -mutants` measures all."""
+QUICK = {
+    "rolling updates ignore max_parallel": {"faults": ("crash_scheduler",), "nodes": 8, "request_every": 1.0},
+    "stopped allocations are wanted again": {"faults": ("crash_scheduler",), "nodes": 8, "request_every": 1.0},
+    "consistent reads ask nobody": {
+        "faults": ("slow_disk",), "nodes": 4, "request_every": 0.3, "duration": 30.0, "fault_every": 3.0,
+        "latency": 0.0005, "disk_seconds": 0.03,
+    },
+}  # fmt: skip
+"""Planted bugs, with options under which a few runs find them; `orch sim -mutants` measures all, with any options."""
 TRACE = "from orch.sim.worlds import CLUSTER as C; print(C.run(C.draw({}), None).trace)"
 
 
@@ -55,7 +57,8 @@ def test_clusters_keep_their_promises_for_seeds_of_this_commit() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", [m for m in CLUSTER_MUTANTS if m.name in QUICK], ids=lambda mutant: mutant.name)
 def test_quick_planted_bug_is_found(mutant: Mutant) -> None:
-    assert hunt(CLUSTER, count(), mutant=mutant, limit_s=60).seed is not None
+    aimed = replace(CLUSTER, draw=lambda seed: replace(CLUSTER.draw(seed), **QUICK[mutant.name]))
+    assert hunt(aimed, range(30), mutant=mutant).seed is not None
 
 
 @pytest.mark.slow
