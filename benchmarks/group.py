@@ -25,7 +25,7 @@ from tests.support.wait import wait_until
 from tests.support.writes import Writers
 
 SECONDS = 3.0
-KILLS = 20
+KILLS = 100
 
 
 def tell(**facts: object) -> None:
