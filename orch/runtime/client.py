@@ -46,6 +46,8 @@ log: Final = logging.getLogger("orch.runtime")
 MAX_WORKERS: Final = 4096
 """Worker threads are created on demand and reused; many may wait for artifacts or templates at the same time."""
 MAX_STARTERS: Final = 8
+MAX_REMOVERS: Final = 4
+"""Threads that remove finished allocations. The servers delete thousands at once, and a thread never exits."""
 CLEAN_UP_TIMEOUT: Final = 30.0
 SHUTDOWN_TIMEOUT: Final = 120.0
 ORPHAN_PERIOD: Final = 300.0
@@ -104,6 +106,7 @@ class Client:
         """Whether the servers have sent the full list of this node's allocations."""
         self._heard = time.monotonic_ns()
         self._removing: set[str] = set()
+        self._removers = Workers(MAX_REMOVERS, "remover")
         self._earlier_starts = EarlierStarts(start_times or {})
         self._runners: dict[str, AllocRunner] = {}
         self._lock = threading.Lock()
@@ -249,7 +252,8 @@ class Client:
         removed = (removed & self._runners.keys()) - self._removing  # the servers repeat what they wait for
         self._removing |= removed
         for alloc_id in removed:
-            self._shared.workers.submit(self._remove, alloc_id)
+            pool = self._shared.workers if self._is_unfinished(alloc_id) else self._removers  # a stop may take long
+            pool.submit(self._remove, alloc_id)
         self.heard_from_servers()
         self._is_complete = self._is_complete or wanted.full
         if self._is_complete and time.monotonic() >= self._next_search:
@@ -464,7 +468,7 @@ class Client:
                 for runner in runners:
                     runner.wait_until_finished(SHUTDOWN_TIMEOUT)
         self._shared.timers.close()
-        for executor in (self._shared.starters, self._shared.workers):
+        for executor in (self._shared.starters, self._shared.workers, self._removers):
             executor.shutdown(wait=stop_tasks, cancel_futures=True)
         for consul in self._shared.consuls.values():
             consul.upkeep.close()

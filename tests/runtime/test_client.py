@@ -19,6 +19,8 @@ from orch.model.bundle import NodeAllocs
 from orch.model.errors import OrchError
 from orch.model.job import Job
 from orch.model.snappy import wrap
+from orch.runtime.alloc_runner import AllocRunner
+from orch.runtime.client import MAX_REMOVERS
 from orch.runtime.operations import Operations
 from orch.runtime.run_directory import is_alive, read_state
 from tests.support.node import TestNode, job
@@ -102,6 +104,23 @@ def test_a_forgotten_allocation_is_removed_once_however_often_the_servers_repeat
         node.client.sync(NodeAllocs(removed=(alloc.id,)))
     assert threading.active_count() < threads + 100  # one waits for the task; the others are short
     wait_until(lambda: alloc.id not in {known.id for known in node.client.allocs()})
+
+
+def test_finished_allocations_are_removed_by_a_few_threads(node: TestNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    allocs = [node.submit(job({"script": "true"}, type="batch")) for _ in range(MAX_REMOVERS + 2)]
+    wait_until(lambda: not node.client.count_unfinished(with_system=True))
+    threads, submitted, destroy = set(), threading.Event(), AllocRunner.destroy
+
+    def held_destroy(runner: AllocRunner) -> None:
+        threads.add(threading.get_ident())
+        submitted.wait(60)
+        destroy(runner)
+
+    monkeypatch.setattr(AllocRunner, "destroy", held_destroy)
+    node.client.sync(NodeAllocs(removed=tuple(alloc.id for alloc in allocs)))
+    submitted.set()
+    wait_until(lambda: not node.client.runners())
+    assert 0 < len(threads) <= MAX_REMOVERS
 
 
 def test_a_replacement_waits_for_its_predecessor_and_takes_over_its_sticky_disk(node: TestNode) -> None:
