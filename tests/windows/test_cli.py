@@ -106,6 +106,41 @@ def test_exec_on_a_console_has_its_size_and_passes_unicode(wine: Wine, work: Pat
         assert opened.exit_code() == 5
 
 
+USER = """
+import ctypes, msvcrt, os, struct, threading, time
+from orch.platform.windows.api import Coord
+
+def await_file(name):
+    while not os.path.exists(os.path.join(DIRECTORY, name)):
+        time.sleep(0.05)
+
+def act():
+    kernel = ctypes.WinDLL("kernel32")
+    keyboard, screen = (ctypes.c_void_p(msvcrt.get_osfhandle(descriptor)) for descriptor in (0, 1))
+    await_file("resize")
+    kernel.SetConsoleScreenBufferSize(screen, Coord(120, 40))
+    kernel.SetConsoleWindowInfo(screen, True, (ctypes.c_short * 4)(0, 0, 119, 39))
+    await_file("interrupt")
+    ctrl_c = struct.pack("HiHHHHI", 1, True, 1, ord("C"), 0, 3, 0x8)  # an INPUT_RECORD of a key press
+    kernel.WriteConsoleInputW(keyboard, ctrl_c, 1, ctypes.byref(ctypes.c_ulong()))
+
+threading.Thread(target=act, daemon=True).start()
+"""
+"""Wine 8 passes neither a new size nor the Ctrl-C key from its Linux terminal, so both come from the console's API."""
+
+
+def test_exec_passes_a_new_size_and_ctrl_c_to_the_command(wine: Wine, work: Path, tmp_path: Path) -> None:
+    script = 'trap "exit 6" INT; echo ready; until [ "$(stty size)" = "40 120" ]; do sleep 0.1; done; echo resized; '
+    script += "while :; do sleep 0.1; done"
+    prelude = f"DIRECTORY = {windows_path(tmp_path)!r}{USER}"
+    with console(wine, "alloc", "exec", "-job", "web", "sh", "-c", script, prelude=prelude) as opened:
+        opened.shows("ready")
+        (tmp_path / "resize").touch()
+        opened.shows("resized")
+        (tmp_path / "interrupt").touch()
+        assert opened.exit_code() == 6
+
+
 @pytest.mark.parametrize(
     ("line", "text"), [("alloc logs -f -job web", "é→"), ("operator api /v1/event/stream", "Index")]
 )

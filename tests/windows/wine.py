@@ -146,12 +146,6 @@ class Console:
     def type(self, text: str) -> None:
         os.write(self.terminal, text.encode())
 
-    def pass_ctrl_c(self) -> None:
-        """Let the console see Ctrl-C as a key. Wine leaves that key to the Linux terminal, which sends SIGINT."""
-        modes = termios.tcgetattr(self.terminal)
-        modes[3] &= ~termios.ISIG
-        termios.tcsetattr(self.terminal, termios.TCSANOW, modes)
-
     def shows(self, text: str) -> None:
         while text.encode() not in self.screen:
             assert self._read(PATIENCE), self.screen

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import _winapi
+import ctypes
 import pickle
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -143,6 +146,24 @@ def test_signal_reaches_the_task_and_unknown_signals_are_rejected(start: Start) 
     running.says("got it")
     with pytest.raises(DriverError, match="there is no signal"):
         running.driver.signal(running.handle, "SIGUSR1")
+
+
+def deliver_ctrl_break(pid: int) -> None:
+    """As a console does: run the process's handlers in a new thread. Wine 8's console sends only Ctrl-C."""
+    kernel = ctypes.WinDLL("kernel32")
+    process = _winapi.OpenProcess(_winapi.PROCESS_ALL_ACCESS, False, pid)
+    thread = kernel.CreateRemoteThread(process, None, None, kernel.CtrlRoutine, signal.CTRL_BREAK_EVENT, 0, None)
+    assert _winapi.WaitForSingleObject(thread, int(PATIENCE * 1000)) == _winapi.WAIT_OBJECT_0
+    for handle in (thread, process):
+        _winapi.CloseHandle(handle)
+
+
+def test_the_supervisor_survives_the_ctrl_break_of_its_task(start: Start, run_folder: Path) -> None:
+    running = start("signal.signal(signal.SIGBREAK, lambda *_: (print('bye'), sys.exit(5)))" + IDLE)
+    state = read_state(run_folder / "tasks" / running.handle.id)
+    for pid in (state["supervisor"], state["pid"]):
+        deliver_ctrl_break(pid)
+    assert (exit_of(running).exit_code, running.output()) == (5, "up\nbye\n")
 
 
 def test_exec_runs_beside_the_task(start: Start) -> None:
