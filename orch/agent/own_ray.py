@@ -6,7 +6,7 @@ import os
 import secrets
 import site
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -30,8 +30,15 @@ RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     "RAY_USAGE_STATS_REPORT_URL": "off",  # a head reports even that reporting is disabled; this is no URL
 }
 """Settings of a Ray that orch starts itself."""
-_ON_DEMAND: Final[Mapping[str, str]] = {"RAY_enable_worker_prestart": "0"}
-"""By default Ray keeps an idle worker of 50 MiB for each CPU."""
+_QUICK_START: Final[Mapping[str, str]] = {
+    "RAY_enable_worker_prestart": "0",  # by default Ray keeps an idle worker of 50 MiB for each CPU
+    "RAY_prestart_worker_first_driver": "0",  # `ray.init` would wait for a worker for each CPU
+    "RAY_raylet_client_connect_timeout_milliseconds": "20",  # the raylet would wait a second for its object store
+    "RAY_raylet_client_num_connect_attempts": "3000",
+    "RAY_agent_register_timeout_ms": "300000",  # the raylet exits if its on-demand agent takes longer to start
+    "RAY_worker_register_timeout_seconds": "300",  # a worker that takes longer is killed, and the next starts over
+}
+"""Settings of the private Ray. The timeouts are long enough for an overloaded machine."""
 
 
 def set_ray_environment() -> None:
@@ -81,22 +88,23 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mappi
     """
     import ray
 
-    logs, variables = LogForwarder(), {**variables, **private_home(directory), **_ON_DEMAND}
+    logs, variables = LogForwarder(), {**variables, **private_home(directory), **_QUICK_START}
+    ports = ExitStack()
     try:
         with environment(variables):
-            _start(directory, logs)
+            _start(directory, logs, ports)
         yield variables
     finally:
         logs.stop()
-        with without_ctrl_break():
+        with ports, without_ctrl_break():
             ray.shutdown()
 
 
-def _start(directory: Path, logs: LogForwarder) -> None:
+def _start(directory: Path, logs: LogForwarder, ports: ExitStack) -> None:
     import ray
 
     try:
-        with fewer_daemons(logs):
+        with fewer_daemons(logs, ports):
             ray.init(
                 address="local",
                 namespace=RAY_NAMESPACE,

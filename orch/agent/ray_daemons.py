@@ -4,6 +4,7 @@
 |---|---|
 | dashboard | not started: with the dashboard off, the process only gathers usage statistics |
 | dashboard agent | a small process that waits, since the raylet exits without an agent process |
+| runtime environment agent | on Linux, started when a Ray job first needs a runtime environment |
 | autoscaler monitor | not started: a dev cluster has one host |
 | log monitor | a thread of this process, so that drivers still receive their workers' output |
 
@@ -16,14 +17,19 @@ from __future__ import annotations
 import importlib
 import logging
 import os
+import socket
 import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from functools import partial
+from pathlib import Path
 from typing import Any, Final, final
 
 import psutil
+
+from orch.platform import LINUX
 
 log: Final = logging.getLogger("orch.cluster")
 
@@ -40,6 +46,9 @@ PLACEHOLDER: Final = (
 """Exits with the raylet, which is its parent and on POSIX holds the other end of the standard input."""
 PIPE_TO_AGENTS: Final = "RAY_enable_pipe_based_agent_to_parent_health_check"
 NO_PORT: Final = -1
+ENV_AGENT_FLAG: Final = "--runtime_env_agent_command="
+ANY_PORT: Final = "--runtime-env-agent-port=0"
+ON_DEMAND: Final = Path(__file__).with_name("on_demand.py")
 
 
 @final
@@ -86,8 +95,8 @@ class LogForwarder:
 
 
 @contextmanager
-def fewer_daemons(logs: LogForwarder) -> Iterator[None]:
-    """A Ray head that starts within this context omits the daemons above."""
+def fewer_daemons(logs: LogForwarder, ports: ExitStack) -> Iterator[None]:
+    """A Ray head that starts within this context omits the daemons above. Close `ports` after Ray's shutdown."""
     from ray._private.node import Node
 
     def skip(original: Any, node: Any, **options: Any) -> None:
@@ -101,7 +110,7 @@ def fewer_daemons(logs: LogForwarder) -> Iterator[None]:
         _wrapped(Node, "start_api_server", skip),
         _wrapped(Node, "start_monitor", skip),
         _wrapped(Node, "start_log_monitor", start_log_monitor),
-        _wrapped(Node, "start_raylet", _start_raylet),
+        _wrapped(Node, "start_raylet", partial(_start_raylet, ports)),
     ):
         yield
 
@@ -115,8 +124,8 @@ def without_ctrl_break() -> AbstractContextManager[None]:
     return _wrapped(services.ConsolePopen, "terminate", lambda _, process: subprocess.Popen.terminate(process))
 
 
-def _start_raylet(original: Any, node: Any, *arguments: Any, **options: Any) -> None:
-    """Start the raylet with a placeholder for its dashboard agent."""
+def _start_raylet(ports: ExitStack, original: Any, node: Any, *arguments: Any, **options: Any) -> None:
+    """Start the raylet with placeholders for its agents."""
     from ray._private import services
 
     def start_process(start: Any, command: list[str], *more: Any, **named: Any) -> Any:
@@ -124,10 +133,33 @@ def _start_raylet(original: Any, node: Any, *arguments: Any, **options: Any) -> 
             command = [AGENT_FLAG + PLACEHOLDER if word.startswith(AGENT_FLAG) else word for word in command]
             if os.name == "posix":
                 named["env_updates"] = {**(named.get("env_updates") or {}), PIPE_TO_AGENTS: "1"}
+            if LINUX:
+                command = [_env_agent_on_demand(word, node, ports) for word in command]
         return start(command, *more, **named)
 
     with _wrapped(services, "start_ray_process", start_process):
         original(node, *arguments, **options)
+
+
+def _env_agent_on_demand(word: str, node: Any, ports: ExitStack) -> str:
+    """If `word` is the raylet's flag for the runtime environment agent, defer that agent until its first request.
+
+    A bound socket that does not listen reserves the port: Linux lets only a socket with SO_REUSEADDR share the port.
+    """
+    raylet: Any = importlib.import_module("ray._raylet")
+    if not (word.startswith(ENV_AGENT_FLAG) and ANY_PORT in word.split()):
+        return word
+    try:
+        reserved = ports.enter_context(socket.socket())
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind((node.node_ip_address, 0))
+        host, port = reserved.getsockname()
+        raylet.persist_port(node.get_session_dir_path(), node.node_id, raylet.RUNTIME_ENV_AGENT_PORT_NAME, port)
+    except (AttributeError, TypeError, OSError):
+        return word
+    waiter = subprocess.list2cmdline([sys.executable, "-I", "-S", str(ON_DEMAND), host, str(port)])
+    agent = word.removeprefix(ENV_AGENT_FLAG).replace(ANY_PORT, f"{ANY_PORT.removesuffix('0')}{port}")
+    return f"{ENV_AGENT_FLAG}{waiter} {agent}"
 
 
 def _report_no_agent_ports(node: Any) -> bool:

@@ -24,6 +24,8 @@ while True:
     time.sleep(0.5)
 """
 OMITTED = ("dashboard.py", "DashboardAgent", "dashboard/agent.py", "monitor.py")
+if sys.platform == "linux":
+    OMITTED += ("RuntimeEnvAgent",)  # until the driver needs the agent
 
 
 def output(client: Client) -> bytes:
