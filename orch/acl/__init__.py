@@ -11,5 +11,6 @@ with the most literal characters wins, and an exact name hides every glob.
 - `visible.py`: the state without the records that a caller may not read; `redaction.py`: records without their secrets
 - `submitting.py`: the capabilities that a job's volumes, CSI plugins and Ray driver tasks require
 - `identities.py`, `grants.py`: verifying a login JWT, and applying binding rules to its claims
+- `workload_identity.py`: the claims that a task or service gets
 - `hardening.py`: the checklist of docs/security.md
 """

@@ -9,17 +9,14 @@ from typing import Any, Final, final
 
 from orch.acl.acl import ACL, MANAGEMENT
 from orch.acl.principals import principal_of_claims
+from orch.acl.workload_identity import alloc_on_node, workload_claims
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
 from orch.actors.messages import ReadVariables, SignIdentity
 from orch.model.command_access import RootKeyUpsert
-from orch.model.errors import Forbidden, NotFound, SystemFailure
-from orch.model.job import Task, TaskGroup
-from orch.model.node import Node
+from orch.model.errors import Forbidden, SystemFailure
 from orch.model.security import RootKey, StoredVariable
-from orch.model.service import Identity, Service
 from orch.model.values import SECOND
-from orch.spec.task_env import Workload, build
 from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import AuditLog
 from orch.storage.keyring import Keyring, key_id_of
@@ -128,9 +125,7 @@ class Secrets:
         self.audit.write(self._clock.now(), entry)
 
     def _acl_of(self, request: ReadVariables, state: Snapshot) -> ACL:
-        alloc = state.alloc(request.alloc_id)
-        if alloc is None or alloc.node_id != request.node_id:
-            raise Forbidden(f"allocation {request.alloc_id} does not run on node {request.node_id}")
+        alloc_on_node(state, request.alloc_id, request.node_id)
         claims = {"nomad_allocation_id": request.alloc_id, "nomad_task": request.task}
         return principal_of_claims(state, claims).rights
 
@@ -146,48 +141,9 @@ class Secrets:
     def sign(self, request: SignIdentity, state: Snapshot) -> str:
         """The token of a task or service. Raises: Forbidden for an allocation of another node, NotFound."""
         _check_node(request.node_id, request.secret_id, state)
-        alloc = state.alloc(request.alloc_id)
-        if alloc is None or alloc.node_id != request.node_id:
-            raise Forbidden(f"allocation {request.alloc_id} does not run on node {request.node_id}")
-        job = state.job_of(alloc)
-        group = job.group(alloc.task_group) if job else None
-        if job is not None and group is not None and (service := _service_of(group, request)) is not None:
-            node = state.node(request.node_id) or Node()
-            return self._sign_service(
-                service, Workload(node, alloc, job, group, group.task(request.task), self._region), state
-            )
-        task = next((one for one in group.tasks if one.name == request.task), None) if group else None
-        if job is None or task is None:
-            raise NotFound(f"allocation {alloc.id} has no task {request.task!r}")
-        identity = next(
-            (one for one in (task.identity, *task.identities) if one and (one.name or "default") == request.name), None
-        )
-        if identity is None:
-            raise NotFound(f"task {request.task!r} has no identity {request.name!r}")
-        subject = (self._region, job.namespace, job.id, alloc.task_group, request.task, request.name)
-        claims = {
-            "sub": ":".join(subject),
-            **_audience(identity),
-            "nomad_namespace": job.namespace,
-            "nomad_job_id": job.parent_id or job.id,
-            "nomad_allocation_id": alloc.id,
-            "nomad_task": request.task,
-            **_vault_claims(task, request.name),
-        }
-        return self.sign_claims(claims, identity.ttl, state)
-
-    def _sign_service(self, service: Service, place: Workload, state: Snapshot) -> str:
-        identity, job, alloc = service.identity or Identity(), place.job, place.alloc
-        name = build(place).replace(service.name)
-        claims = {
-            "sub": ":".join((self._region, job.namespace, job.id, alloc.task_group, name, identity.name)),
-            **_audience(identity),
-            "nomad_namespace": job.namespace,
-            "nomad_job_id": job.parent_id or job.id,
-            "nomad_allocation_id": alloc.id,
-            "nomad_service": name,
-        }
-        return self.sign_claims(claims, identity.ttl, state)
+        alloc = alloc_on_node(state, request.alloc_id, request.node_id)
+        claims, ttl = workload_claims(state, alloc, request.task, request.name, self._region)
+        return self.sign_claims(claims, ttl, state)
 
     def sign_claims(self, claims: Mapping[str, Any], ttl: int, state: Snapshot) -> str:
         """A token with these claims, valid for this many ns (0: no expiry). Raises: SystemFailure without a key."""
@@ -209,29 +165,6 @@ def _key_of(token: str, state: Snapshot) -> RootKey:
     if key is None:
         raise Forbidden(UNKNOWN_KEY)
     return key
-
-
-def _audience(identity: Identity) -> dict[str, Any]:
-    names = list(identity.audience)
-    return {"aud": names[0] if len(names) == 1 else names} if names else {}
-
-
-def _vault_claims(task: Task, identity: str) -> dict[str, str]:
-    """The extra claims of a Vault identity: the role and namespace from the job file."""
-    vault = task.vault
-    if vault is None or identity != f"vault_{vault.cluster}":
-        return {}
-    return {
-        **({"vault_namespace": vault.namespace} if vault.namespace else {}),
-        **({"vault_role": vault.role} if vault.role else {}),
-    }
-
-
-def _service_of(group: TaskGroup, request: SignIdentity) -> Service | None:
-    """The task or group service that the requested identity belongs to; None for a task's own identity."""
-    owner = group.task(request.task) if request.task else group
-    services = owner.services if owner is not None else ()
-    return next((one for one in services if one.identity is not None and one.identity.name == request.name), None)
 
 
 def _check_node(node_id: str, secret_id: str, state: Snapshot) -> None:

@@ -1,0 +1,84 @@
+"""The claims of a workload identity. `principals.py` turns these claims back into an ACL."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from orch.model.alloc import Allocation
+from orch.model.errors import Forbidden, NotFound
+from orch.model.job import Task, TaskGroup
+from orch.model.node import Node
+from orch.model.service import Identity, Service
+from orch.spec.task_env import Workload, build
+from orch.state.snapshot import Snapshot
+
+
+def alloc_on_node(state: Snapshot, alloc_id: str, node_id: str) -> Allocation:
+    """A node may act only for its own allocations. Raises: Forbidden."""
+    alloc = state.alloc(alloc_id)
+    if alloc is None or alloc.node_id != node_id:
+        raise Forbidden(f"allocation {alloc_id} does not run on node {node_id}")
+    return alloc
+
+
+def workload_claims(
+    state: Snapshot, alloc: Allocation, task: str, name: str, region: str
+) -> tuple[dict[str, Any], int]:
+    """The claims and the TTL of the identity `name` of a task or service; `task` is empty for a group's service.
+
+    Raises: NotFound.
+    """
+    job = state.job_of(alloc)
+    group = job.group(alloc.task_group) if job else None
+    if job is None or group is None:
+        raise NotFound(f"allocation {alloc.id} has no task {task!r}")
+    owner = group.task(task)
+    if (service := _service_of(group, task, name)) is not None:
+        identity = service.identity or Identity()
+        place = Workload(state.node(alloc.node_id) or Node(), alloc, job, group, owner, region)
+        subject = build(place).replace(service.name)
+        own = {"nomad_service": subject}
+    elif owner is None:
+        raise NotFound(f"allocation {alloc.id} has no task {task!r}")
+    else:
+        identity, subject = _identity_of(owner, name), task
+        own = {"nomad_task": task, **_vault_claims(owner, name)}
+    claims = {
+        "sub": ":".join((region, job.namespace, job.id, alloc.task_group, subject, name)),
+        **_audience(identity),
+        "nomad_namespace": job.namespace,
+        "nomad_job_id": job.parent_id or job.id,
+        "nomad_allocation_id": alloc.id,
+        **own,
+    }
+    return claims, identity.ttl
+
+
+def _identity_of(task: Task, name: str) -> Identity:
+    for identity in (task.identity, *task.identities):
+        if identity and (identity.name or "default") == name:
+            return identity
+    raise NotFound(f"task {task.name!r} has no identity {name!r}")
+
+
+def _audience(identity: Identity) -> dict[str, Any]:
+    names = list(identity.audience)
+    return {"aud": names[0] if len(names) == 1 else names} if names else {}
+
+
+def _vault_claims(task: Task, identity: str) -> dict[str, str]:
+    """The extra claims of a Vault identity: the role and namespace from the job file."""
+    vault = task.vault
+    if vault is None or identity != f"vault_{vault.cluster}":
+        return {}
+    return {
+        **({"vault_namespace": vault.namespace} if vault.namespace else {}),
+        **({"vault_role": vault.role} if vault.role else {}),
+    }
+
+
+def _service_of(group: TaskGroup, task: str, name: str) -> Service | None:
+    """The task or group service that the requested identity belongs to; None for a task's own identity."""
+    owner = group.task(task) if task else group
+    services = owner.services if owner is not None else ()
+    return next((one for one in services if one.identity is not None and one.identity.name == name), None)
