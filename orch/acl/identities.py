@@ -13,6 +13,7 @@ import warnings
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
 
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePublicKey
@@ -27,6 +28,7 @@ from orch.model.record import RecordMeta
 from orch.model.values import SECOND
 from orch.spec.durations import parse_duration
 
+LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 MAX_KEYS: Final = 200
 """Of an issuer; those that change theirs often have about ten."""
 MAX_TOKEN: Final = 64 << 10
@@ -228,3 +230,18 @@ def _short(value: Any) -> str:
 
 def _some(allowed: tuple[str, ...]) -> str:
     return " or ".join(repr(one) for one in allowed[:5])
+
+
+def allows_redirect(settings: LoginSettings, uri: str) -> bool:
+    """Whether an OIDC login may return to the URI. On loopback any port is allowed: the CLI listens on a free port."""
+    return any(_is_same_uri(uri, allowed) for allowed in settings.redirects)
+
+
+def _is_same_uri(wanted: str, allowed: str) -> bool:
+    try:
+        one, other = urlsplit(wanted), urlsplit(allowed)
+        if one.hostname in LOOPBACK and one.scheme == "http" and one.username is None:
+            one, other = (part._replace(netloc=part.hostname or "") for part in (one, other))
+    except ValueError:
+        return False
+    return one == other

@@ -106,9 +106,11 @@ def read_policy(text: str, *, is_strict: bool = True) -> Rules:
         else:
             strange += [part.key, *part.labels]
     if text and not (single or any(named.values())):
-        raise BadPolicy(f"Invalid policy: {text}")
+        raise BadPolicy(
+            'the policy grants and denies nothing: add a rule such as namespace "default" { policy = "read" }'
+        )
     if strange and is_strict:
-        raise BadPolicy(f"Invalid or duplicate policy keys: {', '.join(strange)}")
+        raise BadPolicy(f"these keys are unknown or repeated: {', '.join(strange)}")
     if is_strict:
         _check_paths(named["namespace"])
     return Rules({key: tuple(rules) for key, rules in named.items()}, single)
@@ -120,8 +122,8 @@ def _check_paths(namespaces: list[Rule]) -> None:
         for path in space.paths or ():
             if path.name.startswith("/"):
                 raise BadPolicy(
-                    f"Invalid variable path '{path.name}' in namespace '{space.name}': it can never match, "
-                    "remove the leading '/'"
+                    f"the variable path '{path.name}' in namespace '{space.name}' can never match: remove the "
+                    "leading '/'"
                 )
 
 
@@ -132,10 +134,10 @@ def _rule(part: _Part, kind: _Kind) -> Rule:
     name = part.labels[0] if part.labels else ""
     of = f" of {kind.noun} '{name}'" if name else ""
     if kind.names is not None and not kind.names.fullmatch(name):
-        raise BadPolicy(f"Invalid {kind.noun} name '{name}': letters, digits, - and * are allowed, up to 128")
+        raise BadPolicy(f"the {kind.noun} name '{name}' must be 1 to 128 letters, digits, - and *")
     level = part.content.get("policy", "")
     if level not in kind.levels and (level or not kind.capabilities):
-        raise BadPolicy(f"Invalid {kind.noun} policy '{level}'{of}: use {', '.join(kind.levels)}")
+        raise BadPolicy(f"'{level}' is not a valid {kind.noun} policy{of}: use {', '.join(kind.levels)}")
     given = _capabilities(part, kind.noun, kind.capabilities, of)
     paths = tuple(_paths(part, name)) if kind is NAMED["namespace"] else ()
     return Rule(name, str(level), levels.expand(given, kind.levels, str(level)), paths or None)
@@ -144,11 +146,11 @@ def _rule(part: _Part, kind: _Kind) -> Rule:
 def _capabilities(part: _Part, noun: str, known: frozenset[str], of: str) -> tuple[str, ...]:
     given = part.content.get("capabilities", [])
     if not isinstance(given, list):
-        raise BadPolicy(f'Failed to parse ACL Policy: the capabilities{of} must be a list, such as ["read-job"]')
+        raise BadPolicy(f'the capabilities{of} must be a list, such as ["read-job"]')
     for one in given:
         if one not in known:
             allowed = f"use {', '.join(sorted(known))}" if known else "there are none, only levels"
-            raise BadPolicy(f"Invalid {noun} capability '{one}'{of}: {allowed}")
+            raise BadPolicy(f"'{one}' is not a valid {noun} capability{of}: {allowed}")
     return tuple(given)
 
 
@@ -157,10 +159,10 @@ def _paths(part: _Part, namespace: str) -> Iterator[Rule]:
         if variables.key != "variables":
             continue
         if not variables.inner:
-            raise BadPolicy(f"Invalid variable policy: no variable paths in namespace {namespace}")
+            raise BadPolicy(f"the variables block of namespace {namespace} is empty: add a path block")
         for path in variables.inner:
             if not path.labels or not path.labels[0]:
-                raise BadPolicy(f"Invalid missing variable path in namespace {namespace}")
+                raise BadPolicy(f'a path block in namespace {namespace} has no label: write path "pattern" {{ ... }}')
             of = f" of path '{path.labels[0]}' in namespace '{namespace}'"
             given = _capabilities(path, "variable", levels.VARIABLE_CAPABILITIES, of)
             if DENY in given:
@@ -178,14 +180,14 @@ def _parts(text: str) -> Iterator[_Part]:
         try:
             yield from _json_parts(json.loads(text))
         except ValueError as error:
-            raise BadPolicy(f"Failed to parse ACL Policy: invalid JSON: {error}") from None
+            raise BadPolicy(f"the policy is not valid JSON: {error}") from None
         return
     body, problems = parse_hcl(text.encode(), "policy")
     errors = [problem for problem in problems if problem.severity == "error"]
     if errors:
         body, again = parse_hcl(spread(text).encode(), "policy")
         if any(problem.severity == "error" for problem in again):
-            raise BadPolicy(f"Failed to parse ACL Policy: {errors[0]}")
+            raise BadPolicy(f"the policy is not valid HCL: {errors[0]}")
     yield from _body_parts(body)
 
 
@@ -207,16 +209,16 @@ def _value(attribute: Attribute) -> Any:
     value = evaluate(attribute.expression, NO_NAMES, into=found)
     problems = found.freeze()
     if problems:
-        raise BadPolicy(f"Failed to parse ACL Policy: {problems[0]}")
+        raise BadPolicy(f"the policy is not valid HCL: {problems[0]}")
     try:
         return to_json(value)
     except JsonError as error:
-        raise BadPolicy(f"Failed to parse ACL Policy: {attribute.name}: {error}") from None
+        raise BadPolicy(f"the value of {attribute.name} is wrong: {error}") from None
 
 
 def _json_parts(document: Any) -> Iterator[_Part]:
     if not isinstance(document, dict):
-        raise BadPolicy("Failed to parse ACL Policy: the policy must be an object")
+        raise BadPolicy("the policy must be a JSON object")
     for key, value in document.items():
         for one in value if isinstance(value, list) else [value]:
             if not isinstance(one, dict):
@@ -230,6 +232,6 @@ def _json_parts(document: Any) -> Iterator[_Part]:
 
 def _json_part(key: str, labels: tuple[str, ...], content: Any) -> _Part:
     if not isinstance(content, dict):
-        raise BadPolicy(f"Failed to parse ACL Policy: {' '.join((key, *labels))} must be an object")
+        raise BadPolicy(f"{' '.join((key, *labels))} must be a JSON object")
     inner = {name: value for name, value in content.items() if name in ("variables", "path")}
     return _Part(key, labels, content, tuple(_json_parts(inner)))

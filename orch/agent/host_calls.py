@@ -70,7 +70,7 @@ def try_on_hosts(calls: Sequence[HostCall], *, timeout: float | None = CALL_SECO
     for (host, _, _), reference in zip(calls, pending, strict=True):
         if reference not in done:
             ray.cancel(reference)
-            results.append(Timeout(f"host {host.label} did not answer within {timeout:g} s"))
+            results.append(Timeout(f"host {host.label} did not respond within {timeout:g} s"))
             continue
         try:
             kind, result = ray.get(reference)

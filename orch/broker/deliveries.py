@@ -121,7 +121,7 @@ class Deliveries(ABC, Generic[E]):
         requeued = self._requeue.pop(token, None)
         delivery = self._current(eval_id, token)
         if eval_id not in self._deadlines:
-            raise Conflict("Evaluation ID Ack'd after Nack timer expiration")
+            raise Conflict("the ack came after the delivery timed out")
         del self._out[eval_id], self._deadlines[eval_id]
         self.on_timing("process_time", delivery.evaluation, now - delivery.dequeued_at)
         self.on_timing("response_time", delivery.evaluation, now - delivery.ready_at)
@@ -183,9 +183,9 @@ class Deliveries(ABC, Generic[E]):
     def _current(self, eval_id: str, token: str) -> Delivery[E]:
         delivery = self._out.get(eval_id)
         if delivery is None:
-            raise NotFound("Evaluation ID not found")
+            raise NotFound("the evaluation is not delivered to any scheduler")
         if delivery.token != token:
-            raise Conflict("Token does not match for Evaluation ID")
+            raise Conflict("the token is not that of the evaluation's current delivery")
         return delivery
 
     # --- nack timers ----------------------------------------------------------------------------------------
@@ -205,7 +205,7 @@ class Deliveries(ABC, Generic[E]):
         """
         self._check_timed(eval_id, token)
         if self._deadlines.pop(eval_id, None) is None:
-            raise Conflict("evaluation nack timeout reached")
+            raise Conflict("the evaluation's delivery has timed out")
 
     def resume_timer(self, eval_id: str, token: str, *, now: int) -> None:
         """Restart the nack timer after the plan result.
@@ -219,9 +219,9 @@ class Deliveries(ABC, Generic[E]):
     def _check_timed(self, eval_id: str, token: str) -> None:
         delivery = self._out.get(eval_id)
         if delivery is None:
-            raise NotFound("evaluation is not outstanding")
+            raise NotFound("the evaluation is not delivered to any scheduler")
         if delivery.token != token:
-            raise Conflict("evaluation token does not match")
+            raise Conflict("the token is not that of the evaluation's current delivery")
 
     def tick(self, now: int) -> None:
         """Run the timers that are due, in order."""

@@ -10,8 +10,8 @@ from orch.model.evaluation import Plan
 
 Reply = TypeVar("Reply")
 
-DISABLED: Final = "plan queue is disabled"
-FLUSHED: Final = "plan queue flushed"
+DISABLED: Final = "this server accepts no plans, because it is not the leader"
+FLUSHED: Final = "the plan was dropped from the queue"
 
 
 @final

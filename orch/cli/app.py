@@ -92,7 +92,8 @@ class Leaf(FlagCommand):
         call = Call(self.path, self.parsed(ctx), program_of(ctx))
         least, most = self.command.takes
         if not least <= len(call.args) <= most:
-            raise call.usage_error(f"This command takes {self.command.arguments}")
+            problem = "Too few arguments" if len(call.args) < least else "Too many arguments"
+            raise call.usage_error(f"{problem}. Usage: {call.program} {call.name} {self.command.usage}")
         for flag in self.flags.values():
             if call.has(flag.name) and flag.is_ignored:
                 call.warn(f"Warning: -{flag.name} has no effect: {flag.help}")

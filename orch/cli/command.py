@@ -1,9 +1,9 @@
 """How a command is declared, and the `Call` that it receives.
 
-    @command("[options] <job>", switch("short", "Omit details."), takes=(1, 1), arguments="one argument: <job>")
+    @command("[options] <job>", switch("short", "Omit details."), takes=(1, 1))
     def status(call: Call) -> None:
         "Show one job."      # the docstring is the help text
-        with call.trying("Error querying jobs"):
+        with call.trying("Error: cannot get the jobs"):
             jobs, _ = call.client.get("/v1/jobs")
         call.say(table(...))
 
@@ -57,7 +57,6 @@ class Command:
     usage: str
     flags: tuple[Flag, ...]
     takes: tuple[int, int]
-    arguments: str
     forwards: bool
 
 
@@ -65,18 +64,17 @@ def command(
     usage: str = "[options]",
     *flags: Flag,
     takes: tuple[int, int] = (0, 0),
-    arguments: str = "no arguments",
     forwards: bool = False,
     is_remote: bool = True,
 ) -> Callable[[Callable[[Call], int | None]], Command]:
     """Declare a command.
 
-    `takes` is the minimum and maximum number of arguments, which `arguments` describes in the usage error. With
-    `forwards`, everything after the first argument is an argument. `is_remote` adds the general options.
+    `takes` is the minimum and maximum number of arguments. With `forwards`, everything after the first argument is
+    an argument. `is_remote` adds the general options.
     """
 
     def make(function: Callable[[Call], int | None]) -> Command:
-        return Command(function, usage, (*flags, *(COMMON if is_remote else ())), takes, arguments, forwards)
+        return Command(function, usage, (*flags, *(COMMON if is_remote else ())), takes, forwards)
 
     return make
 
@@ -150,7 +148,7 @@ class Call:
 
     def usage_error(self, text: str) -> Failure:
         """An error in the command line, with a pointer to the command's help."""
-        return Failure(f"{text}\nFor additional help try '{self.program} {self.name} -help'")
+        return Failure(f"{text}\nRun `{self.program} {self.name} -help` for details.")
 
     # --- the cluster ---------------------------------------------------------------------------------------------
 
@@ -245,7 +243,7 @@ class Call:
         """Print the address of the matching page of the web UI, and open the page if -ui is set."""
         page = f"{self.client.address}/ui/{path}"
         if (self.variable("CLI_SHOW_HINTS") or "true") in TRUE:
-            self.warn(f"\n\n==> {text} in the Web UI: {page}{end}")
+            self.warn(f"\n\n==> {text}: {page}{end}")
         if self.on("ui"):
             import webbrowser
 
@@ -276,4 +274,4 @@ def filled(template: str, data: Any) -> str:
     try:
         return execute(parse(template, {}), {}, data)
     except TemplateError as error:
-        raise Failure(f"Error rendering the template: {error}") from error
+        raise Failure(f"Error: cannot render the template: {error}") from error

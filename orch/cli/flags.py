@@ -117,9 +117,9 @@ class FlagCommand(click.Command):
         except click.NoSuchOption as error:
             name = error.option_name.removeprefix("--")
             hint = f" (did you mean -{near}?)" if (near := nearest(name, self.flags)) else ""
-            raise Failure(f"flag provided but not defined: -{name}{hint}") from None
+            raise Failure(f"unknown flag -{name}{hint}") from None
         except click.BadOptionUsage as error:
-            raise Failure(f"flag needs an argument: {error.option_name[1:]}") from None
+            raise Failure(f"the flag {error.option_name[1:]} needs a value") from None
 
     def parsed(self, context: click.Context) -> Parsed:
         """The values that click parsed, by flag name."""

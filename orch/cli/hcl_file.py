@@ -22,7 +22,7 @@ def read_source(where: str) -> bytes:
     try:
         return sys.stdin.buffer.read() if where == "-" else Path(where).read_bytes()
     except OSError as error:
-        raise Failure(f"Error reading {where}: {(error.strerror or str(error)).lower()}") from None
+        raise Failure(f"Error: cannot read {where}: {(error.strerror or str(error)).lower()}") from None
 
 
 def read_text(where: str) -> str:
@@ -33,7 +33,7 @@ def read_text(where: str) -> str:
         return source.decode("utf-16" if is_utf16 else "utf-8-sig")
     except UnicodeDecodeError as error:
         line = source.count(b"\n", 0, error.start) + 1
-        raise Failure(f"Error reading {where}: line {line} is not valid UTF-8; save the file as UTF-8") from None
+        raise Failure(f"Error: cannot read {where}: line {line} is not valid UTF-8; save the file as UTF-8") from None
 
 
 def read_block(where: str, block: str, *, is_json: bool = False) -> dict[str, Any]:
@@ -50,7 +50,7 @@ def read_block(where: str, block: str, *, is_json: bool = False) -> dict[str, An
     if block not in data:
         return data
     if len(data) > 1 or not isinstance(data[block], dict):
-        raise Failure(f"Error reading {where}: expected exactly one `{block}` block and nothing outside it")
+        raise Failure(f"Error: cannot read {where}: expected exactly one `{block}` block and nothing outside it")
     return dict(data[block])
 
 
@@ -65,9 +65,9 @@ def _from_json(text: str, where: str) -> dict[str, Any]:
     try:
         data = json.loads(text, object_pairs_hook=unique)
     except (ValueError, RecursionError) as error:
-        raise Failure(f"Error reading {where}: invalid JSON: {error}") from None
+        raise Failure(f"Error: cannot read {where}: invalid JSON: {error}") from None
     if not isinstance(data, dict):
-        raise Failure(f"Error reading {where}: expected a JSON object")
+        raise Failure(f"Error: cannot read {where}: expected a JSON object")
     return data
 
 
@@ -121,7 +121,7 @@ def _from_hcl1(text: str, where: str, block: str) -> dict[str, Any]:
     try:
         data: dict[str, Any] = plain(parse(text.encode(), where))
     except ConfigError as error:
-        raise Failure(f"Error reading {error}") from None
+        raise Failure(f"Error: cannot read {error}") from None
     if isinstance(outer := data.get(block), dict) and len(outer) == 1:
         ((label, body),) = outer.items()
         if isinstance(body, dict):

@@ -48,8 +48,8 @@ def read_job(call: Call, where: str) -> JobFile:
             raise Failure(str(error)) from None
         path = Path(where).absolute()
         is_missing = "://" not in where and not path.exists()
-        detail = f"source path error: stat {path}: {error.reason}" if is_missing else error.reason
-        raise Failure(f'Error getting job struct: Error getting jobfile from "{where}": {detail}') from None
+        detail = f"{error.reason}" if is_missing else error.reason
+        raise Failure(f'Error: cannot read the job file "{where}": {detail}') from None
     if call.on("json") or (call.program != "nomad" and _is_of_api(source)):
         return _of_json(source, STDIN if where == "-" else where)
     return _of_hcl(call, source, where)
@@ -87,10 +87,10 @@ def _of_json(source: bytes, name: str) -> JobFile:
     try:
         document = json.loads(source)
     except (ValueError, RecursionError) as error:
-        raise Failure(f"Error getting job struct: Failed to parse JSON job from {name}: {error}") from None
+        raise Failure(f"Error: {name} is not a job in JSON: {error}") from None
     job = document.get("Job", document) if isinstance(document, dict) else None
     if not isinstance(job, dict):
-        raise Failure(f"Error getting job struct: {name} does not contain a job: expected a JSON object")
+        raise Failure(f"Error: {name} does not contain a job: expected a JSON object")
     try:
         warnings = tuple(_driver_warnings(job, name))
     except (AttributeError, TypeError):  # the JSON has the wrong shape, which validation reports with its place
@@ -119,8 +119,8 @@ def _of_hcl(call: Call, source: bytes, where: str) -> JobFile:
 
         raise Failure(told(call, all_problems(parsed, name), name))
     errors = [one for one in parsed.diagnostics if one.severity == "error"]
-    wrong = "\n".join(f"{one.subject or '<nil>'}: {one.summary}; {one.detail}" for one in errors)
-    raise Failure(f"Error getting job struct: Error parsing job file from {where}:\n{wrong}")
+    wrong = "\n".join(map(str, errors))
+    raise Failure(f"Error: the job file {where} is invalid:\n{wrong}")
 
 
 def _driver_warnings(job: Mapping[str, Any], name: str) -> Iterator[Problem]:
@@ -138,7 +138,7 @@ def _variable_files(paths: Iterable[str]) -> Iterator[tuple[str, bytes]]:
         try:
             yield path, Path(path).read_bytes()
         except OSError as error:
-            raise Failure(f"Error getting job struct: the variable file {path}: {error.strerror}") from None
+            raise Failure(f"Error: cannot read the variable file {path}: {error.strerror}") from None
 
 
 def _with_prefix(environment: Mapping[str, str]) -> dict[str, str]:

@@ -54,7 +54,7 @@ def locate_job(
     call: Call, prefix: str, *, kind: str = "", block: str = "", fits: Callable[[Json], bool] | None = None
 ) -> Located:
     """As `find_job`, but also finds a job that has not reached a region, and does not change the command's region."""
-    with call.trying(f'Error querying job prefix "{prefix}"'):
+    with call.trying(f'Error: cannot look up job "{prefix}"'):
         listed = call.client.get("/v1/jobs", prefix=prefix).data
     found = shaped("JobListStub", listed)
     if not found and prefix and (pending := _in_other_regions(call, prefix)) is not None:
@@ -71,7 +71,9 @@ def locate_job(
         job = (exact or jobs)[0]
         region = listed[found.index(job)].get("OverflowRegion")
         return Located(job["ID"], job["Namespace"], region or "", job["StatusDescription"] if region == "" else "")
-    raise Failure(f'Prefix "{prefix}" matched multiple jobs\n\n{job_list(jobs, with_namespace=has_all)}')
+    raise Failure(
+        f'Several jobs start with "{prefix}"; type more of the ID\n\n{job_list(jobs, with_namespace=has_all)}'
+    )
 
 
 def _in_other_regions(call: Call, job_id: str) -> Located | None:
@@ -89,7 +91,7 @@ def _in_other_regions(call: Call, job_id: str) -> Located | None:
 def even(id: str) -> str:
     """An ID prefix truncated to whole bytes, as the list endpoints require."""
     if len(id) == 1:
-        raise Failure("Identifier must contain at least two characters.")
+        raise Failure("Type two or more characters of the ID.")
     digits = id.replace("-", "")[: ID_LENGTH - 4]
     digits = digits[: len(digits) // 2 * 2]
     cuts = (0, 8, 12, 16, 20, 32)
@@ -98,7 +100,7 @@ def even(id: str) -> str:
 
 def check_id(call: Call, text: str, noun: str, where: str) -> None:
     """Reject text that cannot be an ID prefix, naming the command `where` IDs are listed. Raises: Failure."""
-    if call.program != "nomad" and not HEX.issuperset(text):
+    if not HEX.issuperset(text):
         raise Failure(f'"{text}" is not a valid {noun} ID prefix; see `{call.program} {where}`')
 
 
@@ -117,21 +119,21 @@ def find_alloc(call: Call, prefix: str) -> Json:
             f'"{prefix}" is not an allocation: use an ID prefix or job.group[0]. '
             f"`{call.program} job allocs {prefix}` lists a job's allocations"
         )
-    with call.trying("Error querying allocation"):
+    with call.trying("Error: cannot get the allocation"):
         found = call.read("AllocationListStub", "/v1/allocations", prefix=begin, namespace=call.namespace or "*")
     if not found:
         raise Failure(f'No allocation(s) with prefix or id "{begin}" found')
     if len(found) > 1:
         listed = alloc_list(found, full_ids=bool(call.parsed.flags.get("verbose")))
-        raise Failure(f"Prefix matched multiple allocations\n\n{listed}")
-    with call.trying("Error querying allocation"):
+        raise Failure(f"Several allocations have this prefix; type more of the ID\n\n{listed}")
+    with call.trying("Error: cannot get the allocation"):
         alloc: Json = call.read("Allocation", path("allocation", found[0]["ID"]), namespace=found[0]["Namespace"])
     return alloc
 
 
 def _by_name(call: Call, name: str) -> Json:
     job = name[: name.rindex("[")].rpartition(".")[0]
-    with call.trying("Error querying allocation"):
+    with call.trying("Error: cannot get the allocation"):
         found = call.read("AllocationListStub", path("job", job, "allocations"))
         named = [one for one in found if one["Name"] == name]
         if not named:
@@ -141,7 +143,7 @@ def _by_name(call: Call, name: str) -> Json:
     return alloc
 
 
-def find_node(call: Call, prefix: str, what: str = "Error querying node info", noun: str = "prefix or id") -> str:
+def find_node(call: Call, prefix: str, what: str = "Error: cannot get the node", noun: str = "prefix or id") -> str:
     """The ID of the only node with this ID prefix or name. `what` prefixes API errors."""
     begin = even(prefix)
     takes_names = call.program != "nomad"
@@ -155,23 +157,23 @@ def find_node(call: Call, prefix: str, what: str = "Error querying node info", n
     if not nodes:
         raise Failure(f'No node(s) with {noun} "{begin}" found')
     if len(nodes) > 1:
-        raise Failure(f"Prefix matched multiple nodes\n\n{node_list(nodes, verbose=True)}")
+        raise Failure(f"Several nodes have this prefix; type more of the ID\n\n{node_list(nodes, verbose=True)}")
     return str(nodes[0]["ID"])
 
 
 def find_deployment(call: Call, prefix: str) -> Json:
     """The deployment with this ID prefix."""
     check_id(call, prefix, "deployment", "deployment list")
-    with call.trying("Error retrieving deployment"):
+    with call.trying("Error: cannot get the deployment"):
         if len(prefix) == ID_LENGTH:
             deployment: Json = call.read("Deployment", path("deployment", prefix))
             return deployment
         begin = even(prefix)
         found = call.read("Deployment", "/v1/deployments", prefix=begin)
     if not found:
-        raise Failure(f'Error retrieving deployment: Deployment ID "{begin}" matched no deployments')
+        raise Failure(f'No deployment starts with "{begin}": see `{call.program} deployment list`')
     if len(found) > 1:
-        raise Failure(f"Prefix matched multiple deployments\n\n{deployment_list(found)}")
+        raise Failure(f"Several deployments have this prefix; type more of the ID\n\n{deployment_list(found)}")
     only: Json = found[0]
     return only
 

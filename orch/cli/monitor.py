@@ -42,7 +42,7 @@ class _Follower:
         self._head(f'Monitoring evaluation "{name}"')
         evaluation: Json = {}
         index = 0
-        with call.trying("Error reading evaluation"):
+        with call.trying("Error: cannot read the evaluation"):
             while evaluation.get("Status") not in DONE:
                 found, meta = call.client.get(path("evaluation", eval_id), index=index or None, wait=POLL)
                 evaluation, index = shaped("Evaluation", found), meta.index
@@ -130,7 +130,7 @@ def follow_deployment(call: Call, id: str, *, verbose: bool = False) -> str:
 def _print_deployment(call: Call, id: str, *, verbose: bool) -> Json:
     index, last = 0, ""
     while True:
-        with call.trying("Error fetching deployment"):
+        with call.trying("Error: cannot get the deployment"):
             found, meta = call.client.get(path("deployment", id), index=index or None, wait=POLL)
             deployment = shaped("Deployment", found)
             text = deployment_text(deployment, call.bold, verbose=verbose)

@@ -23,7 +23,7 @@ def watch_deployment(call: Call, id: str) -> Json:
     """Redraw a deployment until it is terminal, and return it."""
     index, drawn, step = 0, 0, 0
     while True:
-        with call.trying("Error fetching deployment"):
+        with call.trying("Error: cannot get the deployment"):
             found, meta = call.client.get(path("deployment", id), index=index or None, wait="500ms")
         deployment: Json = shaped("Deployment", found)
         is_over = deployment["Status"] in OVER

@@ -29,7 +29,7 @@ def read_usages(call: Call, quota: Json) -> tuple[dict[str, Json], dict[str, str
 
 def show_quota(call: Call, name: str) -> None:
     """Print a quota's usage against its limits."""
-    with call.trying("Error retrieving quota"):
+    with call.trying("Error: cannot get the quota"):
         quota = call.client.get(path("quota", name)).data
     show_limits(call, quota, *read_usages(call, quota))
 

@@ -64,7 +64,7 @@ def show_rollout(call: Call, job_id: str, namespace: str) -> None:
 
 def show_absent(call: Call, job: Located) -> None:
     """Print `job status` for a job that cannot be read in any one region."""
-    with call.trying("Error querying job"):
+    with call.trying("Error: cannot get the job"):
         status = _read(call, job.id, job.namespace)
     if call.prints_data([status]):
         return
@@ -75,7 +75,7 @@ def show_absent(call: Call, job: Located) -> None:
 
 def show_stop(call: Call, job_id: str, namespace: str) -> int:
     """Print the result of `job stop -global` in each region, and return the exit code."""
-    with call.trying("Error querying the job's regions"):
+    with call.trying("Error: cannot get the job's regions"):
         try:
             status = _read(call, job_id, namespace)
         except NotFound:

@@ -51,9 +51,7 @@ def only_task(alloc: Json, named: str) -> str:
     if len(tasks) == 1:
         return tasks[0]
     listed = "\n".join(f"  * {task}" for task in tasks)
-    raise Failure(
-        f'Allocation "{alloc["ID"][:8]}" is running the following tasks:\n{listed}\n\nPlease specify the task.'
-    )
+    raise Failure(f'Allocation "{alloc["ID"][:8]}" has several tasks:\n{listed}\n\nName one of them.')
 
 
 def check_task(alloc: Json, named: str) -> None:
@@ -61,4 +59,4 @@ def check_task(alloc: Json, named: str) -> None:
     tasks = tasks_of(alloc)
     if named not in tasks:
         listed = "\n".join(tasks)
-        raise Failure(f"Could not find task named: {named}, found:\n{listed}")
+        raise Failure(f'The allocation has no task "{named}". Its tasks:\n{listed}')

@@ -169,9 +169,9 @@ class Caller:
     def broken(self, error: Exception) -> OrchError:
         """The error for a failed connection."""
         if isinstance(error, TimeoutError):
-            return Timeout(f"{self.address} did not answer in time")
+            return Timeout(f"{self.address} did not respond in time")
         if isinstance(error, ConnectionRefusedError | FileNotFoundError):
-            return SystemFailure(f"no server answers at {self.address}: is the cluster up, and is the address right?")
+            return SystemFailure(f"no server responds at {self.address}: is the cluster up, and is the address right?")
         if isinstance(error, socket.gaierror):
             return SystemFailure(f"cannot resolve the host of {self.address}: is the address right?")
         if isinstance(error, BadStatusLine) and not isinstance(error, ConnectionError):

@@ -64,7 +64,7 @@ def _explained(address: str, error: Exception) -> UserError:
         return UserError(f"cannot join the Ray cluster at {address}: {text}. Install the same versions on all hosts")
     if isinstance(error, OSError):
         return UserError(
-            f"no Ray cluster answers at {address!r}: run `ray start --head` on one host and "
+            f"no Ray cluster responds at {address!r}: run `ray start --head` on one host and "
             "`ray start --address=<that host>:6379` on the others, then `orch up` again; "
             "or try orch on this machine alone with `orch dev`"
         )

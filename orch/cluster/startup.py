@@ -90,7 +90,7 @@ def up(
         rollout.roll(pending, progress, lambda: _store(plan, _revised(stored, (stored or current).values, 2), warn))
     running = _wait(plan, progress, warn)
     if silent and is_changed:
-        raise SystemFailure(f"{', '.join(silent)} did not answer in time to get the new settings: run `orch up` again")
+        raise SystemFailure(f"{', '.join(silent)} did not respond in time to get the new settings: run `orch up` again")
     return running
 
 

@@ -99,7 +99,7 @@ class ContainerDriver(WatchedDriver):
             with contextlib.closing(APIClient(self._address, version=self.api_version, timeout=PROBE_TIMEOUT)) as probe:
                 facts = self.facts(probe)
         except (DockerException, requests.RequestException, OSError):
-            text = f"Failed to connect to {self.name} daemon"
+            text = f"The {self.name} daemon is unreachable"
             return DriverInfo(detected=False, healthy=False, health_description=text)
         if facts.get("os_type") == "windows":
             text = "Windows containers are not supported: switch the daemon to Linux containers"
@@ -360,7 +360,7 @@ def _start_failure(name: str, error: APIError | requests.RequestException) -> Dr
     if "unresolvable CDI devices" in reason:
         return DriverError(f"the task has GPUs that no CDI specification describes; {GENERATE_CDI} ({reason})")
     is_server = not isinstance(error, APIError) or (error.status_code or 500) >= 500
-    return DriverError(f"Failed to start container {name}: {reason}", recoverable=is_server)
+    return DriverError(f"container {name} did not start: {reason}", recoverable=is_server)
 
 
 def _sandbox(alloc_id: str) -> str:

@@ -77,7 +77,7 @@ def port_map(task: TaskConfig) -> dict[str, int]:
     for label in (*task.config.get("ports", ()), *mapped):
         if label not in task.network.ports:
             known = ", ".join(task.network.ports) or "none"
-            raise DriverError(f'Port "{label}" not found, check network block (ports there: {known})')
+            raise DriverError(f'the group\'s network has no port "{label}" (its ports: {known})')
         _, host_port, to = task.network.ports[label]
         found[label] = mapped.get(label) or to or host_port
     return found

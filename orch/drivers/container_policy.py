@@ -80,7 +80,7 @@ class ContainerPolicy:
 
     def volumes_disabled(self, action: str) -> str:
         """The rejection of something that needs host volumes."""
-        return f"volumes are not enabled; cannot {action}; set the node option {self.driver}.volumes.enabled"
+        return f"this node does not let a task {action}; set the node option {self.driver}.volumes.enabled"
 
 
 def rejections(task: TaskConfig, policy: ContainerPolicy) -> Iterator[str]:
@@ -105,7 +105,7 @@ def _privileges(task: TaskConfig, policy: ContainerPolicy) -> Iterator[str]:
     """Requests that a privileged container could grant itself anyway."""
     config, driver = task.config, policy.driver
     if config.get("privileged"):
-        yield f"{driver} privileged mode is disabled on this node; set the node option {driver}.privileged.enabled"
+        yield f"this node allows no privileged {driver} containers; set the node option {driver}.privileged.enabled"
     if config.get("oom_score_adj", 0) < 0:
         yield f"a negative oom_score_adj needs the node option {driver}.privileged.enabled"
     for key, namespace in MODES.items():

@@ -153,7 +153,9 @@ class Images:
             with self._guard:
                 self._pulled.note(name)
         elif not is_here:  # an image that is here will do when the registry is away
-            raise DriverError(f"Failed to pull `{name}`: {problem}", recoverable="not found" not in problem.lower())
+            raise DriverError(
+                f"cannot pull the image {name}: {problem}", recoverable="not found" not in problem.lower()
+            )
 
     def _try_pull(self, name: str, header: str, seconds: float, tell: Tell, cancellation: threading.Event) -> str:
         """Returns an error message, or ""."""

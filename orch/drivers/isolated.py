@@ -188,9 +188,7 @@ class IsolatedDriver(SupervisedDriver):
             or not Path(found).exists()
             or not any(Path(found).is_relative_to(shown) for shown in self._shown)
         ):
-            raise DriverError(
-                f'failed to launch command with executor: binary "{command}" could not be found in the task\'s root'
-            )
+            raise DriverError(f'the command "{command}" does not exist in the task\'s root directory')
         return found
 
     def _which(self, command: str, path: str = "") -> str | None:

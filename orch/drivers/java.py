@@ -67,7 +67,9 @@ def java_info(program: str | None) -> DriverInfo:
 
 def java_problems(config: Mapping[str, Any]) -> tuple[str, ...]:
     """What the schema cannot check."""
-    return () if config.get("jar_path") or config.get("class") else ("jar_path or class must be specified",)
+    return (
+        () if config.get("jar_path") or config.get("class") else ("set jar_path or class in the task's config block",)
+    )
 
 
 def java_arguments(task: TaskConfig, jar: str) -> list[str]:

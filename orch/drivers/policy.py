@@ -39,7 +39,7 @@ def capability_problems(config: Mapping[str, Any], allowed: Sequence[str], optio
     if not denied or ALL in allowed:
         return []
     names = ", ".join(sorted(denied)).lower()
-    return [f"driver does not allow the following capabilities: {names}; add them to the node option {option}"]
+    return [f"this node does not grant the capabilities {names}; add them to the node option {option}"]
 
 
 def work_dir_problems(path: str) -> list[str]:
@@ -60,7 +60,7 @@ def denied_users(options: Mapping[str, str], driver: str) -> tuple[str, ...]:
 def check_user(user: str, denied: Sequence[str]) -> None:
     """Reject a denied user, whether named, numbered or given as `user:group`. Raises: DriverError."""
     if user and _uid(user.partition(":")[0]) in map(_uid, denied):
-        raise DriverError(f'running as user "{user}" is disallowed by the node option user.denylist')
+        raise DriverError(f'the node option user.denylist forbids the user "{user}"')
 
 
 def _uid(user: str) -> int | str:

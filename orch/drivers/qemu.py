@@ -164,7 +164,7 @@ def _network(task: TaskConfig) -> list[str]:
     forwards = []
     for label, inside in task.config.get("port_map", {}).items():
         if label not in task.network.ports:
-            raise DriverError(f'Port "{label}" not found, check network block')
+            raise DriverError(f'the group\'s network has no port "{label}"')
         address, port, _ = task.network.ports[label]
         number = whole_number(f"port_map.{label}", inside)
         forwards += [f"hostfwd={protocol}:{address}:{port}-:{number}" for protocol in ("tcp", "udp")]

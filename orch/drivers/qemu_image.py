@@ -26,7 +26,7 @@ def drive_source(task: TaskConfig, image_paths: Sequence[str]) -> str:
     wanted = task.config["image_path"]
     path = os.path.realpath(Path(task.task_dir) / wanted)
     if not _is_below(path, (task.task_dir, task.alloc_dir, *image_paths)):
-        raise DriverError(f"image_path {wanted} is not in the allowed paths; {HINT}")
+        raise DriverError(f"image_path {wanted} is outside the directories that the node allows; {HINT}")
     if not Path(path).is_file():
         raise DriverError(f"image_path {wanted} does not exist")
     source = f"file={path.replace(',', ',,')}"

@@ -65,12 +65,12 @@ def find_wrong(
     meant = {name: difflib.get_close_matches(name, fields, 1) for name in config if name not in fields}
     for name, field in fields.items():
         if field.required and config.get(name) in (None, "", ()) and [name] not in meant.values():
-            told = f'Missing required argument: The argument "{where}{name}" is required, but was not set.'
+            told = f'"{where}{name}" is required in the task\'s config block'
             yield Wrong(where + name, told)
     for name, value in config.items():
         if name in meant:
             hint = f' Did you mean "{meant[name][0]}"?' if meant[name] else ""
-            yield Wrong(where + name, f'Invalid label: No argument or block type is named "{where}{name}".{hint}')
+            yield Wrong(where + name, f'The driver has no setting "{where}{name}".{hint}')
         elif value is not None and not (is_file and isinstance(value, str) and "${" in value):
             yield from _check_value(where + name, value, fields[name], is_file)
 

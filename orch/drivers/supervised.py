@@ -229,10 +229,7 @@ def find_program(command: str, task_dir: str, path: str = "") -> str:
         return command
     found = shutil.which(command, path=search_path(path)) if "/" not in command else None
     if found is None:
-        raise DriverError(
-            f'failed to launch command with executor: rpc error: code = Unknown desc = binary "{command}" '
-            "could not be found"
-        )
+        raise DriverError(f'the command "{command}" does not exist on this node: check its path, or PATH')
     return found
 
 
@@ -256,7 +253,5 @@ def user_identity(user: str) -> dict[str, Any]:
         return {}
     found = users.find(user)
     if found is None:
-        raise DriverError(
-            f'failed driver config validation: failed to identify user "{user}": user: unknown user {user}'
-        )
+        raise DriverError(f'the user "{user}" does not exist on this node')
     return {"uid": found.uid, "gid": found.gid, "groups": users.groups(found)}

@@ -101,7 +101,7 @@ class _Entry:
 def _entries(text: str, field: _Field) -> list[_Entry]:
     entries = [_entry(part, field) for part in text.split(",") if part]
     if not entries:
-        raise BadCron(f"{field.name} field: missing directive")
+        raise BadCron(f"the {field.name} field is empty")
     return entries
 
 
@@ -127,7 +127,7 @@ def _entry(text: str, field: _Field) -> _Entry:
     if not step_text.isdigit():
         return _Entry(text, None)
     if not 1 <= int(step_text) <= field.high:
-        raise BadCron(f"invalid interval {normal}")
+        raise BadCron(f"the step in {normal} is out of range")
     return _Entry(text, range(first, last + 1, int(step_text)))
 
 
@@ -141,7 +141,7 @@ def _values(text: str, field: _Field) -> tuple[int, ...]:
 
 
 def _syntax_error(entry: _Entry, field: _Field) -> BadCron:
-    return BadCron(f"syntax error in {field.name} field: '{entry.text}'")
+    return BadCron(f"'{entry.text}' is not valid in the {field.name} field")
 
 
 DayRule = Callable[[date, int], Iterable[int]]
@@ -311,7 +311,7 @@ def parse_cron(text: str) -> CronExpression:
     """
     fields = MACROS.get(text.strip(), text).split()
     if len(fields) < 5:
-        raise BadCron("missing field(s)")
+        raise BadCron("write at least five fields: minute, hour, day of month, month and day of week")
     if len(fields) < 7:
         fields = ["0", *fields, *("*" for _ in range(6 - len(fields)))]
     second, minute, hour, month_day, month, week_day, year = fields[:7]
@@ -334,6 +334,6 @@ def time_zone(name: str) -> ZoneInfo:
     try:
         return ZoneInfo(name or "UTC")
     except ValueError:  # a path outside the database
-        raise BadCron("time: invalid location name") from None
+        raise BadCron("a time zone is a name such as Europe/Berlin") from None
     except (OSError, ZoneInfoNotFoundError):
-        raise BadCron(f"unknown time zone {name}") from None
+        raise BadCron(f"the time zone {name} does not exist") from None

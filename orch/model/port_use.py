@@ -30,25 +30,25 @@ def parse_ports(text: str) -> tuple[int, ...]:
     for part in text.split(","):
         part = part.strip()
         if not part:
-            raise BadPorts("can't specify empty port")
+            raise BadPorts("the list of ports has an empty entry")
         if part.count("-") > 1:
-            raise BadPorts("can only parse single port numbers or port ranges (ex. 80,100-120,150)")
+            raise BadPorts("write ports and ranges separated by commas, such as 22,8000-8100")
         first_text, dash, last_text = part.partition("-")
         first = _number(first_text)
         last = _number(last_text) if dash else first
         if last < first:
-            raise BadPorts(f"invalid range: ending value ({last}) less than starting ({first}) value")
+            raise BadPorts(f"the range {first}-{last} ends before it starts")
         if first == 0:
-            raise BadPorts("port must be > 0")
+            raise BadPorts("ports start at 1")
         if last > PORT_LIMIT:
-            raise BadPorts(f"port must be < {PORT_LIMIT} but found {last}")
+            raise BadPorts(f"port {last} is too high: ports are below {PORT_LIMIT}")
         ports.extend(range(first, last + 1))
     return tuple(ports)
 
 
 def _number(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
-        raise BadPorts(f'strconv.ParseUint: parsing "{text}": invalid syntax')
+        raise BadPorts(f'"{text}" is not a port number')
     return int(text)
 
 
@@ -153,7 +153,7 @@ def _reserved(text: str) -> frozenset[int]:
     try:
         ports = frozenset(parse_ports(text))
     except BadPorts as error:
-        raise BadPorts(f"error parsing reserved_ports: {error}") from None
+        raise BadPorts(f"reserved_ports is wrong: {error}") from None
     if PORT_LIMIT in ports:
         raise BadPorts(f"invalid port {PORT_LIMIT} in reserved_ports {text!r}: ports end at {PORT_LIMIT - 1}")
     return ports

@@ -22,7 +22,7 @@ def next_launch(periodic: PeriodicConfig, after: int) -> int | None:
         try:
             launches.append(next_of(spec, after // SECOND, zone))
         except BadCron as error:
-            raise BadCron(f"failed parsing cron expression {spec}: {error}") if periodic.specs else error from None
+            raise BadCron(f'the cron expression "{spec}" is wrong: {error}') if periodic.specs else error from None
     due = min((launch for launch in launches if launch is not None), default=None)
     return None if due is None else due * SECOND
 
@@ -35,7 +35,7 @@ def next_of(spec: str, after: int, zone: tzinfo) -> int | None:
     try:
         return parse_cron(spec).next_after(after, zone)
     except BadCron as error:
-        raise BadCron(f"failed parsing cron expression: {spec}: {error}") from None
+        raise BadCron(f'the cron expression "{spec}" is wrong: {error}') from None
 
 
 def expressions(periodic: PeriodicConfig) -> tuple[str, ...]:

@@ -40,7 +40,7 @@ def refuse(what: str, problems: Iterable[str]) -> None:
     """Raises: BadRequest that lists the problems, if there are any."""
     found = tuple(problems)
     if found:
-        raise BadRequest(f"{what} invalid: {describe(found)}")
+        raise BadRequest(f"the {what} is invalid: {describe(found)}")
 
 
 def with_hash(record: R) -> R:
@@ -57,7 +57,7 @@ def bootstrap(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context
     """Create the first management token. Arguments: `Secret` to choose the secret; `ResetIndex` to bootstrap again."""
     secret, done = arguments["Secret"], snapshot.acl_bootstrap_index()
     if secret and not UUID.fullmatch(secret):
-        raise BadRequest("invalid acl token")
+        raise BadRequest("the bootstrap secret must be a UUID")
     if done and arguments["ResetIndex"] != done:
         raise BadRequest(f"ACL bootstrap already done (reset index: {done})")
     token = ACLToken(
@@ -90,16 +90,16 @@ def upsert_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Cont
     existing = snapshot.acl_token(wanted.accessor_id) if wanted.accessor_id else None
     is_upload = bool(wanted.accessor_id) and existing is None
     if is_upload and not wanted.secret_id:
-        raise BadRequest(f"cannot find token {wanted.accessor_id}")
+        raise BadRequest(f"ACL token {wanted.accessor_id} does not exist: see `orch acl token list`")
     if is_upload:
-        refuse("token 0", _upload_problems(wanted, snapshot))
+        refuse("token", _upload_problems(wanted, snapshot))
     if existing is not None:
-        refuse("token 0", _update_problems(wanted, existing))
+        refuse("token", _update_problems(wanted, existing))
     token = replace(wanted, roles=tuple(_roles(wanted, snapshot)), policies=tuple(dict.fromkeys(wanted.policies)))
     if existing is not None:
         kept = ("secret_id", "create_time", "expiration_time", "expiration_ttl", "is_global")
         token = replace(token, **{name: getattr(existing, name) for name in kept})
-    refuse("token 0", _token_problems(token, context, is_new=existing is None))
+    refuse("token", _token_problems(token, context, is_new=existing is None))
     if existing is None:
         token = new_token(token, context)
     if is_upload:
@@ -125,9 +125,9 @@ def _update_problems(wanted: ACLToken, existing: ACLToken) -> Iterator[str]:
     if wanted.is_global and not existing.is_global:
         yield "a local token cannot become global"
     if wanted.expiration_ttl not in (0, existing.expiration_ttl):
-        yield "cannot update expiration TTL"
+        yield "a token's ExpirationTTL is fixed: create a new token"
     if wanted.expiration_time // SECOND not in (0, existing.expiration_time // SECOND):
-        yield "cannot update expiration time"
+        yield "a token's ExpirationTime is fixed: create a new token"
     if wanted.secret_id not in ("", existing.secret_id):
         yield "cannot update SecretID"
 
@@ -155,7 +155,7 @@ def _roles(token: ACLToken, snapshot: Snapshot) -> Iterator[Mapping[str, str]]:
         named = link.get("ID") or link.get("Name") or ""
         role = snapshot.acl_role(named) if link.get("ID") else snapshot.acl_role_by_name(named)
         if role is None:
-            raise BadRequest(f"cannot find role {named}")
+            raise BadRequest(f"ACL role {named} does not exist: see `orch acl role list`")
         yield {"ID": role.id, "Name": role.name}
 
 
@@ -192,7 +192,7 @@ def delete_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Cont
     """Delete a token. Arguments: `AccessorID`."""
     accessor_id = arguments["AccessorID"]
     if snapshot.acl_token(accessor_id) is None:
-        raise BadRequest(f"Cannot delete nonexistent tokens: {accessor_id}")
+        raise BadRequest(f"ACL token {accessor_id} does not exist: see `orch acl token list`")
     return Decision((ACLTokenDelete(accessor_ids=(accessor_id,)),))
 
 
@@ -214,7 +214,7 @@ def exchange_one_time(snapshot: Snapshot, arguments: Mapping[str, Any], context:
     """Exchange a one-time secret for its token. Arguments: `Secret`."""
     secret = arguments["Secret"]
     if not secret:
-        raise UserError("one-time token lookup failed: missing secret")
+        raise UserError("set OneTimeSecretID in the body")
     found = next((one for one in snapshot.one_time_tokens() if one.one_time_secret_id == secret), None)
     token = None if found is None else snapshot.acl_token(found.accessor_id)
     if found is None or token is None or found.expires_at <= context.now:
@@ -230,7 +230,7 @@ def exchange_one_time(snapshot: Snapshot, arguments: Mapping[str, Any], context:
 def upsert_policy(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Create or update a policy. Arguments: `Policy`: the packed record."""
     policy = unpack(arguments["Policy"], ACLPolicy)
-    refuse("policy 0", _policy_problems(policy))
+    refuse("policy", _policy_problems(policy))
     return Decision((ACLPolicyUpsert(policies=(with_hash(policy),)),))
 
 
@@ -240,7 +240,7 @@ def _policy_problems(policy: ACLPolicy) -> Iterator[str]:
     try:
         read_policy(policy.rules)
     except BadPolicy as error:
-        yield f"failed to parse rules: {error}"
+        yield f"the rules are wrong: {error}"
     if len(policy.description) > MAX_DESCRIPTION:
         yield f"the description is limited to {MAX_DESCRIPTION} characters"
     job = policy.job_acl or {}

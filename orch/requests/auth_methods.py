@@ -34,14 +34,14 @@ def upsert_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
     """Create or update a role. Arguments: `Role`: the packed record; with an ID, the role must exist."""
     role = unpack(arguments["Role"], ACLRole)
     if role.id and snapshot.acl_role(role.id) is None:
-        raise BadRequest(f"cannot find role {role.id}")
-    refuse("role 0", _role_problems(role))
+        raise BadRequest(f"ACL role {role.id} does not exist: see `orch acl role list`")
+    refuse("role", _role_problems(role))
     for link in role.policies:
         if snapshot.acl_policy(link.get("Name", "")) is None:
-            raise BadRequest(f"cannot find policy {link.get('Name', '')}")
+            raise BadRequest(f"ACL policy {link.get('Name', '')} does not exist: see `orch acl policy list`")
     namesake = snapshot.acl_role_by_name(role.name)
     if namesake is not None and namesake.id != role.id:
-        raise BadRequest(f"role with name {role.name} already exists")
+        raise BadRequest(f"another ACL role is named {role.name}: choose another name")
     existing = snapshot.acl_role(role.id)
     role = with_hash(replace(role, id=role.id or context.ids()))
     return Decision((ACLRolesUpsert(acl_roles=(role,)),), written("Role", role, existing))
@@ -53,14 +53,14 @@ def _role_problems(role: ACLRole) -> Iterator[str]:
     if len(role.description) > MAX_DESCRIPTION:
         yield f"the description is limited to {MAX_DESCRIPTION} characters"
     if not role.policies:
-        yield "at least one policy should be specified"
+        yield "a role needs one or more policies"
 
 
 @operation("acl.role.delete")
 def delete_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Delete a role. Arguments: `ID`."""
     if snapshot.acl_role(arguments["ID"]) is None:
-        raise UserError("ACL role not found")
+        raise UserError("ACL role not found: see `orch acl role list`")
     return Decision((ACLRolesDelete(acl_role_ids=(arguments["ID"],)),))
 
 
@@ -71,7 +71,7 @@ def delete_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
 def upsert_method(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Create or update an auth method. Arguments: `Method`: the packed record."""
     method = unpack(arguments["Method"], ACLAuthMethod)
-    refuse("auth method 0", _method_problems(method, context))
+    refuse("auth method", _method_problems(method, context))
     existing = snapshot.acl_auth_method(method.name)
     method = replace(method, token_name_format=method.token_name_format or USUAL_NAME)
     method = with_hash(
@@ -84,29 +84,28 @@ def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
     if not NAME.fullmatch(method.name):
         yield f'the name "{method.name}" must be 1 to 128 letters, digits and dashes'
     if method.token_locality not in ("local", "global"):
-        yield f"invalid token locality '{method.token_locality}'"
+        yield f'TokenLocality takes "local" or "global", not "{method.token_locality}"'
     if method.type not in ("JWT", "OIDC"):
-        yield f"invalid token type '{method.type}'"
+        yield f'Type takes "OIDC" or "JWT", not "{method.type}"'
     least = max(SECOND, parse_duration(str(context.settings.get("acl_token_min_expiration_ttl", "1m"))))
     most = parse_duration(str(context.settings.get("acl_token_max_expiration_ttl", "24h")))
     if not least <= method.max_token_ttl <= most:
         given, between = format_duration(method.max_token_ttl), f"{format_duration(least)} and {format_duration(most)}"
-        yield f"invalid MaxTokenTTL value '{given}' (should be between {between})"
+        yield f"MaxTokenTTL is {given}, but must be between {between}"
     config = method.config or {}
     keys = ("OIDCDiscoveryURL", "JWKSURL", "JWTValidationPubKeys")
     if method.type == "JWT" and not any(config.get(name) for name in keys):
         yield ("a JWT auth method needs a source of keys: set OIDCDiscoveryURL, JWKSURL or JWTValidationPubKeys")
     missing = [name for name in ("OIDCDiscoveryURL", "OIDCClientID") if not config.get(name)]
     if method.type == "OIDC" and missing:
-        count = "1 error" if len(missing) == 1 else f"{len(missing)} errors"
-        yield f"invalid config: {count} occurred:\n" + "".join(f"\t* missing {name}\n" for name in missing) + "\n"
+        yield f"set {' and '.join(missing)} in Config"
 
 
 @operation("acl.method.delete")
 def delete_method(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Delete an auth method and its binding rules. Arguments: `Name`."""
     if snapshot.acl_auth_method(arguments["Name"]) is None:
-        raise UserError("ACL auth method not found")
+        raise UserError("ACL auth method not found: see `orch acl auth-method list`")
     return Decision((ACLAuthMethodsDelete(names=(arguments["Name"],)),))
 
 
@@ -116,8 +115,8 @@ def upsert_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
     rule = unpack(arguments["Rule"], ACLBindingRule)
     existing = snapshot.acl_binding_rule(rule.id) if rule.id else None
     if rule.id and existing is None:
-        raise BadRequest(f"cannot find binding rule {rule.id}")
-    refuse("binding rule 0", _rule_problems(rule))
+        raise BadRequest(f"ACL binding rule {rule.id} does not exist: see `orch acl binding-rule list`")
+    refuse("binding rule", _rule_problems(rule))
     if snapshot.acl_auth_method(rule.auth_method) is None:
         raise BadRequest(f"ACL auth method {rule.auth_method} not found")
     rule = with_hash(
@@ -133,11 +132,11 @@ def upsert_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
 
 def _rule_problems(rule: ACLBindingRule) -> Iterator[str]:
     if not rule.auth_method:
-        yield "auth method is missing"
+        yield "set AuthMethod to the name of an auth method"
     if len(rule.description) > MAX_DESCRIPTION:
         yield f"the description is limited to {MAX_DESCRIPTION} characters"
     if rule.bind_type not in BINDS:
-        yield f'unsupported bind type: "{rule.bind_type}"'
+        yield f'BindType takes "role", "policy" or "management", not "{rule.bind_type}"'
     elif rule.bind_type == "management" and rule.bind_name:
         yield "a management binding takes no BindName"
     elif rule.bind_type != "management" and not rule.bind_name:
@@ -148,7 +147,7 @@ def _rule_problems(rule: ACLBindingRule) -> Iterator[str]:
 def delete_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Delete a binding rule. Arguments: `ID`."""
     if snapshot.acl_binding_rule(arguments["ID"]) is None:
-        raise UserError("ACL binding rule not found")
+        raise UserError("ACL binding rule not found: see `orch acl binding-rule list`")
     return Decision((ACLBindingRulesDelete(acl_binding_rule_ids=(arguments["ID"],)),))
 
 
@@ -162,7 +161,7 @@ def log_in(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     """
     method = snapshot.acl_auth_method(arguments["Method"])
     if method is None:
-        raise BadRequest(f'auth-method "{arguments["Method"]}" not found')
+        raise BadRequest(f'ACL auth method "{arguments["Method"]}" not found: see `orch acl auth-method list`')
     is_management = arguments["IsManagement"]
     found = (snapshot.acl_role_by_name(name) for name in arguments["Roles"])
     roles = tuple({"ID": role.id, "Name": role.name} for role in found if role is not None)
@@ -170,7 +169,7 @@ def log_in(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     if not (is_management or roles or policies):
         missing = ", ".join((*arguments["Roles"], *arguments["Policies"]))
         why = f": what the binding rules give does not exist ({missing})" if missing else ""
-        raise BadRequest(f"no role or policy bindings matched{why}")
+        raise BadRequest(f"no binding rule grants this login a role or policy{why}")
     token = ACLToken(
         name=arguments["Name"],
         type="management" if is_management else "client",

@@ -63,7 +63,7 @@ def force(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) ->
     if job is None:
         raise NotFound("job not found")
     if not job.is_periodic:
-        raise UserError("can't force launch non-periodic job")
+        raise UserError("the job is not periodic, so it has no launch to force")
     command = PeriodicLauncher(ids=context.ids).force(snapshot, namespace, job_id, now=context.now)
     eval_id = command.eval.id if command.eval else ""
     return Decision(

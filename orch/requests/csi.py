@@ -24,43 +24,43 @@ def check_volume(volume: CSIVolume, *, is_new: bool) -> None:
     """Raises: UserError that lists all problems. `is_new`: the plugin has yet to create the volume."""
     problems = tuple(_problems(volume, is_new=is_new))
     if problems:
-        raise UserError(f"validation: {'; '.join(problems)}")
+        raise UserError(f"the volume is invalid: {'; '.join(problems)}")
 
 
 def _problems(volume: CSIVolume, *, is_new: bool) -> Iterator[str]:
     if not volume.id:
-        yield "missing volume id"
+        yield "set id"
     if "/" in volume.id:
         yield f'volume id "{volume.id}" must not have a slash'
     if not volume.plugin_id:
-        yield "missing plugin id"
+        yield "set plugin_id"
     if not is_new and not volume.external_id:
-        yield "missing external id: set it to the storage provider's ID of the volume"
+        yield "set external_id to the storage provider's ID of the volume"
     if not volume.requested_capabilities:
-        yield "must include at least one capability block"
+        yield "add a capability block"
     for wish in volume.requested_capabilities:
         if wish.attachment_mode not in (FILE_SYSTEM, BLOCK_DEVICE):
-            yield f'invalid attachment mode: "{wish.attachment_mode}", use {FILE_SYSTEM} or {BLOCK_DEVICE}'
+            yield f'attachment_mode takes {FILE_SYSTEM} or {BLOCK_DEVICE}, not "{wish.attachment_mode}"'
         if wish.access_mode not in ACCESS_MODES:
-            yield f'invalid access mode: "{wish.access_mode}", use one of {", ".join(ACCESS_MODES)}'
+            yield f'access_mode takes one of {", ".join(ACCESS_MODES)}, not "{wish.access_mode}"'
     if volume.snapshot_id and volume.clone_id:
-        yield "only one of snapshot_id and clone_id is allowed"
+        yield "set either snapshot_id or clone_id, not both"
     if volume.requested_capacity_max and volume.requested_capacity_min > volume.requested_capacity_max:
-        yield f"capacity_min {volume.requested_capacity_min} is over capacity_max {volume.requested_capacity_max}"
+        yield "the requested capacity is contradictory: capacity_min is over capacity_max"
 
 
 def find_plugin(snapshot: Snapshot, plugin_id: str) -> CSIPlugin:
     """Raises: UserError."""
     plugin = snapshot.csi_plugin(plugin_id)
     if plugin is None:
-        raise UserError(f"no CSI plugin named: {plugin_id} could be found")
+        raise UserError(f'CSI plugin "{plugin_id}" not found: see `orch plugin status`')
     return plugin
 
 
 def find_controller(snapshot: Snapshot, plugin_id: str, ability: str = "") -> str:
     """A node with a healthy controller of the plugin that has a capability. Raises: UserError with what is missing."""
     if snapshot.csi_plugin(plugin_id) is None:
-        raise UserError("no such plugin")
+        raise UserError("CSI plugin not found: see `orch plugin status`")
     found = controller(snapshot, plugin_id)
     if found is None:
         raise UserError(f'no healthy controller of the CSI plugin "{plugin_id}" runs on a node that is ready')
@@ -90,9 +90,12 @@ def updated_volume(known: CSIVolume, wanted: CSIVolume) -> CSIVolume:
     Raises: UserError when the definition names another volume of the storage provider, or a smaller capacity.
     """
     if known.plugin_id != wanted.plugin_id or wanted.external_id not in ("", known.external_id):
-        raise UserError(f"volume identity cannot be updated: {wanted.id}")
+        raise UserError(f"volume {wanted.id} already exists with another external ID or plugin: deregister it first")
     if 0 < wanted.requested_capacity_max < known.capacity:
-        raise UserError(f"volume {wanted.id} has {known.capacity} bytes and cannot shrink: raise capacity_max")
+        raise UserError(
+            f"volume {wanted.id} has {known.capacity} bytes, more than the requested capacity, and cannot shrink: "
+            "raise capacity_max"
+        )
     return replace(
         wanted,
         external_id=known.external_id,
@@ -100,6 +103,19 @@ def updated_volume(known: CSIVolume, wanted: CSIVolume) -> CSIVolume:
         context=wanted.context or known.context,
         topologies=wanted.topologies or known.topologies,
     )
+
+
+def check_unclaimed(volume: CSIVolume) -> None:
+    """Raises: UserError while the volume has claims, because its data must then not be deleted."""
+    if claims_of(volume):
+        raise UserError(f"allocations still use volume {volume.id}: stop them first")
+
+
+def check_detachable(snapshot: Snapshot, volume: CSIVolume, node_prefix: str) -> None:
+    """Raises: UserError while allocations on the node use the volume."""
+    held = [claim for claim in claims_of(volume) if claim.node_id.startswith(node_prefix)]
+    if users := [claim.allocation_id for claim in held if not has_ended(snapshot, claim)]:
+        raise UserError(f"volume {volume.id} is in use on that node by allocations {', '.join(users)}: stop them first")
 
 
 def needs_expansion(volume: CSIVolume) -> bool:
@@ -128,7 +144,7 @@ def detach(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     """Detach an unused volume from a node. Arguments: `Namespace`, `ID`, `Node` (an ID prefix)."""
     volume = snapshot.csi_volume(arguments["Namespace"], arguments["ID"])
     if volume is None:
-        raise NotFound(f"volume not found: {arguments['ID']}")
+        raise NotFound(f'volume "{arguments["ID"]}" not found: see `orch volume status`')
     left = [
         claim
         for claim in claims_of(volume)

@@ -28,7 +28,7 @@ def stop(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> 
     alloc = snapshot.alloc(arguments["AllocID"])
     job = None if alloc is None else snapshot.job_of(alloc)
     if alloc is None or job is None:
-        raise NotFound("allocation not found")
+        raise NotFound("allocation not found: check the ID; finished allocations are garbage-collected")
     evaluation = replace(evaluation_of(job, words.ALLOC_STOP, context), job_modify_index=job.job_modify_index)
     wish = DesiredTransition(
         migrate=True,
@@ -50,9 +50,9 @@ def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     ids = tuple(arguments["EvalIDs"])
     for eval_id in ids:
         if snapshot.eval(eval_id) is None:
-            raise NotFound("eval not found")
+            raise NotFound("evaluation not found: check the ID; finished evaluations are garbage-collected")
         if any(not alloc.is_terminal for alloc in snapshot.allocs_by_eval(eval_id)):
-            raise Conflict(f"eval {eval_id} is not safe to delete")
+            raise Conflict(f"evaluation {eval_id} cannot be deleted while its job or allocations need it")
     commands = tuple(
         EvalDelete(evals=ids[start : start + MAX_IDS], user_initiated=True) for start in range(0, len(ids), MAX_IDS)
     )

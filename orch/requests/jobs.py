@@ -113,7 +113,10 @@ def check_registration_open(snapshot: Snapshot, arguments: Mapping[str, Any]) ->
     """Raises: Forbidden while `reject_job_registration` is set, unless the argument `IsManager` is true or absent."""
     config = snapshot.scheduler_config()
     if config is not None and config.reject_job_registration and not arguments.get("IsManager", True):
-        raise Forbidden("job registration, dispatch, and scale are disabled by the scheduler configuration")
+        raise Forbidden(
+            "the scheduler configuration rejects new jobs, dispatches and scaling: see `orch operator scheduler "
+            "get-config`"
+        )
 
 
 @operation("job.register")
@@ -293,7 +296,7 @@ def evaluate(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context)
         raise NotFound("job not found")
     for is_template, kind in ((job.is_periodic, "periodic"), (job.is_parameterized, "parameterized")):
         if is_template:
-            raise UserError(f"can't evaluate {kind} job")
+            raise UserError(f"a {kind} job has no evaluations of its own: evaluate one of its children")
     evaluation = evaluation_of(job, words.JOB_REGISTER, context)
     forced = {
         alloc.id: DesiredTransition(force_reschedule=True)

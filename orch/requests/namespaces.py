@@ -61,7 +61,7 @@ def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
         if name == DEFAULT_NAMESPACE:
             raise UserError("the default namespace cannot be deleted")
         if snapshot.namespace(name) is None:
-            raise NotFound("namespace not found")
+            raise NotFound("namespace not found: see `orch namespace list`")
         users = []
         if any(job.status != DEAD for job in snapshot.jobs(name)):
             users.append("jobs")

@@ -30,7 +30,7 @@ def upsert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
         if limit.region not in known:
             raise BadRequest(
                 f'invalid quota specification: region "{limit.region:.200}" does not exist, so its limit would have no '
-                f"effect. Use one of: {', '.join(known)}"
+                f"effect. Remove `region` from the limit block to limit this region, or use one of: {', '.join(known)}"
             )
     hashed = replace(quota, limits=tuple(replace(limit, hash=_hash(limit)) for limit in limits))
     return Decision((QuotaSpecUpsert(quotas=(replace(hashed, hash=_hash(hashed)),), region=here),))

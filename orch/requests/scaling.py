@@ -22,6 +22,11 @@ def scale(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) ->
 
     Arguments: `Namespace`, `JobID`, `Group`, `Count`, `Message`, `Error`, `Meta`, `JobModifyIndex`.
     """
+    count = arguments.get("Count")
+    if arguments.get("Error") and count is not None:
+        raise BadRequest("a scaling request cannot have both Count and Error")
+    if count is not None and count < 0:
+        raise BadRequest("Count must not be negative")
     check_registration_open(snapshot, arguments)
     job = snapshot.job(arguments["Namespace"], arguments["JobID"])
     if job is None:
@@ -29,7 +34,6 @@ def scale(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) ->
     group = job.group(arguments["Group"])
     if group is None:
         raise BadRequest(f'the job has no group "{arguments["Group"]}" to scale')
-    count = arguments.get("Count")
     event = ScalingEvent(
         time=context.now,
         count=count,

@@ -32,7 +32,7 @@ def source_warning(given: Mapping[str, Any] | None) -> str:
     size = sum(len(text.encode()) for text in texts)
     if size <= MAX_SOURCE:
         return ""
-    return f"job source size of {_shown(size)} exceeds maximum of {_shown(MAX_SOURCE)} and will be discarded"
+    return f"the job file is not stored with the job: it has {_shown(size)}, and the limit is {_shown(MAX_SOURCE)}"
 
 
 def _shown(size: int) -> str:

@@ -21,7 +21,7 @@ def configure_schedulers(snapshot: Snapshot, arguments: Mapping[str, Any], conte
     """Change how all schedulers work. Arguments: `Config`, `CAS` (None, or the index that it must still have)."""
     config = from_json(arguments["Config"], SchedulerConfig)
     if config.scheduler_algorithm not in ("", *ALGORITHMS):
-        raise BadRequest(f"invalid scheduler algorithm: {config.scheduler_algorithm}")
+        raise BadRequest(f'the scheduler algorithm is "binpack" or "spread", not "{config.scheduler_algorithm}"')
     config = from_json(
         {**to_json(config), "SchedulerAlgorithm": config.scheduler_algorithm or ALGORITHMS[0]}, SchedulerConfig
     )
@@ -64,5 +64,5 @@ def reconcile_summaries(snapshot: Snapshot, arguments: Mapping[str, Any], contex
 def delete_service(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Delete a service registration. Arguments: `Namespace`, `ID`."""
     if snapshot.service(arguments["Namespace"], arguments["ID"]) is None:
-        raise NotFound("service registration not found")
+        raise NotFound("service registration not found: see `orch service info`")
     return Decision((ServiceRegistrationDeleteByID(namespace=arguments["Namespace"], id=arguments["ID"]),))

@@ -1,4 +1,4 @@
-"""Type errors in a job's JSON, in Go's wording, which Nomad's clients recognize."""
+"""Type errors in a job's JSON."""
 
 from __future__ import annotations
 
@@ -10,16 +10,20 @@ from typing import Any, Final
 from orch.spec.durations import parse_duration
 from orch.spec.schema import INTEGERS, MAX_INT, SCHEMA, BlockType, Field
 
-_TYPES: Final = {"text": "string", "bytes": "[]uint8", "duration": "time.Duration", "uint": "uint64", "texts": "string"}
+_WANTED: Final = {
+    "text": "a string", "bytes": "a base64 string", "bool": "true or false", "number": "a number", "any": "an object",
+    "texts": "a list of strings", "duration": 'nanoseconds or a duration such as "90s"',
+}  # fmt: skip
 _BASE64: Final = frozenset(string.ascii_letters + string.digits + "+/")
-_NUMERIC: Final = ("int", "uint", "float", "time.Duration")
-_KINDS: Final[Mapping[type, str]] = {bool: "bool", str: "string", list: "array", dict: "object"}
+_KINDS: Final[Mapping[type, str]] = {
+    bool: "a boolean", str: "a string", list: "a list", dict: "an object", type(None): "null",
+}  # fmt: skip
 
 
-def first_misfit(document: Any, request: str = "JobRegisterRequest") -> str:
-    """The first value of a job that is not of its field's type; empty if all are. `request`: what holds the job."""
+def first_misfit(document: Any) -> str:
+    """The first value of a job that is not of its field's type; empty if all are."""
     if not isinstance(document, Mapping):
-        return _sentence(document, f"{request}.Job", "api.Job")
+        return wrong_type(document, "Job", "an object")
     return _block(SCHEMA["Job"], document, "Job")
 
 
@@ -30,31 +34,30 @@ def _block(block: BlockType, value: Mapping[str, Any], path: str) -> str:
         if item is None or (kind is plain_types.get(key) and (kind is not int or 0 <= item <= MAX_INT)):
             continue
         field = block.by_json.get(key) or block.by_folded_json.get(key.lower())
-        if field is not None and (problem := _field(block, field, item, f"{path}.{field.json}")):
+        if field is not None and (problem := _field(field, item, f"{path}.{field.json}")):
             return problem
     return ""
 
 
-def _field(block: BlockType, field: Field, value: Any, path: str) -> str:
+def _field(field: Field, value: Any, path: str) -> str:
     if field.shape == "one":
-        return _item(block, field, value, path)
+        return _item(field, value, path)
     if not isinstance(value, list if field.shape == "list" else (dict, Mapping)):
-        container = "[]" if field.shape == "list" else "map[string]"
-        return _sentence(value, f"{block.name}.{path}", container + _go_type(field))
+        return wrong_type(value, path, "a list" if field.shape == "list" else "an object")
     for item in value if isinstance(value, list) else value.values():
-        if item is not None and (problem := _item(block, field, item, path)):
+        if item is not None and (problem := _item(field, item, path)):
             return problem
     return ""
 
 
-def _item(block: BlockType, field: Field, value: Any, path: str) -> str:
+def _item(field: Field, value: Any, path: str) -> str:
     if field.is_block:
         if isinstance(value, (dict, Mapping)):  # the test for dict is faster
             return _block(SCHEMA[field.item], value, path)
-        return _sentence(value, f"{block.name}.{path}", _go_type(field).removeprefix("*"))
+        return wrong_type(value, path, "an object")
     if field.item == "bytes" and isinstance(value, str):
-        return base64_problem(value)
-    return "" if _fits(field.item, value) else _sentence(value, f"{block.name}.{path}", _go_type(field))
+        return f"{path}: {problem}" if (problem := base64_problem(value)) else ""
+    return "" if _fits(field.item, value) else wrong_type(value, path, _wanted(field))
 
 
 def base64_problem(text: str) -> str:
@@ -64,7 +67,7 @@ def base64_problem(text: str) -> str:
         b64decode(plain, validate=True)
     except ValueError:
         odd = next((at for at, sign in enumerate(plain) if sign not in _BASE64), len(plain) - len(plain) % 4)
-        return f"illegal base64 data at input byte {odd}"
+        return f"the value is not base64 at byte {odd}"
     return ""
 
 
@@ -89,14 +92,13 @@ def _fits(kind: str, value: Any) -> bool:
     return isinstance(value, int) and not isinstance(value, bool) and least <= value <= most
 
 
-def _go_type(field: Field) -> str:
-    if field.is_block:
-        return f"*api.{field.item}"
-    return "map[string]interface {}" if field.item == "any" else _TYPES.get(field.item, field.item)
+def _wanted(field: Field) -> str:
+    if field.item in _WANTED:
+        return _WANTED[field.item]
+    least, most = INTEGERS[field.item]
+    return "a 64-bit integer" if least == -(2**63) else f"an integer from {least} to {most}"
 
 
-def _sentence(value: Any, place: str, wanted: str) -> str:
-    kind = _KINDS.get(type(value), "number")
-    if kind == "number" and wanted.lstrip("*[]").startswith(_NUMERIC):
-        kind = f"number {value}"
-    return f"json: cannot unmarshal {kind} into Go struct field {place} of type {wanted}"
+def wrong_type(value: Any, place: str, wanted: str) -> str:
+    """The error for a JSON value of the wrong type. It quotes only numbers, since a string may be a secret."""
+    return f"{place} must be {wanted}, not {_KINDS.get(type(value), value)}"

@@ -12,12 +12,18 @@ from orch.model.codec import unpack
 from orch.model.command import VarApplyState
 from orch.model.command_access import RootKeyDelete
 from orch.model.errors import BadRequest, NotFound, UserError
-from orch.model.security import StoredVariable
+from orch.model.security import StoredVariable, VariableLock
+from orch.model.values import HOUR, SECOND
 from orch.requests.base import Context, Decision, operation
+from orch.spec.durations import parse_duration
 from orch.state.snapshot import Snapshot
 
 PATH: Final = re.compile(r"[a-zA-Z0-9-_~/]{1,128}")
 MAX_BYTES: Final = 64 << 10
+SHORTEST_TTL: Final = 10 * SECOND
+LONGEST_TTL: Final = 24 * HOUR
+DEFAULT_TTL: Final = 15 * SECOND
+DEFAULT_LOCK_DELAY: Final = 15 * SECOND
 OWN: Final = ("jobs", "job-templates", "sentinel")
 """The paths that are allowed below `nomad/`. The rest of that prefix is reserved."""
 
@@ -25,7 +31,7 @@ OWN: Final = ("jobs", "job-templates", "sentinel")
 def check(path: str, items: Mapping[str, str]) -> None:
     """Raises: BadRequest for an invalid or reserved path, or for items that are too large."""
     if not PATH.fullmatch(path):
-        raise BadRequest(f'invalid path "{path}"')
+        raise BadRequest(f'the path "{path}" must be 1 to 128 letters, digits, "-", "_", "~" and "/"')
     first, _, rest = path.partition("/")
     if first == "nomad" and not rest:
         raise BadRequest(
@@ -41,6 +47,26 @@ def check(path: str, items: Mapping[str, str]) -> None:
         raise BadRequest("the keys and values of a variable must not exceed 64 KiB together")
 
 
+def check_write(namespace: str, lock: VariableLock | None) -> None:
+    """Raises: BadRequest for the wildcard namespace, or for a new lock whose TTL is out of range."""
+    if namespace == "*":
+        raise BadRequest('a variable is written to one namespace: replace "*" with its name')
+    if lock is not None and not SHORTEST_TTL <= lock.ttl <= LONGEST_TTL:
+        raise BadRequest("set the lock's TTL to at least 10s and at most 24h")
+
+
+def new_lock(lock_id: str, ttl: str, lock_delay: str) -> VariableLock:
+    """A lock; an empty duration gets its default. Raises: BadRequest for an invalid duration."""
+    try:
+        return VariableLock(
+            id=lock_id,
+            ttl=parse_duration(ttl) if ttl else DEFAULT_TTL,
+            lock_delay=parse_duration(lock_delay) if lock_delay else DEFAULT_LOCK_DELAY,
+        )
+    except ValueError as error:
+        raise BadRequest(str(error)) from error
+
+
 @operation("variable.apply")
 def apply(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Set, delete, lock or unlock a variable. Arguments: `Op` as in `VarApplyState`, `Var`: the packed record."""
@@ -54,9 +80,9 @@ def delete_key(snapshot: Snapshot, arguments: Mapping[str, Any], context: Contex
     """Delete a root key. Arguments: `KeyID`."""
     key = snapshot.root_key(arguments["KeyID"])
     if key is None:
-        raise NotFound("root key not found")
+        raise NotFound("root key not found: see `orch operator root keyring list`")
     if key.state == "active":
-        raise UserError("active root key cannot be deleted - call rotate first")
+        raise UserError("this root key is the active key: run `orch operator root keyring rotate` first")
     if any(variable.key_id == key.key_id for variable in snapshot.variables()):
-        raise UserError("root key in use, cannot delete: rotate with -full to re-encrypt all variables")
+        raise UserError("variables are still encrypted with this root key: rotate with -full to re-encrypt them")
     return Decision((RootKeyDelete(key_id=key.key_id),))

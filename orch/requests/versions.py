@@ -19,7 +19,7 @@ from orch.state.snapshot import Snapshot
 def _version(snapshot: Snapshot, namespace: str, job_id: str, version: int) -> Job:
     found = snapshot.job_version(namespace, job_id, version)
     if found is None:
-        raise NotFound(f'job "{job_id}" in namespace "{namespace}" at version {version} not found')
+        raise NotFound(f'job "{job_id}" in namespace "{namespace}" has no version {version}: see `orch job history`')
     return found
 
 
@@ -37,9 +37,9 @@ def revert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
         raise NotFound(f'job "{job_id}" not found')
     old = _version(snapshot, namespace, job_id, version)
     if version == current.version and current.version_tag is None:
-        raise UserError("can't revert to current version")
+        raise UserError("the job is already at this version: choose an earlier version")
     if prior is not None and prior != current.version:
-        raise Conflict(f"Current job has version {current.version}; enforcing version {prior}")
+        raise Conflict(f"the job is at version {current.version}, but the request expects version {prior}")
     if version == current.version and current.version_tag is not None:
         return _untag(current, current.version_tag.name, context)
     prepared = prepare_job(old.changed(stable=False, version_tag=None, version=0), server_settings(snapshot, context))
@@ -84,7 +84,7 @@ def tag(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> D
     namespace, job_id, name = arguments["Namespace"], arguments["JobID"], arguments["Name"]
     job = snapshot.job(namespace, job_id)
     if job is None:
-        what = f'tag "{name}" not found on job "{job_id}"' if arguments.get("IsRemoved") else None
+        what = f'no version of job "{job_id}" has the tag "{name}"' if arguments.get("IsRemoved") else None
         raise NotFound(what or f'job "{job_id}" version {arguments.get("Version") or 0} not found')
     version = arguments.get("Version")
     made = None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -30,21 +30,55 @@ def check_volume(volume: HostVolume) -> HostVolume:
     """The volume with its defaults. Raises: UserError that lists all that is wrong."""
     problems = []
     if not volume.name:
-        problems.append("missing name")
+        problems.append("set name")
     for wish in volume.requested_capabilities:
         if wish.attachment_mode not in ATTACHMENTS:
-            problems.append(f'invalid attachment mode: "{wish.attachment_mode}"')
+            problems.append(f'attachment_mode cannot be "{wish.attachment_mode}"')
         elif wish.access_mode not in ACCESSES:
-            problems.append(f'invalid access mode: "{wish.access_mode}"')
+            problems.append(f'access_mode cannot be "{wish.access_mode}"')
     least, most = volume.requested_capacity_min_bytes, volume.requested_capacity_max_bytes
     if most and least > most:
         problems.append(f"capacity_max ({most}) must not be below capacity_min ({least})")
     if len(problems) > 1:
         listed = "".join(f"\n\t* {problem}" for problem in problems)
-        raise UserError(f"volume validation failed: {len(problems)} errors occurred:{listed}\n\n")
+        raise UserError(f"the volume has {len(problems)} errors:{listed}\n\n")
     if problems:
-        raise UserError(f"volume validation failed: {problems[0]}")
+        raise UserError(f"the volume is invalid: {problems[0]}")
     return replace(volume, requested_capabilities=volume.requested_capabilities or USUAL)
+
+
+def pending_volume(snapshot: Snapshot, volume: HostVolume, ids: Callable[[], str], now: int) -> HostVolume:
+    """The record for a volume's definition. An update keeps the volume's ID, node and creation time.
+
+    Raises: NotFound for an ID that does not exist, UserError.
+    """
+    known = snapshot.host_volume(volume.namespace, volume.id) if volume.id else None
+    if volume.id and known is None:
+        raise NotFound(f'volume "{volume.id}" not found: see `orch volume status`')
+    return replace(
+        check_volume(volume),
+        id=known.id if known else ids(),
+        node_id=known.node_id if known else volume.node_id,
+        state="pending",
+        create_time=known.create_time if known else now,
+        modify_time=now,
+        create_index=0,
+        modify_index=0,
+    )
+
+
+def check_registration(snapshot: Snapshot, volume: HostVolume) -> None:
+    """An existing directory is registered with its path and node. Raises: UserError."""
+    if not volume.host_path:
+        raise UserError("to register a volume, set host_path")
+    if snapshot.node(volume.node_id) is None:
+        raise UserError(f'to register a volume, set node_id to an existing node, not "{volume.node_id}"')
+
+
+def check_unused(snapshot: Snapshot, volume: HostVolume) -> None:
+    """Raises: UserError while allocations use the volume, whose data must then not be deleted."""
+    if users := volume_users(snapshot, volume):
+        raise UserError(f"volume {volume.id} is still used: stop the allocations {', '.join(users)} first")
 
 
 def place_volume(snapshot: Snapshot, volume: HostVolume) -> Node:
@@ -55,7 +89,7 @@ def place_volume(snapshot: Snapshot, volume: HostVolume) -> Node:
     if volume.node_id:
         node = snapshot.node(volume.node_id)
         if node is None:
-            raise NotFound(f'no such node "{volume.node_id}"')
+            raise NotFound(f'node "{volume.node_id}" not found: see `orch node status`')
         return node
     existing = infeasible = 0
     constraints = tuple(Constraint.model_validate(dict(one)) for one in volume.constraints)
@@ -107,5 +141,5 @@ def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
 def delete_claim(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Delete a sticky claim, so that another node's volume can be used. Arguments: `ID`."""
     if arguments["ID"] not in snapshot.rows("task_volume"):
-        raise NotFound("task group volume claim does not exist")
+        raise NotFound("volume claim not found: see `orch volume claim list`")
     return Decision((HostVolumeClaimDelete(claim_id=arguments["ID"]),))

@@ -35,8 +35,7 @@ class AllocControl:
         self._require(task)
         running = [task] if task else self.state.running_tasks()
         if not running:
-            raise DriverError("1 error occurred:\n\t* Failed to signal task: "
-                              f"{next(iter(self._runners), '')}, err: Task not running\n\n")  # fmt: skip
+            raise DriverError("no task of the allocation is running, so none can get a signal")
         for name in running:
             driver, handle = self.running(name)
             driver.signal(handle, signal)
@@ -51,9 +50,9 @@ class AllocControl:
         """The driver and handle of a running task. Raises: DriverError if the task is not running."""
         self._require(task)
         if task not in self.state.running_tasks():
-            raise DriverError(f'Task "{task}" is not running.')
+            raise DriverError(f'task "{task}" is not running: see `orch alloc status`')
         return self._runners[task].running()
 
     def _require(self, task: str) -> None:
         if task and task not in self._runners:
-            raise NotFound(f'Could not find task "{task}" in allocation "{self._alloc_id}"')
+            raise NotFound(f'allocation "{self._alloc_id}" has no task "{task}"')

@@ -29,9 +29,7 @@ from orch.spec.artifact_source import ArtifactError, ArtifactPlan, plan_artifact
 from orch.spec.durations import parse_duration
 from orch.spec.task_env import TaskEnvironment
 
-ESCAPES: Final = "artifact destination path escapes the alloc directory"
-AS_IN_NOMAD: Final = "getter subprocess failed: exit status 1: failed to download artifact"
-"""Part of the event's text, which clients match on."""
+ESCAPES: Final = "the artifact's destination is outside the allocation directory"
 REDACTED: Final = "redacted"
 _LOGIN: Final = re.compile(r"(?<=://)[^/]*@")
 _QUERY_VALUE: Final = re.compile(r"([?&](?!(?:ref|depth|archive|checksum|filename|region|version)=)[^=&]*=)([^&]*)")
@@ -76,7 +74,7 @@ def download(
         )
     except (FetchFailed, OSError) as error:
         reason = _without_secrets(str(error), environment)
-        message = f'failed to download artifact "{source}": {AS_IN_NOMAD}: {reason}'
+        message = f'cannot download "{source}": {reason}'
         raise ArtifactFailed(events.artifact_failure(message)) from None
 
 
@@ -84,7 +82,7 @@ def _plan(artifact: Artifact, environment: TaskEnvironment) -> ArtifactPlan:
     try:
         return plan_artifact(artifact, environment, environment.folders.task)
     except ArtifactError as error:
-        is_quoting = str(error).startswith(("failed to parse source URL", "invalid source string"))
+        is_quoting = str(error).startswith(("cannot read the source", "unrecognized source"))
         raise FetchFailed("the source is not a valid URL" if is_quoting else str(error)) from None
 
 
@@ -176,7 +174,9 @@ def _check_files(made: Path, root: Path, owner: tuple[int, int]) -> None:
         if stat.S_ISLNK(mode):
             if not Path(os.path.realpath(path)).is_relative_to(root):
                 link = f"{path.relative_to(made)} -> {path.readlink()}"
-                raise FetchFailed(f"artifact includes symlink that resolves outside of sandbox: {link}")
+                raise FetchFailed(
+                    f"the artifact has a symbolic link that leads outside the allocation directory: {link}"
+                )
         elif mode & (stat.S_ISUID | stat.S_ISGID):
             path.chmod(mode & 0o777)
         users.give(path, owner)

@@ -387,7 +387,7 @@ class Client:
                 return
             runner.stop(no_delay=True)
             while not runner.wait_until_finished(CLEAN_UP_TIMEOUT):
-                log.warning("allocation %s is still running after it was told to stop", alloc_id)
+                log.warning("allocation %s is still running after the request to stop it", alloc_id)
             runner.destroy()
             self._drop(runner.alloc)
         finally:

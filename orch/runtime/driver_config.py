@@ -51,5 +51,5 @@ def _complaint(name: str, known: Mapping[str, str]) -> str:
     root, _, rest = name.partition(".")
     if root in roots and rest:
         last = rest.rpartition(".")[2]
-        return f'Unsupported attribute: This object does not have an attribute named "{last}".'
-    return f'Unknown variable: There is no variable named "{root}".{did_you_mean(root, roots)}'
+        return f'The object has no attribute "{last}".'
+    return f'The name "{root}" is not defined.{did_you_mean(root, roots)}'

@@ -45,32 +45,32 @@ class Operations:
     def restart(self, alloc_id: str, task: str = "", *, all_tasks: bool = False) -> None:
         """Restart one task, the running tasks, or all tasks. Raises: NotFound, OrchError."""
         if task and all_tasks:
-            raise OrchError("task name cannot be set when restarting all tasks")
+            raise OrchError("pass either a task's name or all tasks, not both")
         runner = self._client.runner(alloc_id)
         if runner.alloc.is_server_terminal or runner.is_finished:
-            raise OrchError("restart of an alloc that should not run")
+            raise OrchError("the allocation has stopped, so its tasks cannot restart")
         if task and task not in runner.tasks:
-            raise OrchError(f"Could not find task runner for task: {task}")
+            raise OrchError(f'the allocation has no task "{task}"')
         runner.control.restart(task, everything=all_tasks)
 
     def signal(self, alloc_id: str, signal: str, task: str = "") -> None:
         """Send a signal to one task, or to all running tasks. Raises: NotFound, OrchError."""
         runner = self._client.runner(alloc_id)
         if task and task not in runner.tasks:
-            raise OrchError("Task not found")
+            raise OrchError("the allocation has no task of that name")
         runner.control.signal(signal, task)
 
     def exec(self, alloc_id: str, task: str, command: Sequence[str], *, tty: bool = False) -> ExecSession:
         """Run a command in a running task. Raises: UserError, NotFound, DriverError."""
         if not task:
-            raise UserError("must provide task name")
+            raise UserError("pass the task's name as the parameter task")
         if not command:
-            raise UserError("command is not present")
+            raise UserError("the command is empty: name a program to run")
         runner = self._client.runner(alloc_id)
         if task not in runner.tasks:
-            raise OrchError("task not found")
+            raise OrchError("the allocation has no task of that name")
         if task not in runner.running_tasks():
-            raise UserError(f'task "{task}" is not running.')
+            raise UserError(f'task "{task}" is not running: see `orch alloc status`')
         driver, handle = runner.running(task)
         return driver.exec_session(handle, command, tty)
 
@@ -123,7 +123,9 @@ class Operations:
         try:
             self._client.collect(alloc_id)
         except NotFound:
-            raise OrchError("No such allocation on client, or allocation not eligible for GC") from None
+            raise OrchError(
+                "the node cannot garbage-collect this allocation: it is still running, or already removed"
+            ) from None
 
     # --- the node ------------------------------------------------------------------------------------------
 
@@ -180,9 +182,9 @@ class Operations:
     def change_metadata(self, changes: Mapping[str, str | None]) -> dict[str, Any]:
         """Set dynamic metadata, which survives restarts; None removes a key. Raises: UserError."""
         if not changes:
-            raise UserError("missing required Meta object")
+            raise UserError("set Meta in the body")
         if "" in changes:
-            raise UserError("metadata keys must not be empty")
+            raise UserError("a metadata key is empty")
         self._client.change_meta(changes)
         return self.metadata()
 

@@ -142,6 +142,5 @@ def _log_files(context: TaskContext) -> LogFiles:
 
 
 def problem_list(problems: tuple[str, ...]) -> str:
-    """Several errors in the format that Nomad's clients print."""
-    lines = "".join(f"\t* {line}\n" for line in ("failed to parse config: ", *problems))
-    return f"{len(problems) + 1} errors occurred:\n{lines}\n"
+    """The errors of a task's config, for one task event."""
+    return "the task's config is invalid:" + "".join(f"\n\t* {problem}" for problem in problems)

@@ -235,7 +235,7 @@ class TaskRunner:
         if self._unreachable:
             raise DriverError(f'Cannot reach task "{self._name}": {self._unreachable}')
         if driver is None or handle is None:
-            raise DriverError(f'Task "{self._name}" is not running.')
+            raise DriverError(f'task "{self._name}" is not running: see `orch alloc status`')
         return driver, handle
 
     def restart(self, event: TaskEvent) -> None:

@@ -117,7 +117,7 @@ def connect(
 
     `region` sends every request to that federated region; the default is `NOMAD_REGION`, or the server's region.
     For an address with `https` the certificates are those of `tls`, else of the environment, as for the command line.
-    Raises: OrchError when no server answers there.
+    Raises: OrchError when no server responds there.
     """
     environment = os.environ
     cluster = Cluster(
@@ -135,7 +135,7 @@ def connect(
 
 
 def _greet(client: Client) -> None:
-    """Raises: SystemFailure when no server answers."""
+    """Raises: SystemFailure when no server responds."""
     with suppress(UserError):  # a denial is a response too
         client.get("/v1/status/leader")
 

@@ -160,7 +160,7 @@ class Progress:
                 return f"the gang will not be restarted after {alloc['Name']}: {reason}"
         deployment = self._own_deployment
         if deployment and deployment["Status"] in ("failed", "cancelled"):
-            return f"its deployment ended: {deployment['StatusDescription']}"
+            return f"its deployment finished: {deployment['StatusDescription']}"
         is_rolling = deployment is not None and deployment["Status"] != "successful"
         may_replace = any(
             one["Status"] == "blocked" or (one["Status"] == "pending" and not one.get("WaitUntil"))
@@ -171,5 +171,5 @@ class Progress:
                 if (reason := failure_of(alloc)) and not (alloc["FollowupEvalID"] and self.may_place):
                     return f"{alloc['Name']} will not be rescheduled: {reason}"
         if self.job["Status"] == "dead" and not self.is_scheduling:
-            return "it has ended, and not all of its allocations are on record"
+            return "it has finished, and not all of its allocations are on record"
         return ""

@@ -68,7 +68,7 @@ def source_url(artifact: Artifact, fill: Callable[[str], str]) -> str:
     try:
         url = urls.parse(source.removeprefix(prefix))
     except ValueError as error:
-        raise ArtifactError(f'failed to parse source URL "{source}": {error}') from None
+        raise ArtifactError(f'cannot read the source "{source}": {error}') from None
     return f"{prefix}{url.with_options({key: fill(value) for key, value in artifact.getter_options.items()})}"
 
 
@@ -76,7 +76,7 @@ def destination(artifact: Artifact, env: TaskEnvironment) -> str:
     """Where it goes on the host. Raises: ArtifactError if that is outside the allocation."""
     path, leads_out = env.host_path(artifact.relative_dest, inside=True)
     if leads_out:
-        raise ArtifactError("artifact destination path escapes alloc directory")
+        raise ArtifactError("the artifact's destination is outside the allocation directory")
     return path
 
 
@@ -105,7 +105,7 @@ def detect(source: str, folder: str) -> str:
             break
     else:
         if not short:
-            raise ArtifactError(f"invalid source string: {source}")
+            raise ArtifactError(f'unrecognized source "{source}": write a URL')
         found = f"file://{posixpath.normpath(posixpath.join(folder, short))}"
     getter, url = _forced(found)
     url, inner = split_subdir(url)
@@ -145,7 +145,7 @@ def _repository(source: str, host: str, name: str) -> str:
     path, mark, query = source.partition("?")
     parts = path.split("/")
     if len(parts) < 3:
-        raise ArtifactError(f"{name} URLs should be {host}/username/repo")
+        raise ArtifactError(f"write a {name} source as {host}/OWNER/REPOSITORY")
     suffix = "" if parts[2].endswith(".git") else ".git"
     folder = "//" + "/".join(parts[3:]) if len(parts) > 3 else ""
     return f"git::https://{'/'.join(parts[:3])}{suffix}{folder}{mark}{query}"
@@ -180,7 +180,7 @@ def _s3(source: str) -> str:
             return f"s3::https://{region}.amazonaws.com/{bucket}/{path}"
         case [bucket, "s3", region, _, _]:
             return f"s3::https://s3.{region}.amazonaws.com/{bucket}/{path}"
-    raise ArtifactError("URL is not a valid S3 URL")
+    raise ArtifactError("the S3 address needs a bucket and a key")
 
 
 def _gcs(source: str) -> str:
@@ -188,7 +188,7 @@ def _gcs(source: str) -> str:
         return ""
     parts = posixpath.normpath(source).split("/", 4)
     if len(parts) < 5:
-        raise ArtifactError("URL is not a valid GCS URL")
+        raise ArtifactError("the GCS address needs a bucket and an object")
     _, _, version, bucket, path = parts
     if not re.fullmatch(r"v[0-9]+", version):
         raise ArtifactError("GCS URL version is not valid")

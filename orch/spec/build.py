@@ -99,8 +99,8 @@ def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, 
         blocks = content.blocks_of(name) if field.is_body else ()
         if blocks and name in content.attributes:
             first = content.attributes[name].range
-            detail = f"{name} may not be defined more than once. Another definition is defined at {first}."
-            into.error(f"Duplicate {name} block", detail, blocks[0].range)
+            detail = f"There is already a {name} block at {first}. Merge the two."
+            into.error(f"Repeated {name} block", detail, blocks[0].range)
         elif blocks:
             values[field.json] = _read_blocks(field, blocks, scope, into=into)
             places[field.json] = blocks[0].range
@@ -124,8 +124,8 @@ def _read_blocks(field: Field, blocks: Sequence[Block], scope: Scope, *, into: D
         return {one.labels[0]: _build(field.item, one, scope, into=into) for one in blocks}
     first = blocks[0]
     for extra in blocks[1:]:
-        detail = f"Only one {field.hcl} block is allowed. Another was defined at {first.range}."
-        into.error(f"Duplicate {field.hcl} block", detail, extra.range)
+        detail = f"There is already a {field.hcl} block at {first.range}. Merge the two."
+        into.error(f"Repeated {field.hcl} block", detail, extra.range)
     if field.is_block:
         return _build(field.item, first, scope, into=into)
     if field.item == "any":
@@ -153,8 +153,10 @@ def _adjust_job(job: Placed, content: Content, scope: Scope, *, into: Diagnostic
 def _adjust_group(group: Placed, content: Content, scope: Scope, *, into: Diagnostics) -> Placed:
     scaling = group["Scaling"]
     if scaling is not None and scaling["Type"] not in ("", "horizontal"):
-        detail = f'task group scaling policy had invalid type: "{scaling["Type"]}"'
-        into.error("Invalid group scaling type", detail, scaling.fields["Type"])
+        detail = (
+            f'A group\'s scaling block cannot have the type "{scaling["Type"]}". Use "horizontal", or remove the type.'
+        )
+        into.error("Wrong scaling type", detail, scaling.fields["Type"])
     elif scaling is not None:
         group = group.changed(Scaling=scaling.changed(Type="horizontal"))
     return _with_shared(group, *_shared(content, scope, into=into))
@@ -164,8 +166,8 @@ def _shared(content: Content, scope: Scope, *, into: Diagnostics) -> tuple[Place
     """The `vault` block and the secrets that tasks inherit from their job or group."""
     vaults = content.blocks_of("vault")
     for extra in vaults[1:]:
-        detail = f'Only one block of type "vault" is allowed. Previous definition was at {vaults[0].range}.'
-        into.error("Duplicate vault block", detail, extra.range)
+        detail = f"There is already a vault block at {vaults[0].range}. Merge the two."
+        into.error("Repeated vault block", detail, extra.range)
     vault = _build("VaultConfig", vaults[0], scope, into=into) if vaults else None
     return vault, [_build("Secret", one, scope, into=into) for one in content.blocks_of("secret")]
 
@@ -189,11 +191,11 @@ def _adjust_task(task: Placed, content: Content, scope: Scope, *, into: Diagnost
         label = block.labels[0].lower()
         kind = _SCALED.get(label, label)
         if label in seen:
-            detail = f"Only one scaling {label} block is allowed. Another was defined at {seen[label]}."
-            into.error(f'Duplicate scaling "{label}" block', detail, block.range)
+            detail = f'There is already a scaling "{label}" block at {seen[label]}. Merge the two.'
+            into.error(f'Repeated scaling "{label}" block', detail, block.range)
         if policy["Type"] not in ("", kind):
-            detail = f'Invalid policy type, expected "{policy["Type"]}" but found "{kind}"'
-            into.error("Invalid scaling policy type", detail, block.range)
+            detail = f'The type "{policy["Type"]}" does not fit the block\'s label. Use "{kind}", or remove the type.'
+            into.error("Wrong scaling type", detail, block.range)
         seen.setdefault(label, block.range)
         policies.append(policy.changed(Type=kind))
     task = task.changed(ScalingPolicies=policies or None)

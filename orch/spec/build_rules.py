@@ -57,6 +57,6 @@ def _read(attribute: Attribute, scope: Scope, *, into: Diagnostics) -> Any:
         raw = convert(value, _TYPES.get(attribute.name, STRING)).raw
         return whole_number("int8", raw) if attribute.name == "weight" and raw is not None else raw
     except (ConversionError, ValueError) as error:
-        detail = f'Inappropriate value for attribute "{attribute.name}": {error}.'
-        into.error("Incorrect attribute value type", detail, expression.range, attribute.range)
+        detail = f'The attribute "{attribute.name}" is wrong: {error}.'
+        into.error("Wrong attribute value", detail, expression.range, attribute.range)
         return None

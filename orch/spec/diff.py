@@ -23,7 +23,7 @@ def job_diff(old: Job | None, new: Job | None, contextual: bool = False) -> JobD
     Raises: UserError when they are not the same job.
     """
     if old is not None and new is not None and old.id != new.id:
-        raise UserError(f'can not diff jobs with different IDs: "{old.id}" and "{new.id}"')
+        raise UserError(f'jobs "{old.id}" and "{new.id}" have different IDs, so they have no diff')
     job = new or old
     if job is None:
         return JobDiff()
@@ -83,11 +83,14 @@ def _task_diff(old: Task | None, new: Task | None, contextual: bool) -> TaskDiff
 def update_problem(old: Job, new: Job) -> str:
     """Why the old job cannot become the new one; empty if it can (R-108)."""
     if old.type != new.type:
-        return f'cannot update job from type "{old.type}" to "{new.type}"'
+        return f"a {old.type} job cannot become a {new.type} job: purge the job first, or use another ID"
     for kind, was, will in (
         ("periodic", old.is_periodic, new.is_periodic),
         ("parameterized", old.is_parameterized, new.is_parameterized),
     ):
         if was != will:
-            return f"cannot update {'' if was else 'non-'}{kind} job to being {'' if will else 'non-'}{kind}"
-    return "field 'Dispatched' is read-only" if old.dispatched != new.dispatched else ""
+            return (
+                f"a {'' if was else 'non-'}{kind} job cannot become a {'' if will else 'non-'}{kind} job: purge "
+                "the job first, or use another ID"
+            )
+    return "only a dispatch sets Dispatched: leave the field unchanged" if old.dispatched != new.dispatched else ""

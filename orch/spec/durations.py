@@ -24,21 +24,25 @@ _PART = re.compile(r"([0-9]*)(?:(\.)([0-9]*))?([^0-9.]*)")
 def parse_duration(text: str) -> int:
     """Nanoseconds of a duration such as `5s`, `1h30m`, `-1.5h`; a bare `0` needs no unit.
 
-    Raises: ValueError, whose text says what is wrong in Nomad's words.
+    Raises: ValueError, whose text says what is wrong.
     """
     sign, rest = (text[0], text[1:]) if text[:1] in ("+", "-") else ("", text)
     if rest == "0":
         return 0
     if not rest:
-        raise ValueError(f"time: invalid duration {_quote(text)}")
+        raise _not_a_duration(text)
     total, at = 0, 0
     while at < len(rest):
         total, at = _add_part(text, rest, at, total)
     if sign == "-":
         return -total
     if total > _MAX:
-        raise ValueError(f"time: invalid duration {_quote(text)}")
+        raise _not_a_duration(text)
     return total
+
+
+def _not_a_duration(text: str) -> ValueError:
+    return ValueError(f'{_quote(text)} is not a duration such as "90s" or "1h30m"')
 
 
 def _add_part(text: str, rest: str, at: int, total: int) -> tuple[int, int]:
@@ -46,21 +50,21 @@ def _add_part(text: str, rest: str, at: int, total: int) -> tuple[int, int]:
     assert match is not None, "the pattern matches anything"
     whole, point, fraction, unit = match.groups()
     if not whole and not fraction:
-        raise ValueError(f"time: invalid duration {_quote(text)}")
+        raise _not_a_duration(text)
     number = whole.lstrip("0") or "0"
     if len(number) > 19:
-        raise ValueError(f"time: invalid duration {_quote(text)}")
+        raise _not_a_duration(text)
     if not unit:
-        raise ValueError(f"time: missing unit in duration {_quote(text)}")
+        raise ValueError(f"the duration {_quote(text)} has a number without a unit: add ns, us, ms, s, m or h")
     if unit not in UNITS:
-        raise ValueError(f"time: unknown unit {_quote(unit)} in duration {_quote(text)}")
+        raise ValueError(f"the duration {_quote(text)} has the unknown unit {_quote(unit)}: use ns, us, ms, s, m or h")
     value = int(number) * UNITS[unit]
     if point and fraction:
         digits = fraction[:18]  # more cannot matter
         value += int(int(digits) * (UNITS[unit] / 10.0 ** len(digits)))
     total += value
     if total > _MAX + 1:  # the one beyond is the most negative duration
-        raise ValueError(f"time: invalid duration {_quote(text)}")
+        raise _not_a_duration(text)
     return total, match.end()
 
 

@@ -71,7 +71,7 @@ class Faults:
 
 
 def describe(faults: Sequence[object]) -> str:
-    """Faults, or sentences, as Nomad words them: counted, each on its line, inner ones indented by their own text."""
+    """The number of faults, then each fault on its own line. A nested fault has its own indentation."""
     if not faults:
         return ""
     count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"

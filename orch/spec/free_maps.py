@@ -42,8 +42,8 @@ def _read_body(body: Body, scope: Scope, *, into: Diagnostics) -> Json:
     named = {attribute.name: attribute.range for attribute in attributes}
     for block in blocks:
         if block.type in named:
-            detail = f"{block.type} may not be defined more than once. Another definition is at {named[block.type]}."
-            into.error(f"Duplicate {block.type} block", detail, block.range)
+            detail = f"There is already a {block.type} block at {named[block.type]}. Merge the two."
+            into.error(f"Repeated {block.type} block", detail, block.range)
             continue
         inner: Json = _read_body(block.body, scope, into=into)
         for label in reversed(block.labels):
@@ -62,13 +62,13 @@ def _read_attribute(attribute: Attribute, scope: Scope, *, into: Diagnostics) ->
     expression = attribute.expression
     value = evaluate(expression, scope, into=into)
     if not value.is_wholly_known:
-        detail = "Unsuitable value: value is not known"
-        into.error("unsuitable value type", detail, start_range(expression), expression.range)
+        detail = "Wrong value: the value depends on an earlier error"
+        into.error(SUMMARY, detail, start_range(expression), expression.range)
         return None
     try:
         return plain(value)
     except ValueError as error:
-        into.error("Unsuitable value type", f"Unsuitable value: {error}", start_range(expression), expression.range)
+        into.error(SUMMARY, f"Wrong value: {error}", start_range(expression), expression.range)
         return None
 
 
@@ -103,7 +103,7 @@ def read_texts(field: Field, body: Body, scope: Scope, *, into: Diagnostics) -> 
         body = expand_dynamic(body, scope, into=into)
         for block in body.blocks:
             where = block.open_range.to(block.close_range)
-            into.error(SUMMARY, "Unsuitable value: string required, but have tuple", block.open_range, where)
+            into.error(SUMMARY, "Wrong value: expected string, got a block", block.open_range, where)
         attributes = body.attributes
     else:
         attributes = tuple(just_attributes(body, into=into).values())

@@ -34,10 +34,10 @@ HINTS: Final[Mapping[str, str]] = {
     "restart_policy": "The restart policy is the `restart` block.",
     "labels": "Free labels are in the `meta` block.",
 }
-_NAMED: Final = re.compile(r'(?:An argument named|Blocks of type) "([^"]+)"')
-_UNSET: Final = re.compile(r'Unset variable "([^"]+)"')
-_UNDECLARED: Final = re.compile(r'^A "([^"]+)" variable was ')
-_MISSING: Final = re.compile(r'does not have an attribute named "([^"]+)"')
+_NAMED: Final = re.compile('Unknown (?:attribute|block) "([^"]+)" at this place')
+_UNSET: Final = re.compile('No value for variable "([^"]+)"')
+_UNDECLARED: Final = re.compile('^The variable "([^"]+)" is set by ')
+_MISSING: Final = re.compile('The object has no attribute "([^"]+)"')
 _ROOT: Final = re.compile(r"\b(var|local)$")
 
 

@@ -68,11 +68,11 @@ def _build(body: Body, inputs: Inputs, host: Host | None, *, into: Diagnostics) 
     if into.has_errors:
         return None
     if not jobs:
-        into.error("Missing job block", "A job block is required", None)
+        into.error("No job", 'The file has no job. Add job "name" { ... }.', None)
         return None
     for extra in jobs[1:]:
-        detail = f'Only one block of type "job" is allowed. Previous definition was at {jobs[0].range}.'
-        into.error("Duplicate job block", detail, extra.range)
+        detail = f"There is already a job at {jobs[0].range}. Put each job in its own file."
+        into.error("Second job", detail, extra.range)
     return build_job(jobs[0], scope, into=into)
 
 
@@ -82,7 +82,7 @@ def problems_of(diagnostics: Iterable[Diagnostic], body: Body | None = None) -> 
     With the file's body some hints know more.
     """
     all_of_them = list(diagnostics)
-    causes = [one for one in all_of_them if not one.detail.endswith((UNKNOWN, "value is not known"))]
+    causes = [one for one in all_of_them if not one.detail.endswith(UNKNOWN)]
     causes = [one for at, one in enumerate(causes) if not at or not _goes_on(causes[at - 1], one)]
     chosen = (causes or all_of_them)[:MOST_PROBLEMS]
     return tuple(sorted((_problem(one, body) for one in chosen), key=in_file))

@@ -16,11 +16,11 @@ from orch.model.values import MILLISECOND
 from orch.spec.durations import parse_duration
 from orch.spec.schema import INTEGERS, Field
 
-SUMMARY: Final = "Unsuitable value type"
-DURATION: Final = "Unsuitable duration value: "
-NO_DURATION: Final = f"{DURATION}nil"
-UNKNOWN: Final = "value must be known"
-"""Reported with the error that made the value unknown. Only scripts that compare with Nomad need it."""
+SUMMARY: Final = "Wrong attribute value"
+DURATION: Final = "Wrong duration: "
+NO_DURATION: Final = f"{DURATION}the value is null"
+UNKNOWN: Final = "the value depends on an earlier error"
+"""Reported with the error that made the value unknown. It is hidden when that error is shown."""
 _TYPES: Final = {"text": STRING, "bool": BOOL, "texts": list_of(STRING)}
 
 
@@ -43,9 +43,8 @@ def read_value(field: Field, expression: Expression, scope: Scope, *, into: Diag
     except ValueError as error:
         detail = str(error)
         if not detail.startswith(DURATION):
-            detail = f"Unsuitable value: {detail}"
-        summary = "Unsuitable value" if detail == NO_DURATION else SUMMARY
-        into.error(summary, detail, start_range(expression), expression.range)
+            detail = f"Wrong value: {detail}"
+        into.error(SUMMARY, detail, start_range(expression), expression.range)
         return field.absent
 
 
@@ -59,7 +58,7 @@ def _to_field(field: Field, value: Value) -> Any:
     if converted.raw is None:
         if field.is_nullable or field.shape != "one":
             return None
-        raise ValueError("null value is not allowed")
+        raise ValueError("null is not accepted")
     if field.shape == "list":
         return [_plain(field.item, one) for one in converted.raw]
     if field.shape == "map":
@@ -76,7 +75,7 @@ def _converted(value: Value, wanted: Type) -> Value:
 
 def _plain(item: str, value: Value) -> Any:
     if value.raw is None:
-        raise ValueError("null value is not allowed")
+        raise ValueError("null is not accepted")
     if item in INTEGERS:
         return whole_number(item, value.raw)
     if item == "number":
@@ -96,8 +95,7 @@ def whole_number(item: str, number: int | Fraction | float) -> int:
     least, most = INTEGERS[item]
     if isinstance(number, int) and least <= number <= most:
         return number
-    inclusive = " inclusive" if least == 0 else ""
-    raise ValueError(f"value must be a whole number, between {least} and {most}{inclusive}")
+    raise ValueError(f"expected an integer from {least} to {most}")
 
 
 def _duration(value: Value) -> int:
@@ -110,4 +108,4 @@ def _duration(value: Value) -> int:
             raise ValueError(f"{DURATION}{error}") from None
     if value.type == NUMBER:
         return whole_number("duration", value.raw)
-    raise ValueError(f'a duration such as "90s" is required, but have {value.type.name()}')
+    raise ValueError(f'expected a duration such as "90s", got {value.type.name()}')

@@ -250,7 +250,7 @@ def _clean(path: str) -> str:
 
 def _tree(flat: Mapping[str, str], variables: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
     tree: dict[str, Any] = {}
-    misfits = [f"{key}: invalid object path" for key, value in sorted(flat.items()) if not _put(tree, key, value)]
+    misfits = [f"{key} is not a dotted name" for key, value in sorted(flat.items()) if not _put(tree, key, value)]
     tree["env"] = dict(variables)
     for name in ("attr", "meta"):
         if name in tree:

@@ -79,17 +79,15 @@ def _has_unit(where: Range) -> str:
 
 
 _HINTS: Final[Mapping[str, Callable[[Range], str]]] = {
-    "Missing newline after argument": _lacks_quotes,
-    "Invalid expression": _lacks_quotes,
-    "Invalid block definition": _lacks_equals,
-    "Argument or block definition required": _lacks_equals,
-    "Missing key/value separator": _is_in_map,
-    "Unclosed configuration block": _lacks_brace,
-    "Missing name for ": _lacks_name,
-    "Unsuitable value: a number is required": _has_unit,
-    "Unsuitable value: list of string required, but have string": lambda where: (
-        f'A list is written `["{where.text}"]`.'
-    ),
-    "Unsuitable duration value: time": lambda where: 'Durations are written like "30s", "5m" or "1h30m".',
+    "Text after an attribute": _lacks_quotes,
+    "Wrong expression": _lacks_quotes,
+    "Malformed block": _lacks_equals,
+    "Not an attribute or block": _lacks_equals,
+    "No equals sign": _is_in_map,
+    "Block not closed": _lacks_brace,
+    "No name label on ": _lacks_name,
+    "Wrong value: expected a number": _has_unit,
+    "Wrong value: expected list of string, got string": lambda where: f'A list is written `["{where.text}"]`.',
+    "Wrong duration: ": lambda where: 'Durations are written like "30s", "5m" or "1h30m".',
 }
 """By the start of an error's summary or detail."""

@@ -50,7 +50,7 @@ def upsert_roles(command: ACLRolesUpsert, view: Snapshot, *, into: Tables) -> No
                 raise Conflict(f"ACL policy {policy.get('Name', '')} not found")
         namesake = view.acl_role_by_name(role.name)
         if namesake is not None and namesake.id != role.id:
-            raise Conflict(f"ACL role with name {role.name} already exists")
+            raise Conflict(f"another ACL role is named {role.name}: choose another name")
         into.acl_roles.put(stamped(role, view.acl_role(role.id), view.index))
 
 
@@ -58,7 +58,7 @@ def delete_roles(command: ACLRolesDelete, view: Snapshot, *, into: Tables) -> No
     """Delete roles atomically."""
     for role_id in command.acl_role_ids:
         if view.acl_role(role_id) is None:
-            raise NotFound("ACL role not found")
+            raise NotFound("ACL role not found: see `orch acl role list`")
         into.acl_roles.delete(role_id)
 
 
@@ -76,7 +76,7 @@ def delete_auth_methods(command: ACLAuthMethodsDelete, view: Snapshot, *, into: 
     """Delete auth methods and their binding rules atomically."""
     for name in command.names:
         if view.acl_auth_method(name) is None:
-            raise NotFound("ACL auth method not found")
+            raise NotFound("ACL auth method not found: see `orch acl auth-method list`")
         into.acl_auth_methods.delete(name)
         for rule in view.acl_binding_rules_by_method(name):
             into.acl_binding_rules.delete(rule.id)
@@ -94,7 +94,7 @@ def delete_binding_rules(command: ACLBindingRulesDelete, view: Snapshot, *, into
     """Delete binding rules atomically."""
     for rule_id in command.acl_binding_rule_ids:
         if view.acl_binding_rule(rule_id) is None:
-            raise NotFound("ACL binding rule not found")
+            raise NotFound("ACL binding rule not found: see `orch acl binding-rule list`")
         into.acl_binding_rules.delete(rule_id)
 
 
@@ -133,7 +133,7 @@ def delete_root_key(command: RootKeyDelete, view: Snapshot, *, into: Tables) -> 
     """
     key = view.root_key(command.key_id)
     if key is not None and key.state == "active":
-        raise Conflict("active root key cannot be deleted: call rotate first")
+        raise Conflict("this root key is the active key: run `orch operator root keyring rotate` first")
     into.root_keys.delete(command.key_id)
 
 

@@ -45,7 +45,7 @@ def update_from_client(command: AllocClientUpdate, view: Snapshot, *, into: Tabl
     into.allocs.touch()
     node_ids = dict.fromkeys([report.node_id for report in command.alloc])
     if "" in node_ids:
-        raise UserError("node update failed: node lookup failed: index error: UUID must be 36 characters")
+        raise UserError("a node ID has 36 characters: pass the full ID")
     nodes = [node for node_id in node_ids if (node := view.node(node_id)) is not None]
     into.nodes.put_changed([replace(node, last_alloc_update_index=view.index) for node in nodes])
     if command.evals:

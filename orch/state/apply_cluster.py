@@ -52,7 +52,7 @@ def upsert_namespaces(command: NamespaceUpsert, view: Snapshot, *, into: Tables)
     """Create or update namespaces. Raises: NotFound if a namespace's quota does not exist."""
     for namespace in command.namespaces:
         if namespace.quota and view.quota(namespace.quota) is None:
-            raise NotFound(f'namespace "{namespace.name}" using non-existent quota "{namespace.quota}"')
+            raise NotFound(f'the quota "{namespace.quota}" of namespace "{namespace.name}" does not exist')
         into.namespaces.put(stamped(namespace, view.namespace(namespace.name), view.index))
 
 
@@ -60,9 +60,9 @@ def delete_namespaces(command: NamespaceDelete, view: Snapshot, *, into: Tables)
     """Delete namespaces atomically. They must have no non-terminal objects."""
     for name in command.namespaces:
         if name == "default":
-            raise Conflict("default namespace can not be deleted")
+            raise Conflict("the default namespace cannot be deleted")
         if view.namespace(name) is None:
-            raise NotFound("namespace not found")
+            raise NotFound("namespace not found: see `orch namespace list`")
         _check_empty(name, view)
         into.namespaces.delete(name)
 
@@ -70,10 +70,7 @@ def delete_namespaces(command: NamespaceDelete, view: Snapshot, *, into: Tables)
 def _check_empty(name: str, view: Snapshot) -> None:
     job = next((job.id for job in view.jobs(name) if job.status != DEAD), None)
     if job is not None:
-        raise Conflict(
-            f'namespace "{name}" contains at least one non-terminal job "{job}". '
-            "All jobs must be terminal in namespace before it can be deleted"
-        )
+        raise Conflict(f'namespace "{name}" has non-terminal jobs, such as "{job}": stop them first')
     kinds: tuple[tuple[str, Iterable[str]], ...] = (
         ("CSI volume", (volume.id for volume in view.csi_volumes() if volume.namespace == name)),
         ("host volume", (volume.id for volume in view.host_volumes() if volume.namespace == name)),
@@ -82,10 +79,7 @@ def _check_empty(name: str, view: Snapshot) -> None:
     for kind, found in kinds:
         first = next(iter(found), None)
         if first is not None:
-            raise Conflict(
-                f'namespace "{name}" contains at least one {kind} "{first}". '
-                f"All {kind}s in namespace must be deleted before it can be deleted"
-            )
+            raise Conflict(f'namespace "{name}" still has the {kind} "{first}": delete its {kind}s first')
 
 
 def upsert_services(command: ServiceRegistrationUpsert, view: Snapshot, *, into: Tables) -> None:
@@ -103,7 +97,7 @@ def _same_service(old: ServiceRegistration, new: ServiceRegistration) -> bool:
 def delete_service(command: ServiceRegistrationDeleteByID, view: Snapshot, *, into: Tables) -> None:
     """Deregister one service instance."""
     if view.service(command.namespace, command.id) is None:
-        raise NotFound("service registration not found")
+        raise NotFound("service registration not found: see `orch service info`")
     into.service_registrations.delete((command.namespace, command.id))
 
 
@@ -118,9 +112,9 @@ def register_volume(command: HostVolumeRegister, view: Snapshot, *, into: Tables
     volume = command.volume
     node = view.node(volume.node_id)
     if view.namespace(volume.namespace) is None:
-        raise Conflict(f"host volume {volume.id} has nonexistent namespace {volume.namespace}")
+        raise Conflict(f"the namespace {volume.namespace} of host volume {volume.id} does not exist")
     if node is None:
-        raise Conflict(f"host volume {volume.id} has nonexistent node ID {volume.node_id}")
+        raise Conflict(f"the node {volume.node_id} of host volume {volume.id} does not exist")
     existing = view.host_volume(volume.namespace, volume.id)
     if volume.name in node.host_volumes:
         volume = replace(volume, state="ready")
@@ -133,7 +127,7 @@ def delete_volume(command: HostVolumeDelete, view: Snapshot, *, into: Tables) ->
     if volume is not None:
         user = _user_of(volume, view)
         if user is not None:
-            raise Conflict(f"could not delete volume {volume.id} in use by alloc {user}")
+            raise Conflict(f"volume {volume.id} is still used: stop the allocation {user} first")
         into.host_volumes.delete((command.namespace, command.volume_id))
         for claim in list(view.rows("task_volume").values()):
             if claim.volume_id == volume.id:

@@ -75,11 +75,13 @@ def register_volumes(command: CSIVolumeRegister, view: Snapshot, *, into: Tables
     """Store CSI volumes. An update cannot change a volume's identity, and keeps its claims."""
     for volume in command.volumes:
         if view.namespace(volume.namespace) is None:
-            raise Conflict(f"volume {volume.id} is in nonexistent namespace {volume.namespace}")
+            raise Conflict(f"the namespace {volume.namespace} of volume {volume.id} does not exist")
         existing = view.csi_volume(volume.namespace, volume.id)
         if existing is not None:
             if (existing.external_id, existing.plugin_id) != (volume.external_id, volume.plugin_id):
-                raise Conflict(f"volume identity cannot be updated: {volume.id}")
+                raise Conflict(
+                    f"volume {volume.id} already exists with another external ID or plugin: deregister it first"
+                )
             volume = replace(
                 volume,
                 access_mode=existing.access_mode,
@@ -97,9 +99,9 @@ def deregister_volumes(command: CSIVolumeDeregister, view: Snapshot, *, into: Ta
     for volume_id in command.volume_ids:
         volume = view.csi_volume(command.namespace, volume_id)
         if volume is None:
-            raise NotFound(f"volume not found: {volume_id}")
+            raise NotFound(f'volume "{volume_id}" not found: see `orch volume status`')
         if not command.force and (volume.read_allocs or volume.write_allocs):
-            raise Conflict(f"volume in use: {volume_id}")
+            raise Conflict(f"allocations still use volume {volume_id}: stop them first")
         into.csi_volumes.delete((command.namespace, volume_id))
 
 
@@ -107,7 +109,7 @@ def claim_volume(command: CSIVolumeClaim, view: Snapshot, *, into: Tables) -> No
     """Claim a volume for an allocation, or record the progress of a release."""
     volume = view.csi_volume(command.namespace, command.volume_id)
     if volume is None:
-        raise NotFound(f"volume not found: {command.volume_id}")
+        raise NotFound(f'volume "{command.volume_id}" not found: see `orch volume status`')
     claim = command.claim
     if claim.allocation_id:
         is_taken = claim.state == "taken" and claim.mode in ("read", "write")
@@ -126,11 +128,11 @@ def _take(volume: CSIVolume, claim: CSIClaim, view: Snapshot) -> CSIVolume:
     if claim.allocation_id in holders:
         return volume
     if view.alloc(claim.allocation_id) is None:
-        raise NotFound(f'unknown alloc "{claim.allocation_id}" claims volume {volume.id}')
+        raise NotFound(f'allocation "{claim.allocation_id}" does not exist, so it cannot claim volume {volume.id}')
     if not volume.schedulable:
-        raise Conflict("volume is currently unschedulable")
+        raise Conflict("the volume cannot be claimed now: see `orch volume status`")
     if not _is_free(volume, claim):
-        raise Conflict("volume max claims reached")
+        raise Conflict("the volume's access mode allows no further claim")
     held = {**holders, claim.allocation_id: claim}
     return replace(
         volume,
@@ -178,5 +180,5 @@ def delete_plugin(command: CSIPluginDelete, view: Snapshot, *, into: Tables) -> 
     if plugin is None:
         return
     if plugin.controllers or plugin.nodes:
-        raise Conflict("plugin in use")
+        raise Conflict("jobs or volumes still use the plugin: remove them first")
     into.csi_plugins.delete(command.id)

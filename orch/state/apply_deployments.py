@@ -54,9 +54,9 @@ def _write_health(
 ) -> None:
     existing = view.alloc(alloc_id)
     if existing is None:
-        raise NotFound(f'unknown alloc "{alloc_id}"')
+        raise NotFound(f'allocation "{alloc_id}" not found')
     if existing.deployment_id != command.deployment_id:
-        raise Conflict(f'alloc "{alloc_id}" is not part of deployment "{command.deployment_id}"')
+        raise Conflict(f'allocation "{alloc_id}" does not belong to deployment "{command.deployment_id}"')
     health = replace(
         existing.deployment_status or AllocDeploymentStatus(),
         healthy=healthy,

@@ -54,7 +54,7 @@ def delete_evals(command: EvalDelete, view: Snapshot, *, into: Tables) -> None:
     """Delete evaluations and allocations. Users may do this only while the eval broker is paused."""
     config = view.scheduler_config()
     if command.user_initiated and (config is None or not config.pause_eval_broker):
-        raise Conflict("eval broker is enabled; eval broker must be paused to delete evals")
+        raise Conflict("pause the eval broker first: `orch operator scheduler set-config -pause-eval-broker=true`")
     jobs: dict[tuple[str, str], None] = {}
     for eval_id in command.evals:
         evaluation = view.eval(eval_id)

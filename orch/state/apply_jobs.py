@@ -113,7 +113,7 @@ def _stop_job(command: JobDeregister, view: Snapshot, *, into: Tables) -> None:
         remove_job(namespace, job_id, view, into=into)
         return
     if job is None:
-        raise NotFound(f'job "{job_id}" in namespace "{namespace}" doesn\'t exist to be deregistered')
+        raise NotFound(f'job "{job_id}" not found in namespace "{namespace}"')
     stopped = job.changed(stop=True, submit_time=command.submit_time or job.submit_time)
     write_job(stopped, view, into=into)
 
@@ -140,12 +140,14 @@ def tag_version(command: JobVersionTagUpdate, view: Snapshot, *, into: Tables) -
     holder = next((v for v in versions if v.version_tag is not None and v.version_tag.name == command.name), None)
     if command.tag is None:
         if holder is None:
-            raise NotFound(f'tag "{command.name}" not found on job "{command.job_id}"')
+            raise NotFound(f'no version of job "{command.job_id}" has the tag "{command.name}"')
         version = holder.version
     else:
         version = command.version
         if holder is not None and holder.version != version:
-            raise Conflict(f'tag "{command.name}" already exists on a different version of job "{command.job_id}"')
+            raise Conflict(
+                f'another version of job "{command.job_id}" has the tag "{command.name}": unset the tag first'
+            )
         if not any(found.version == version for found in versions):
             raise NotFound(f'job "{command.job_id}" version {version} not found')
     tagged = tuple(

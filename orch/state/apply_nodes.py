@@ -195,7 +195,7 @@ def write_eligibility(
     """Raises: Conflict when a draining node should become eligible (R-181)."""
     existing = _known(node_id, view)
     if existing.drain_strategy is not None and eligibility == states.ELIGIBLE:
-        raise Conflict("can not set node's scheduling eligibility to eligible while it is draining")
+        raise Conflict("a draining node cannot become eligible: cancel the drain first")
     into.nodes.put(
         replace(
             existing,
@@ -227,7 +227,7 @@ def _one(event: NodeEvent | None) -> tuple[NodeEvent, ...]:
 def _known(node_id: str, view: Snapshot) -> Node:
     found = view.node(node_id)
     if found is None:
-        raise NotFound("node not found")
+        raise NotFound("node not found: see `orch node status`")
     return found
 
 

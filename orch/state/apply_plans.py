@@ -49,7 +49,7 @@ def apply_plan(command: ApplyPlanResults, view: Snapshot, *, into: Tables) -> No
     if command.eval_id:
         evaluation = view.eval(command.eval_id)
         if evaluation is None:
-            raise NotFound(f'unable to find eval id "{command.eval_id}"')
+            raise NotFound(f'the plan\'s evaluation "{command.eval_id}" does not exist')
         if command.eval is None:
             # The next evaluation of the job waits for this index, and so sees what this plan placed (R-711).
             into.evals.put(replace(evaluation, modify_index=view.index))
@@ -104,7 +104,7 @@ def _evict(change: Allocation, view: Snapshot) -> Allocation:
 def _planned(change: Allocation, view: Snapshot) -> Allocation:
     existing = view.alloc(change.id)
     if existing is None:
-        raise NotFound(f"alloc {change.id} doesn't exist")
+        raise NotFound(f"the plan's allocation {change.id} does not exist")
     return existing
 
 
@@ -117,7 +117,7 @@ def _attach_job(alloc: Allocation, job: Job | None, view: Snapshot) -> Allocatio
         return replace(alloc, job_version=job.version, job_create_index=job.create_index)
     existing = view.alloc(alloc.id)
     if existing is None:
-        raise Conflict(f'attempting to upsert allocation "{alloc.id}" without a job')
+        raise Conflict(f'the new allocation "{alloc.id}" has no job')
     return replace(alloc, job_version=existing.job_version, job_create_index=existing.job_create_index)
 
 

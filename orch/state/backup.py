@@ -21,7 +21,7 @@ class BadBackup(OrchError):
     """The file is not an orch snapshot, or it is damaged."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(f"failed to restore from snapshot: {message}")
+        super().__init__(f"cannot restore the snapshot: {message}")
 
 
 class SavedState(NamedTuple):
@@ -41,12 +41,11 @@ def unpack_snapshot(file: IO[bytes]) -> SavedState:
                 if content is not None:
                     found[entry.name] = content.read()
     except EOFError:
-        raise BadBackup("failed to decompress snapshot: unexpected EOF") from None
+        raise BadBackup("the file is truncated") from None
     except (OSError, tarfile.TarError, ValueError) as error:
         file.seek(0, io.SEEK_END)
         too_short = file.tell() < len(gzip.compress(b""))
-        what = "unexpected EOF" if too_short else f"gzip: invalid header ({error})"
-        raise BadBackup(f"failed to decompress snapshot: {what}") from None
+        raise BadBackup("the file is truncated" if too_short else f"the file is not gzip data ({error})") from None
     if missing := {"meta.json", "state.bin", "SHA256SUMS"} - found.keys():
         raise BadBackup(f"the archive lacks {', '.join(sorted(missing))}: it is not an orch snapshot")
     sums = {name: checksum for checksum, _, name in (line.partition("  ") for line in _lines(found["SHA256SUMS"]))}

@@ -23,9 +23,9 @@ def active_deployment(deployment_id: str, view: Snapshot) -> Deployment:
     """
     found = view.deployment(deployment_id)
     if found is None:
-        raise NotFound(f'Deployment ID "{deployment_id}" couldn\'t be updated as it does not exist')
+        raise NotFound(f'deployment "{deployment_id}" not found')
     if not found.is_active:
-        raise Conflict(f'Deployment "{found.id}" has terminal status "{found.status}":')
+        raise Conflict(f'deployment "{found.id}" has finished as {found.status}')
     return found
 
 
@@ -79,7 +79,7 @@ def _merge_group(old: GroupDeployment | None, new: GroupDeployment) -> GroupDepl
     if old is None:
         return new
     if old.promoted and not new.promoted:
-        raise Conflict("deployment promotion cannot be undone")
+        raise Conflict("a promoted deployment stays promoted")
     return replace(
         new,
         placed_allocs=old.placed_allocs,

@@ -71,9 +71,9 @@ def set_stable(namespace: str, job_id: str, version: int, stable: bool, view: Sn
 
 def _check_place(job: Job, view: Snapshot) -> None:
     if view.namespace(job.namespace) is None:
-        raise Conflict(f'job "{job.id}" is in nonexistent namespace "{job.namespace}"')
+        raise Conflict(f'the namespace "{job.namespace}" of job "{job.id}" does not exist')
     if job.node_pool and view.node_pool(job.node_pool) is None:
-        raise Conflict(f'job "{job.id}" is in nonexistent node pool "{job.node_pool}"')
+        raise Conflict(f'the node pool "{job.node_pool}" of job "{job.id}" does not exist')
 
 
 def _first_version(job: Job, view: Snapshot, *, into: Tables) -> Job:
@@ -200,7 +200,7 @@ def remove_job(namespace: str, job_id: str, view: Snapshot, *, into: Tables) -> 
     key = (namespace, job_id)
     job = view.job(*key)
     if job is None:
-        raise NotFound("DeleteJob failed: job not found")
+        raise NotFound("job not found")
     if job.status != "dead":
         count_child(job, job.status, "dead", view, into=into)
     for alloc in view.allocs_by_job(*key):

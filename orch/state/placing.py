@@ -90,7 +90,7 @@ def _link(alloc: Allocation, view: Snapshot, *, into: Tables) -> None:
     """Link the previous allocation to its replacement (R-136)."""
     previous = view.alloc(alloc.previous_allocation)
     if previous is None:
-        raise NotFound(f'unknown alloc "{alloc.previous_allocation}"')
+        raise NotFound(f'allocation "{alloc.previous_allocation}" not found')
     into.allocs.put(replace(previous, next_allocation=alloc.id, modify_index=view.index))
 
 

@@ -15,19 +15,19 @@ MAX_HYPHENS: Final = 4
 GROUPS: Final = (0, 8, 12, 16, 20, 32)
 """Between which digits of an id there are hyphens."""
 
-LOOKUPS: Final[Mapping[str, tuple[str, Callable[[Snapshot], Any]]]] = {
-    "nodes": ("node lookup failed: ", methodcaller("nodes")),
-    "allocs": ("alloc lookup failed: ", methodcaller("allocs")),
-    "evals": ("eval lookup failed: ", methodcaller("evals")),
-    "deployments": ("", methodcaller("deployments")),
+LOOKUPS: Final[Mapping[str, Callable[[Snapshot], Any]]] = {
+    "nodes": methodcaller("nodes"),
+    "allocs": methodcaller("allocs"),
+    "evals": methodcaller("evals"),
+    "deployments": methodcaller("deployments"),
 }
-"""The tables whose keys are IDs: each table's error prefix, and a function that lists its records."""
+"""The tables whose keys are IDs, each with a function that lists its records."""
 
 
 class BadPrefix(UserError):
     """The text is not a valid ID prefix."""
 
-    status = 500  # Clients match on this text.
+    status = 500
 
 
 def id_digits(prefix: str) -> str:
@@ -36,16 +36,16 @@ def id_digits(prefix: str) -> str:
     Raises: BadPrefix if the text is not hexadecimal or has an odd number of digits.
     """
     if len(prefix) > ID_LENGTH:
-        raise BadPrefix(f"Invalid UUID length. UUID have 36 characters; got {len(prefix)}")
+        raise BadPrefix(f"an ID has at most 36 characters, not {len(prefix)}")
     hyphens = prefix.count("-")
     if hyphens > MAX_HYPHENS:
-        raise BadPrefix(f'Invalid UUID: should have maximum of 4 "-"; got {hyphens}')
+        raise BadPrefix(f"an ID has at most 4 hyphens, not {hyphens}")
     digits = prefix.replace("-", "").lower()
     if len(digits) % 2:
-        raise BadPrefix("Input (without hyphens) must be even length")
+        raise BadPrefix("an ID prefix needs an even number of digits")
     wrong = next((sign for sign in prefix.replace("-", "") if sign not in "0123456789abcdefABCDEF"), None)
     if wrong is not None:
-        raise BadPrefix(f"Invalid UUID: encoding/hex: invalid byte: U+{ord(wrong):04X} '{wrong}'")
+        raise BadPrefix(f"an ID has only hex digits and hyphens, not '{wrong}'")
     return digits
 
 
@@ -57,15 +57,11 @@ def even_prefix(prefix: str) -> str:
 def find_by_prefix(view: Snapshot, table: str, prefix: str, namespace: str = "*") -> tuple[Any, ...]:
     """One table's records with this ID prefix, sorted by ID; `*` is all namespaces.
 
-    Raises: BadPrefix, with the text that Nomad clients expect.
+    Raises: BadPrefix.
     """
-    complaint, records = LOOKUPS[table]
-    try:
-        digits = id_digits(prefix)
-    except BadPrefix as error:
-        raise BadPrefix(f"{complaint}index error: {error}") from error
+    digits = id_digits(prefix)
     beginning = "-".join([digits[start:end] for start, end in pairwise(GROUPS) if digits[start:]])
-    found = [record for record in records(view) if record.id.startswith(beginning)]
+    found = [record for record in LOOKUPS[table](view) if record.id.startswith(beginning)]
     if table != "nodes" and namespace != "*":
         found = [record for record in found if record.namespace == namespace]
     return tuple(sorted(found, key=lambda record: str(record.id)))

@@ -96,14 +96,14 @@ def contexts_of(context: str, *, has_quotas: bool = False) -> tuple[str, ...]:
         return tuple(KINDS) if has_quotas else ALL
     if context not in KINDS:
         known = " ".join(KINDS if has_quotas else ALL)
-        raise BadContext(f"context must be one of [{known}] or 'all' for all contexts; got \"{context}\"")
+        raise BadContext(f'the search context "{context}" does not exist: use all, or one of {known}')
     return (context,)
 
 
 class BadContext(UserError):
     """The context is unknown."""
 
-    status = 500  # Clients match on this text.
+    status = 500
 
 
 def search_prefix(
@@ -163,7 +163,7 @@ def search_fuzzy(
     Raises: UserError if the text is too short.
     """
     if len(text.encode()) < MIN_TEXT:
-        raise UserError(f"fuzzy search query must be at least {MIN_TEXT} characters, got {len(text.encode())}")
+        raise UserError(f"a fuzzy search needs {MIN_TEXT} or more characters, not {len(text.encode())}")
     matches: dict[str, tuple[Match, ...]] = {}
     truncated: set[str] = set()
     for context in contexts:

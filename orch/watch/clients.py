@@ -38,7 +38,7 @@ def update_allocs(
     if node is None:
         raise NotFound(f"node {node_id} not found")
     if node.status in (DOWN, DISCONNECTED):
-        raise Conflict(f"node {node_id} is not allowed to update allocs while in status {node.status}")
+        raise Conflict(f"node {node_id} is {node.status}, so its allocation updates are rejected")
     known = [(update, stored) for update in updates if (stored := snapshot.alloc(update.id)) is not None]
     own = [
         (update, stored) for update, stored in known if stored.node_id == node_id and not _is_overtaken(update, stored)

@@ -39,11 +39,11 @@ def dispatch(
     """
     parent = snapshot.job(namespace, job_id)
     if parent is None:
-        raise NotFound("parameterized job not found")
+        raise NotFound("job not found: register the parameterized job first")
     if parent.parameterized_job is None or not parent.is_parameterized:
-        raise UserError(f'Specified job "{job_id}" is not a parameterized job')
+        raise UserError(f'job "{job_id}" has no parameterized block, so it cannot be dispatched')
     if parent.stop:
-        raise UserError(f'Specified job "{job_id}" is stopped')
+        raise UserError(f'job "{job_id}" is stopped: start it before dispatching')
     if priority and not 1 <= priority <= max_priority:
         raise UserError(f"the priority of a dispatch must be from 1 to {max_priority}")
     meta = meta or {}
@@ -90,7 +90,7 @@ def _check(template: ParameterizedJobConfig, payload: bytes, meta: Mapping[str, 
         raise UserError(f"the job lists these keys in neither meta_required nor meta_optional: [{' '.join(unknown)}]")
     missing = sorted(set(template.meta_required) - meta.keys())
     if missing:
-        raise UserError(f"Dispatch did not provide required meta keys: [{' '.join(missing)}]")
+        raise UserError(f"the job requires meta keys that the dispatch lacks: {' '.join(missing)}")
 
 
 def _first_eval(child: Job, now: int, ids: Callable[[], str]) -> Evaluation:

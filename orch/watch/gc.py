@@ -232,7 +232,7 @@ def collect(
             command for each in COLLECTORS for command in collect(each, snapshot, keep=AT_ONCE, now=now, ids=ids)
         )
     if name not in COLLECTORS:
-        raise UserError(f"core scheduler cannot handle job '{name}'")
+        raise UserError(f'"{name}" is not a garbage collection job')
     collector = COLLECTORS[name]
     return tuple(collector.run(snapshot.rows(collector.table).values(), _Round(snapshot, keep, now, ids)))
 

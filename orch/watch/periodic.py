@@ -103,9 +103,12 @@ class PeriodicLauncher:
         """
         job = snapshot.job(namespace, job_id)
         if job is None:
-            raise NotFound(f'job "{job_id}" in namespace "{namespace}" not found')
+            raise NotFound(f'job "{job_id}" not found in namespace "{namespace}"')
         if not is_scheduled(job):
-            raise Conflict(f'can\'t force run non-tracked job "{job_id}" (namespace "{namespace}")')
+            raise Conflict(
+                f'job "{job_id}" in namespace "{namespace}" has no active schedule: start the job, and enable its '
+                "periodic block"
+            )
         launch = now
         while snapshot.job(namespace, _child_id(job, launch)) is not None:
             launch += SECOND  # the ids of two launches differ by their second

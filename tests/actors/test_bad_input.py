@@ -49,7 +49,7 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
         (told,) = unpack(answer, tuple[PlanResponse, ...])
         assert not told.is_held and "was given to another scheduler since" in told.refusal
 
-        with pytest.raises(UserError, match="not a parameterized job"):
+        with pytest.raises(UserError, match="no parameterized block"):
             await server.ask("job.dispatch", {"Namespace": "default", "JobID": "web"})
         with pytest.raises(UserError, match="not found"):
             await server.ask("job.evaluate", {"Namespace": "default", "JobID": "gone"})

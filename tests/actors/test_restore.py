@@ -54,7 +54,7 @@ async def test_a_damaged_file_is_refused_and_changes_nothing(tmp_path: Path) -> 
         await until(lambda: cluster.server.state().autopilot_config() and list(cluster.server.state().root_keys()))
         saved = b"".join(await asyncio.to_thread(lambda: list(client.read("/v1/operator/snapshot"))))
         before = digest(cluster.server.replica.store)
-        with pytest.raises(OrchError, match="unexpected EOF"):
+        with pytest.raises(OrchError, match="truncated"):
             await asyncio.to_thread(lambda: client.put("/v1/operator/snapshot", saved[: len(saved) // 2]))
         assert digest(cluster.server.replica.store) == before
 

@@ -16,8 +16,8 @@ async def test_fixed_fields_of_a_token_cannot_be_changed(tmp_path: Path) -> None
         path = f"/v1/acl/token/{token['AccessorID']}"
         assert (await api.ok("PUT", path, {**token, "Name": "new"}))["ExpirationTime"] == token["ExpirationTime"]
         for change, words in (
-            ({"ExpirationTTL": "10m"}, "cannot update expiration TTL"),
-            ({"ExpirationTime": "2099-01-01T00:00:00Z"}, "cannot update expiration time"),
+            ({"ExpirationTTL": "10m"}, "ExpirationTTL is fixed"),
+            ({"ExpirationTime": "2099-01-01T00:00:00Z"}, "ExpirationTime is fixed"),
             ({"Global": True}, "a local token cannot become global"),
             ({"SecretID": str(uuid.uuid4())}, "cannot update SecretID"),
         ):
@@ -47,7 +47,7 @@ async def test_only_management_registers_while_registration_is_rejected(tmp_path
         for path, body in (("/v1/jobs", job), ("/v1/job/web/scale", scale), ("/v1/job/web/dispatch", {})):
             await api.ok("PUT", path, body)
             status, text = await api.raw("PUT", path, body, writer)
-            assert status == 403 and "disabled by the scheduler configuration" in text
+            assert status == 403 and "the scheduler configuration rejects" in text
 
 
 async def test_a_revert_needs_the_privileges_of_the_old_version(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ async def test_responses_that_nomad_clients_depend_on(tmp_path: Path) -> None:
         job = job_of("web", shell_task("true"), Meta={"team": "shop"}, meta={"index": "1"})
         await api.ok("PUT", "/v1/jobs", {"Job": job})
         assert (await api.ok("GET", "/v1/job/web"))["Meta"] == {"team": "shop", "index": "1"}
-        assert await api.raw("GET", "/v1/node/pool/a%2Fb") == (404, "node pool not found")
+        assert await api.raw("GET", "/v1/node/pool/a%2Fb") == (404, "node pool not found: see `orch node pool list`")
         assert "not found" in (await api.raw("DELETE", "/v1/node/pool/a%2Fb"))[1]
         assert await api.raw("GET", "/v1/job/a%0Ab") == (404, "job not found")
         config = {"JWKSURL": "http://127.0.0.1:1"}

@@ -43,9 +43,9 @@ def test_damage_is_noticed() -> None:
     plain = bytearray(gzip.decompress(data))
     plain[plain.index(b"prod")] ^= 1
     cases = {
-        b"garbage": "unexpected EOF",
-        b"this is a longer text that nobody compressed": "invalid header",
-        data[: len(data) // 2]: "unexpected EOF",
+        b"garbage": "truncated",
+        b"this is a longer text that nobody compressed": "not gzip data",
+        data[: len(data) // 2]: "truncated",
         gzip.compress(bytes(plain)): "state.bin does not match its checksum",
     }
     for damaged, complaint in cases.items():

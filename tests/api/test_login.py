@@ -75,7 +75,7 @@ def test_rules_give_rights_to_who_logs_in(owner: Client) -> None:
             _login(owner, "corp", token(team="db"))
         with pytest.raises(OrchError, match="from the issuer 'http://other'"):
             _login(owner, "corp", token(team="web", iss="http://other"))
-        assert "Successfully logged in via JWT and corp" in _command(
+        assert "Logged in with the JWT auth method corp" in _command(
             owner, token(team="web"), "-method=corp", "-login-token=-"
         )
         assert "choose with -method (available: none)" in _command(owner, "", "-type=ldap")
@@ -96,7 +96,7 @@ def test_one_cluster_takes_the_identities_of_another(owner: Client) -> None:
     _bind(owner, "peers", 'value.sub matches "^node-introduction:.*:n7:"', "management")
     introduce = "/v1/acl/identity/client-introduction-token"
     assert _login(owner, "peers", owner.post(introduce, {"NodeName": "n7"}).data["JWT"])["Name"] == "JWT-peers"
-    with pytest.raises(BadRequest, match=r"no role or policy bindings matched$"):
+    with pytest.raises(BadRequest, match=r"no binding rule grants this login a role or policy$"):
         _login(owner, "peers", owner.post(introduce, {"NodeName": "n8"}).data["JWT"])
 
 

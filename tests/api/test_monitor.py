@@ -28,9 +28,9 @@ def test_the_newest_lines_come_plain_as_json_or_in_frames(client: Client) -> Non
 
 
 def test_whoever_is_not_there_has_no_log(client: Client) -> None:
-    with pytest.raises(NotFound, match="unknown nomad server nobody: there are "):
+    with pytest.raises(NotFound, match="server nobody not found: the servers are "):
         client.get("/v1/agent/monitor", server_id="nobody")
     with pytest.raises(NotFound, match="Unknown node"):
         client.get("/v1/agent/monitor", node_id="nobody")
-    with pytest.raises(BadRequest, match="simultaneously"):
+    with pytest.raises(BadRequest, match="not both"):
         client.get("/v1/agent/monitor", node_id="one", server_id="two")

@@ -33,9 +33,9 @@ def test_a_lock_keeps_others_out_until_it_is_given_back(client: Client) -> None:
     assert client.put("/v1/var/lock/me?lock-renew", {"Lock": lock}).data["Lock"]["ID"] == lock["ID"]
     freed = client.put("/v1/var/lock/me?lock-release", {"Lock": lock}).data
     assert "Lock" not in freed and client.get("/v1/var/lock/me").data["Items"] == {"who": "c"}
-    with pytest.raises(OrchError, match="doesn't hold a lock"):
+    with pytest.raises(OrchError, match="is not locked"):
         client.put("/v1/var/lock/me?lock-renew", {"Lock": lock})
-    for wrong, problem in (("1s", "between 10 seconds and 24 hours"), ("soon", "invalid duration")):
+    for wrong, problem in (("1s", "at least 10s and at most 24h"), ("soon", "is not a duration")):
         with pytest.raises(BadRequest, match=problem):
             client.put("/v1/var/lock/other?lock-acquire", {"Items": {"a": "b"}, "Lock": {"TTL": wrong}})
 
@@ -45,7 +45,7 @@ def test_variables_outlive_the_key_that_sealed_them(client: Client) -> None:
     first = next(key for key in client.get("/v1/operator/keyring/keys").data if key["State"] == "active")
     client.put("/v1/operator/keyring/rotate")
     assert client.get("/v1/var/key/one").data["Items"] == {"a": "b"}
-    with pytest.raises(OrchError, match="in use"):
+    with pytest.raises(OrchError, match="still encrypted with this root key"):
         client.delete(f"/v1/operator/keyring/key/{first['KeyID']}")
     client.put("/v1/operator/keyring/rotate", full=True)
     client.delete(f"/v1/operator/keyring/key/{first['KeyID']}")

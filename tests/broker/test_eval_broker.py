@@ -44,7 +44,7 @@ def test_silent_scheduler_loses_its_evaluation_and_its_token() -> None:
     broker.tick(61 * SECOND)
     ((again, new),) = broker.dequeue(TYPES, now=61 * SECOND)
     assert again.id == "e"
-    with pytest.raises(Conflict, match="Token does not match"):
+    with pytest.raises(Conflict, match="the token is not that of"):
         broker.ack("e", old, now=62 * SECOND)
     broker.ack("e", new, now=62 * SECOND)
 
@@ -110,7 +110,7 @@ def test_who_died_in_company_is_not_to_blame() -> None:
 
 
 def test_unknown_evaluation_is_refused_by_name() -> None:
-    with pytest.raises(NotFound, match="Evaluation ID not found"):
+    with pytest.raises(NotFound, match="not delivered"):
         make_broker().ack("nobody", "token", now=0)
 
 

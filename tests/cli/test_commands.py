@@ -76,7 +76,7 @@ def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None
 def test_what_a_name_or_a_job_lacks_is_told_to_people(run: Run, tmp_path: Path) -> None:
     assert "Name            = n1" in run("node", "status", "n1").out
     assert run("node", "status", "zz").err == 'No node has the ID or name "zz": see `orch node status`\n'
-    assert "Invalid UUID" in run("node", "status", "n1", program="nomad").err, "scripts get Nomad's words"
+    assert run("node", "status", "n1", program="nomad").code == 1, "as nomad, the command takes only IDs"
     run("job", "run", "-detach", job_file(tmp_path, "plain", "exec sleep 300"))
     assert run("job", "dispatch", "plain").err.startswith('Job "plain" has no `parameterized` block')
     run("job", "stop", "-purge", "-detach", "plain")

@@ -21,5 +21,5 @@ def test_a_port_that_another_program_holds_is_named(run: Run) -> None:
 
 def test_without_a_cluster_the_host_is_checked_all_the_same(run: Run) -> None:
     ran = run("doctor")
-    assert "no server answers at http://127.0.0.1:9" in ran.out
+    assert "no server responds at http://127.0.0.1:9" in ran.out
     assert "GiB are free" in ran.out or "MiB are free" in ran.out

@@ -51,7 +51,7 @@ def test_two_dashes_end_the_flags() -> None:
     ("words", "says"),
     [
         (("-shrt",), "did you mean -short?"),
-        (("-n",), "flag needs an argument: -n"),
+        (("-n",), "the flag -n needs a value"),
         (("-n", "many"), "expected an integer"),
         (("-short=maybe",), "use true or false"),
     ],

@@ -53,11 +53,11 @@ pytestmark = pytest.mark.usefixtures("folder")
 @pytest.mark.parametrize("command", ["validate", "plan", "run"])
 def test_all_mistakes_are_shown_with_their_lines(run: Run, command: str) -> None:
     assert run("job", command, "wrong.hcl").err == (
-        'wrong.hcl:3:5: An argument named "cuont" is not expected here. Did you mean "count"?\n'
+        'wrong.hcl:3:5: Unknown attribute "cuont" at this place. Did you mean "count"?\n'
         "  3 |     cuont = 3\n"
         "    |     ^^^^^\n"
         "\n"
-        'wrong.hcl:7:9: An argument named "memory_mx" is not expected here. Did you mean "memory_max"?\n'
+        'wrong.hcl:7:9: Unknown attribute "memory_mx" at this place. Did you mean "memory_max"?\n'
         "  7 |         memory_mx = 512\n"
         "    |         ^^^^^^^^^\n"
         "\n"
@@ -67,8 +67,8 @@ def test_all_mistakes_are_shown_with_their_lines(run: Run, command: str) -> None
 
 def test_scripts_that_know_nomad_get_its_format(run: Run) -> None:
     assert run("job", "validate", "wrong.hcl", program="nomad").err.splitlines()[:2] == [
-        "Error getting job struct: Error parsing job file from wrong.hcl:",
-        'wrong.hcl:3,5-10: Unsupported argument; An argument named "cuont" is not expected here. Did you mean "count"?',
+        "Error: the job file wrong.hcl is invalid:",
+        'wrong.hcl:3,5-10: Unknown attribute; Unknown attribute "cuont" at this place. Did you mean "count"?',
     ]
     ran = run("job", "validate", "refused.hcl", program="nomad")
     assert ran.code == 1 and 'Job validation errors:\n1 error occurred:\n\t* In group "web"' in ran.err
@@ -122,7 +122,7 @@ def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, folder: Path
     (folder / "slip.hcl").write_text(text)
     ran = run("job", "validate", "slip.hcl")
     assert (ran.code, ran.out) == (0, "Job validation successful\n")
-    slip = 'warning: Invalid label: No argument or block type is named "run_fro". Did you mean "run_for"?'
+    slip = 'warning: The driver has no setting "run_fro". Did you mean "run_for"?'
     assert f"slip.hcl:5:16: {slip}\n  5 |       config {{ run_fro = 1 }}\n    |                ^^^^^^^^^^^\n" in ran.err
 
 
@@ -172,8 +172,8 @@ def test_examples_are_valid_jobs_in_the_usual_form(run: Run, flags: tuple[str, .
 
 
 def test_examples_of_quotas_can_be_read_in_both_forms(run: Run) -> None:
-    assert run("quota", "init").out == "Example quota specification written to spec.hcl\n"
-    assert run("quota", "init", "-json").out == "Example quota specification written to spec.json\n"
+    assert run("quota", "init").out == "Wrote a starter quota specification to spec.hcl\n"
+    assert run("quota", "init", "-json").out == "Wrote a starter quota specification to spec.json\n"
     assert run("fmt", "-check", "spec.hcl") == (0, "", "")
     written, same = read_block("spec.hcl", "quota"), read_block("spec.json", "quota")
     assert written["name"] == same["Name"]
@@ -183,9 +183,9 @@ def test_examples_of_quotas_can_be_read_in_both_forms(run: Run) -> None:
 
 def test_a_team_keeps_its_own_templates_in_the_cluster(run: Run, address: str) -> None:
     at = ("-address", address)
-    assert "No variables in nomad/job-templates" in run("job", "init", *at, "-list-templates").err
+    assert "No job template is stored under nomad/job-templates" in run("job", "init", *at, "-list-templates").err
     run("var", "put", *at, "nomad/job-templates/small", "template=@right.hcl")
     assert run("job", "init", *at, "-list-templates").out == "small\n"
     assert run("job", "init", *at, "-template", "small", "new.hcl").code == 0
     assert Path("new.hcl").read_text() == Path("right.hcl").read_text()
-    assert "Error reading the template 'large'" in run("job", "init", *at, "-template", "large").err
+    assert "cannot read the template 'large'" in run("job", "init", *at, "-template", "large").err

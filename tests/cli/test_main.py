@@ -58,7 +58,7 @@ def test_no_server_is_one_sentence(run: Run) -> None:
     ran = run("status")
     assert ran.code == 1
     assert ran.err.count("\n") == 1
-    assert "no server answers at http://127.0.0.1:9" in ran.err
+    assert "no server responds at http://127.0.0.1:9" in ran.err
 
 
 def test_help_shows_flags_and_the_name_of_the_program(run: Run) -> None:
@@ -72,7 +72,7 @@ def test_wrong_arguments_say_what_the_command_takes(run: Run) -> None:
     ran = run("job", "run")
     assert (ran.code, ran.err) == (
         1,
-        "This command takes one argument: <path>\nFor additional help try 'orch job run -help'\n",
+        "Too few arguments. Usage: orch job run [options] <path>\nRun `orch job run -help` for details.\n",
     )
 
 
@@ -83,7 +83,7 @@ def test_wrong_arguments_say_what_the_command_takes(run: Run) -> None:
         (lambda path: path.mkdir(), "it is a directory"),
         (lambda path: path.write_bytes(b'job "x" {\n  \xff\xfe'), "line 2 holds bytes that are not UTF-8 text"),
         (lambda path: path.open("wb").truncate(100 << 20), "not a job file: it is larger than 16 MiB"),
-        (lambda path: path.write_text('job "x" {'), "There is no closing brace"),
+        (lambda path: path.write_text('job "x" {'), "This block is never closed"),
     ],
     ids=["missing", "folder", "no text", "100 MB", "wrong"],
 )

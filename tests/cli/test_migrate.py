@@ -189,7 +189,7 @@ def check_mistakes(migrate: Callable[..., Ran], source: Client) -> None:
         (("-start",), "-start needs -apply"),
         (("-namespace", "none"), 'no namespace "none"'),
         (("wbe",), 'no job "wbe"'),
-        (("-from", f"http://127.0.0.1:{free_port()}"), "no server answers"),
+        (("-from", f"http://127.0.0.1:{free_port()}"), "no server responds"),
     ):
         ran = migrate(*words)
         assert ran.code == 1 and message in ran.err, ran

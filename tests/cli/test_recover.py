@@ -28,4 +28,4 @@ def test_a_bad_peers_file_is_refused(run: Run, tmp_path: Path, text: str, compla
 
 def test_a_missing_peers_file_is_named(run: Run) -> None:
     ran = run("operator", "raft", "recover", "/nowhere/peers.json")
-    assert (ran.code, ran.err.strip()) == (1, "Error reading /nowhere/peers.json: no such file or directory")
+    assert (ran.code, ran.err.strip()) == (1, "Error: cannot read /nowhere/peers.json: no such file or directory")

@@ -51,5 +51,5 @@ async def test_events_come_as_they_happen(address: str) -> None:
 
 async def test_a_server_that_is_not_there_is_said_so() -> None:
     async with orch.AsyncClient("127.0.0.1:9") as client:
-        with pytest.raises(SystemFailure, match=r"no server answers at http://127\.0\.0\.1:9"):
+        with pytest.raises(SystemFailure, match=r"no server responds at http://127\.0\.0\.1:9"):
             await client.jobs()

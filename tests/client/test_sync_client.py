@@ -40,7 +40,7 @@ def test_refusals_are_errors_with_the_servers_sentence(client: Client) -> None:
     with pytest.raises(NotFound, match=r"^job not found$") as missing:
         client.get("/v1/job/none")
     assert missing.value.status == 404
-    with pytest.raises(BadRequest, match=r"^Job must be specified$"):
+    with pytest.raises(BadRequest, match=r"^the body has no job"):
         client.put("/v1/jobs", {})
 
 
@@ -52,7 +52,7 @@ def test_statuses_become_the_errors_of_the_model() -> None:
 
 
 def test_a_server_that_is_not_there_is_said_so() -> None:
-    with pytest.raises(SystemFailure, match=r"no server answers at http://127\.0\.0\.1:9"):
+    with pytest.raises(SystemFailure, match=r"no server responds at http://127\.0\.0\.1:9"):
         Client("127.0.0.1:9").get("/v1/jobs")
     with pytest.raises(BadRequest, match="is not a server address"):
         Client("ftp://somewhere")

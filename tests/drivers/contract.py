@@ -181,7 +181,7 @@ class DriverContract(ABC):
 
     def test_unknown_keys_are_refused_by_name(self, driver: Driver) -> None:
         problems = driver.validate({**self.config("true"), "colour": "red"})
-        assert problems == ('Invalid label: No argument or block type is named "colour".',)
+        assert problems == ('The driver has no setting "colour".',)
 
     def test_a_missing_program_is_named(self, driver: Driver, tmp_path: Path) -> None:
         config = {**self.config("true"), "command": "/no/such/program"}

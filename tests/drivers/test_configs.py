@@ -17,12 +17,12 @@ CASES: dict[str, tuple[str, dict[str, Any] | None, list[tuple[str, str]]]] = {
     "nothing": (
         "exec",
         None,
-        [("command", 'Missing required argument: The argument "command" is required, but was not set.')],
+        [("command", '"command" is required in the task\'s config block')],
     ),
     "a slip": (
         "docker",
         {"imge": "nginx"},
-        [("imge", 'Invalid label: No argument or block type is named "imge". Did you mean "image"?')],
+        [("imge", 'The driver has no setting "imge". Did you mean "image"?')],
     ),
     "of a block": (
         "docker",

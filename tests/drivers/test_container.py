@@ -52,7 +52,7 @@ class TestDocker(OwnDriverContract):
 
     def test_an_image_that_cannot_be_had_is_named(self, driver: Driver, tmp_path: Path) -> None:
         config = {"image": "127.0.0.1:1/nothing:1"}
-        with pytest.raises(DriverError, match="Failed to pull `127"):
+        with pytest.raises(DriverError, match="cannot pull the image 127"):
             Running(driver, tmp_path, config)
 
     def test_containers_without_a_task_are_reaped(self, driver: ContainerDriver, start: Any) -> None:
@@ -114,7 +114,7 @@ def test_what_was_asked_of_a_silent_daemon_is_done_once_it_answers(supervisors: 
         with daemon.silent():
             starting = others.submit(Running, driver, tmp_path, config)
             stopping = others.submit(driver.stop_task, old.handle, "SIGTERM", 20)
-            assert driver.fingerprint().health_description == "Failed to connect to docker daemon"
+            assert driver.fingerprint().health_description == "The docker daemon is unreachable"
             assert not starting.done() and not stopping.done()
         stopping.result(60)
         assert driver.wait_task(old.handle, 30).exit_code == 3  # type: ignore[union-attr]  # it ended

@@ -226,7 +226,7 @@ def test_volume_mounts(run: Containers, tmp_path: Path, key: str) -> None:
         {"target": "/h", "source": name, "volume_options": {"labels": {"a": "b"}, "driver_config": driver}},
         {"target": "/etc", "volume_options": {"no_copy": True}},
     ]}  # fmt: skip
-    with pytest.raises(DriverError, match="volumes are not enabled"):
+    with pytest.raises(DriverError, match="does not let a task"):
         run.start(config)
     run.allow(allows_host_volumes=True)
     run.cleanup.callback(run.api.remove_volume, name)
@@ -303,7 +303,7 @@ def test_load(run: Containers, tmp_path: Path) -> None:
 def test_registry_keys(run: Containers, images: Registry, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     address, image = images.image.partition("/")[0], f"{images.image}{uuid.uuid4().hex[:8]}"
     monkeypatch.setattr(images, "login", "user:word")
-    with pytest.raises(DriverError, match="Failed to pull"):
+    with pytest.raises(DriverError, match="cannot pull the image"):
         run.start({"image": image})
     login = {"username": "user", "password": "word", "server_address": address}
     assert run.printed({"image": image, "auth": [login]}, "echo up") == ["up"]

@@ -42,7 +42,7 @@ def test_resources_become_limits() -> None:
 def test_ports_lead_to_the_inner_ones() -> None:
     made = request(ports=["web"])
     assert made["HostConfig"]["PortBindings"]["8080/tcp"] == [{"HostIp": "127.0.0.1", "HostPort": "23000"}]
-    with pytest.raises(DriverError, match=r'Port "api" not found, check network block \(ports there: web\)'):
+    with pytest.raises(DriverError, match=r'has no port "api" \(its ports: web\)'):
         request(ports=["api"])
 
 
@@ -61,11 +61,11 @@ def test_short_forms_mean_the_same() -> None:
 
 
 REFUSED: dict[str, dict[str, Any]] = {
-    "privileged mode is disabled": {"privileged": True},
-    "does not allow the following capabilities: net_admin": {"cap_add": ["NET_ADMIN"]},
+    "allows no privileged docker containers": {"privileged": True},
+    "does not grant the capabilities net_admin": {"cap_add": ["NET_ADMIN"]},
     'requested runtime "kata" is not allowed': {"runtime": "kata"},
-    'cannot mount host path "/etc"': {"volumes": ["/etc:/x"]},
-    'cannot mount host path "../../../etc"': {"volumes": ["../../../etc:/x"]},
+    'does not let a task mount host path "/etc"': {"volumes": ["/etc:/x"]},
+    'does not let a task mount host path "../../../etc"': {"volumes": ["../../../etc:/x"]},
     "invalid docker volume": {"volumes": ["x"]},
 }
 
@@ -96,10 +96,8 @@ def test_a_wrong_key_is_named_with_the_one_that_was_meant() -> None:
         {"image": "x", "comand": "y", "args": "z", "mount": {"type": "nfs", "target": "/x"}}, DOCKER
     )
     assert problems == (
-        'Invalid label: No argument or block type is named "comand". Did you mean "command"?',
+        'The driver has no setting "comand". Did you mean "command"?',
         "\"args\" must be a list of strings, but is 'z'",
         "\"mount.type\" must be one of volume, bind, tmpfs, but is 'nfs'",
     )
-    assert check_config({}, DOCKER) == (
-        'Missing required argument: The argument "image" is required, but was not set.',
-    )
+    assert check_config({}, DOCKER) == ('"image" is required in the task\'s config block',)

@@ -105,7 +105,7 @@ def test_a_silent_registry_is_given_up(node: TestNode, images: Registry) -> None
     images.stops_at = "manifests"
     alloc = node.submit(container_job(image=images.image, config={"image_pull_timeout": "1s"}))
     node.wait(alloc, "failed", PATIENCE)
-    assert f"Failed to pull `{images.image}`: it took longer than 1 s" in events(node, alloc)
+    assert f"cannot pull the image {images.image}: it took longer than 1 s" in events(node, alloc)
 
 
 def test_a_daemon_that_dies_during_a_download_is_asked_again(tmp_path: Path, images: Registry) -> None:

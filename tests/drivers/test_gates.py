@@ -171,15 +171,15 @@ def test_cve_2026_14896_no_path_leads_past_disabled_volumes(node: Node, tmp_path
     (tmp_path / "t/local/colon").symlink_to("link:rest")
     for source in ("local/link", "..", "../alloc/../other", f"/proc/self/root{tmp_path}", "local/missing/../link"):
         for config in ({"volumes": [f"{source}:/x"]}, {"mount": {"type": "bind", "source": source, "target": "/x"}}):
-            assert "volumes are not enabled" in node.rejection("docker", config), source
+            assert "does not let a task" in node.rejection("docker", config), source
     assert "contains a colon" in node.rejection("docker", {"volumes": ["local/colon:/x"]})
-    assert "volumes are not enabled" in node.rejection("podman", {"volumes": ["local:/x:O,upperdir=/srv"]})
+    assert "does not let a task" in node.rejection("podman", {"volumes": ["local:/x:O,upperdir=/srv"]})
     assert node.rejection("docker", {"volumes": ["local/conf:/x:ro", "../alloc/data:/y"]}) == ""
 
 
 def test_cve_2020_28348_volumes_are_off_by_default(node: Node) -> None:
     for config in ({"volumes": ["/srv:/x"]}, {"mounts": [{"target": "/x", "source": "db"}]}):
-        assert "volumes are not enabled" in node.rejection("docker", config)
+        assert "does not let a task" in node.rejection("docker", config)
     assert node.rejection("podman", {"volumes": ["/srv:/x"]}, {"docker.volumes.enabled": "1"}) == ""
 
 
@@ -218,7 +218,7 @@ def test_cve_2024_21626_the_working_directory_is_not_a_descriptor(node: Node, dr
 @pytest.mark.parametrize("driver", ["exec", "java", "qemu"])
 @pytest.mark.parametrize("user", ["root", "0", "00", "0:5"])
 def test_root_is_denied_by_name_and_number(node: Node, driver: str, user: str) -> None:
-    with pytest.raises(DriverError, match=r"disallowed by the node option user\.denylist"):
+    with pytest.raises(DriverError, match=r"the node option user\.denylist forbids"):
         node.driver(driver, {}).start_task(replace(node.task, config=BASE[driver], user=user))
 
 
@@ -255,5 +255,5 @@ def test_the_file_api_reads_no_secret_under_any_spelling(tmp_path: Path) -> None
         (tmp_path / "t" / name / "token").write_text("marker")
     (tmp_path / "t/local/link").symlink_to("../secrets")
     for path in ("t/secrets", "/t//secrets/.", "t/Secrets", "t/private", "t/local/../secrets", "t/local/link"):
-        with pytest.raises(UserError, match="secret file prohibited"):
+        with pytest.raises(UserError, match="which the API does not serve"):
             list(AllocFiles(tmp_path).read(f"{path}/token"))

@@ -106,7 +106,7 @@ def test_java_runs_a_source_file_within_its_memory(supervisors: Supervisors, bun
     info = driver.fingerprint()
     assert info.healthy, info.health_description
     assert info.attributes["driver.java.version"]
-    with pytest.raises(DriverError, match="jar_path or class must be specified"):
+    with pytest.raises(DriverError, match="set jar_path or class"):
         Running(driver, tmp_path, {})
     with pytest.raises(DriverError, match=r"nothing.jar is not in the task directory"):
         Running(driver, tmp_path, {"jar_path": "nothing.jar"})

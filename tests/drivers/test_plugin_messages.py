@@ -29,5 +29,5 @@ def test_blocks_and_defaults_as_plugins_describe_them() -> None:
     assert complete(given, {}) == {"volumes": {"enabled": True}}
     wrong = {"auth": [{"user": "ann"}]}
     assert check_config(wrong, read_fields(spec)) == (
-        'Invalid label: No argument or block type is named "auth.user". Did you mean "username"?',
+        'The driver has no setting "auth.user". Did you mean "username"?',
     )

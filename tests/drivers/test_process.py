@@ -104,7 +104,7 @@ class TestRawExec(OwnDriverContract):
         assert not caught.value.recoverable
 
     def test_a_user_that_does_not_exist_is_named(self, driver: Driver, tmp_path: Path) -> None:
-        with pytest.raises(DriverError, match="unknown user no-such-user"):
+        with pytest.raises(DriverError, match='"no-such-user" does not exist'):
             Running(driver, tmp_path, self.config("true"), user="no-such-user")
 
 

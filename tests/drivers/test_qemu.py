@@ -55,7 +55,7 @@ def test_a_machine_boots_and_is_shut_down_by_its_power_button(supervisors: Super
 def test_images_from_elsewhere_and_forbidden_arguments_are_refused(supervisors: Supervisors, tmp_path: Path) -> None:
     driver = QemuDriver(supervisors, allowed_args=["-smp"])
     memory = TaskResources(memory=MemoryShare(memory_mb=128))
-    with pytest.raises(DriverError, match="image_path /etc/passwd is not in the allowed paths"):
+    with pytest.raises(DriverError, match="image_path /etc/passwd is outside the directories"):
         Running(driver, tmp_path, {"image_path": "/etc/passwd"}, resources=memory)
     assert driver.validate({"image_path": "x", "args": ["-smp", "2", "-drive", "file=/x"]}) == (
         'the argument "-drive" is not allowed; add it to the node option qemu.args_allowlist',

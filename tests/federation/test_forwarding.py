@@ -77,7 +77,7 @@ async def _files_logs_and_exec(world: World, session: aiohttp.ClientSession, all
         target = f"{world['eu'].address}/v1/client/allocation/{alloc_id}/exec?region=us&command=%5B%22true%22%5D"
         async with session.ws_connect(target) as socket:
             closed = await socket.receive()
-        assert (closed.data, closed.extra) == (1008, "must provide task name")
+        assert (closed.data, closed.extra) == (1008, "pass the task's name as the parameter task")
         world.cut("eu", "us")
         with pytest.raises(aiohttp.ClientPayloadError):
             await followed.read()

@@ -49,5 +49,5 @@ def test_expression_that_never_fires_is_answered_at_once() -> None:
 
 
 def test_bad_field_is_named() -> None:
-    with pytest.raises(BadCron, match="hour field: '24'"):
+    with pytest.raises(BadCron, match="'24' is not valid in the hour field"):
         parse_cron("0 24 * * *")

@@ -134,7 +134,7 @@ def test_java_runs_a_class_on_the_host(supervisors: Supervisors, tmp_path: Path)
     driver = HostJavaDriver(supervisors)
     assert driver.fingerprint().attributes["driver.java.version"]
     for config, problem in (
-        ({}, "jar_path or class must be specified"),
+        ({}, "set jar_path or class"),
         ({"jar_path": "nothing.jar"}, "nothing.jar is not in the task directory"),
         ({"class": "Main", "cap_drop": ["all"]}, "cap_drop needs a Linux node"),
     ):

@@ -111,7 +111,7 @@ async def test_the_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -
         spec = tmp_path / "spec.hcl"
         assert main(("quota", "init", str(spec))) == 0
         spec.write_text(spec.read_text().replace('# device "gpu" {', 'device "gpu" { count = 0 }\n#'))
-        assert 'Successfully applied quota specification "team"!' in await run("quota apply", str(spec))
+        assert 'Applied quota "team"' in await run("quota apply", str(spec))
         await run("namespace apply", "-quota=team", "-weight=2.5", "ml")
         for shown in (await run("quota status", "te"), await run("namespace status", "ml")):
             assert "global 0 / 4000 0 / inf 0 / 8192 0 / inf no" in " ".join(shown.split())
@@ -126,3 +126,12 @@ async def test_the_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -
         await run("namespace apply", "-quota=", "ml")
         await run("quota delete", "team")
         assert await run("quota list") == "No quotas found\n"
+
+
+@pytest.mark.parametrize("form", [(), ("-json",)])
+async def test_the_starter_applies_in_any_region(tmp_path: Path, form: tuple[str, ...]) -> None:
+    async with secured(tmp_path, region="eu") as api:
+        spec, at = str(tmp_path / "starter"), (f"-address={api.cluster.address}", f"-token={api.root}")
+        assert main(("quota", "init", *form, spec)) == 0
+        assert await asyncio.to_thread(main, ("quota", "apply", *at, *form, spec)) == 0
+        assert [one["Region"] for one in (await api.ok("GET", "/v1/quota/team"))["Limits"]] == ["eu"]

@@ -165,5 +165,5 @@ def test_a_quota_in_use_cannot_be_deleted_and_a_missing_quota_cannot_be_attached
         world.store.apply(world.store.index + 1, command)
     world.attach("ml", "")
     world.store.apply(world.store.index + 1, command)
-    with pytest.raises(UserError, match='non-existent quota "ml"'):
+    with pytest.raises(UserError, match='the quota "ml" of namespace "x" does not exist'):
         world.store.apply(world.store.index + 1, attach)

@@ -26,7 +26,7 @@ def test_a_periodic_job_is_launched_when_asked(desk: Desk) -> None:
 
 def test_other_jobs_are_not_launched(desk: Desk) -> None:
     desk.register()
-    with pytest.raises(UserError, match="non-periodic"):
+    with pytest.raises(UserError, match="is not periodic"):
         desk.ask("job.force", Namespace="default", JobID="web")
-    with pytest.raises(UserError, match="not a parameterized job"):
+    with pytest.raises(UserError, match="no parameterized block"):
         desk.ask("job.dispatch", Namespace="default", JobID="web")

@@ -57,7 +57,7 @@ def test_a_write_for_another_version_is_refused(desk: Desk, index: int, text: st
 
 
 def test_a_document_that_is_no_job_is_told_from_one_that_is_wrong(desk: Desk) -> None:
-    with pytest.raises(BadRequest, match=r"Go struct field Job\.Job\.Priority of type int"):
+    with pytest.raises(BadRequest, match=r"Job\.Priority must be a 64-bit integer, not a string"):
         desk.register(Priority="high")
     with pytest.raises(UserError, match="priority must be from") as refusal:
         desk.register(Priority=999)
@@ -81,7 +81,7 @@ def test_stopping_a_job_that_is_not_there_writes_nothing(desk: Desk) -> None:
 
 def test_templates_cannot_be_evaluated(desk: Desk) -> None:
     desk.register(Type="batch", ParameterizedJob={"Payload": "optional"})
-    with pytest.raises(UserError, match="can't evaluate parameterized job"):
+    with pytest.raises(UserError, match="a parameterized job has no evaluations"):
         desk.ask("job.evaluate", Namespace="default", JobID="web")
     with pytest.raises(NotFound):
         desk.ask("job.evaluate", Namespace="default", JobID="none")

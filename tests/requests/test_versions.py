@@ -23,14 +23,14 @@ def test_going_back_makes_a_new_version_of_the_old(versions: Desk) -> None:
 
 
 def test_going_back_can_ask_for_a_certain_current_version(versions: Desk) -> None:
-    with pytest.raises(Conflict, match="Current job has version 2; enforcing version 1"):
+    with pytest.raises(Conflict, match="is at version 2, but the request expects version 1"):
         versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=0, EnforcePriorVersion=1)
-    with pytest.raises(NotFound, match="at version 9 not found"):
+    with pytest.raises(NotFound, match="has no version 9"):
         versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=9)
 
 
 def test_going_back_to_the_current_version_only_takes_its_tag(versions: Desk) -> None:
-    with pytest.raises(UserError, match="can't revert to current version"):
+    with pytest.raises(UserError, match="the job is already at this version: choose an earlier version"):
         versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=2)
     versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", Version=2)
     versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=2)
@@ -42,10 +42,10 @@ def test_names_of_versions_are_given_and_taken(versions: Desk) -> None:
     versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", Version=1, Description="good")
     tagged = versions.store.snapshot().job_version("default", "web", 1)
     assert tagged is not None and tagged.version_tag is not None and tagged.version_tag.description == "good"
-    with pytest.raises(Conflict, match="already exists on a different version"):
+    with pytest.raises(Conflict, match="another version of job"):
         versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", Version=0)
     versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", IsRemoved=True)
-    with pytest.raises(NotFound, match='tag "gold" not found'):
+    with pytest.raises(NotFound, match='has the tag "gold"'):
         versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", IsRemoved=True)
 
 

@@ -45,6 +45,6 @@ def test_several_mistakes_are_told_together() -> None:
     wrong = HostVolume(requested_capabilities=(wish,), requested_capacity_min_bytes=5, requested_capacity_max_bytes=2)
     with pytest.raises(UserError) as caught:
         check_volume(wrong)
-    assert "3 errors occurred" in str(caught.value)
-    assert 'invalid attachment mode: "tape"' in str(caught.value)
+    assert "has 3 errors" in str(caught.value)
+    assert 'attachment_mode cannot be "tape"' in str(caught.value)
     assert check_volume(HostVolume(name="data")).requested_capabilities[0].attachment_mode == "file-system"

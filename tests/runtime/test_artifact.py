@@ -59,7 +59,7 @@ def zip_of(name: str, content: bytes) -> bytes:
 @pytest.mark.parametrize("listing", [f"{'0' * 64}  other\n{GOOD} *dist/f\n", f"SHA256 (f) = {GOOD}\n", GOOD])
 def test_checksum_files(site: Site, listing: str) -> None:
     check_sum(site.directory / "f", "file:url", lambda url: listing)
-    with pytest.raises(FetchFailed, match="Checksums did not match"):
+    with pytest.raises(FetchFailed, match="but the job expects"):
         check_sum(site.directory / "f", "file:url", lambda url: listing.replace(GOOD, "1" * 64))
 
 
@@ -152,7 +152,7 @@ def test_a_symlink_in_the_destination_cannot_leave_the_task(site: Site, tmp_path
     victim = (tmp_path / "a/main" / target).resolve()
     victim.mkdir(parents=True)
     (tmp_path / "a/main/local").symlink_to(target)
-    with pytest.raises(FetchFailed, match="escapes the alloc directory"):
+    with pytest.raises(FetchFailed, match="outside the allocation directory"):
         download(tmp_path / "a", f"{site.url}/f", to="local/new/deep")
     assert list(victim.iterdir()) == []
 
@@ -160,7 +160,7 @@ def test_a_symlink_in_the_destination_cannot_leave_the_task(site: Site, tmp_path
 def test_the_destination_is_checked_after_interpolation(site: Site, tmp_path: Path) -> None:
     known = environment(tmp_path / "a", UP="../../victim")
     artifact = Artifact(getter_source=f"{site.url}/f", relative_dest="${UP}")
-    with pytest.raises(ArtifactFailed, match="escapes alloc directory"):
+    with pytest.raises(ArtifactFailed, match="outside the allocation directory"):
         download_artifact(artifact, known, ClientConfig(data_dir=tmp_path), (0, 0), print, threading.Event())
     assert site.requests == []
 
@@ -202,7 +202,7 @@ def test_repositories_cannot_inject_arguments_or_read_the_host(site: Site, tmp_p
     subprocess.run(["git", "clone", "-q", "--bare", str(source), str(site.directory / "r.git")], check=True)
     subprocess.run(["git", "-C", str(site.directory / "r.git"), "update-server-info"], check=True)
     for url, subdir, problem in (
-        (f"{site.url}/r.git", "", "symlink that resolves outside of sandbox: out -> /etc/passwd"),
+        (f"{site.url}/r.git", "", "link that leads outside the allocation directory: out -> /etc/passwd"),
         (f"{site.url}/r.git", "out", "escapes the artifact"),
         (f"{site.url}/r.git?ref=--orphan=x", "", "cannot start with '-'"),
         (f"{site.url}/r.git?checksum={GOOD}", "", "cannot be verified for a directory"),

@@ -217,11 +217,13 @@ def test_operators_requests_are_carried_out_or_refused_in_nomads_words(node: Tes
     ask.restart(alloc.id)
     wait_until(lambda: node.log(alloc).count("up") == 2, "the restart")
     for request, message in {
-        lambda: ask.restart(alloc.id, "nope"): "Could not find task runner for task: nope",
-        lambda: ask.restart(alloc.id, "main", all_tasks=True): "task name cannot be set when restarting all tasks",
-        lambda: ask.signal(alloc.id, "SIGHUP", "nope"): "Task not found",
-        lambda: ask.collect(alloc.id): "No such allocation on client, or allocation not eligible for GC",
-        lambda: ask.change_metadata({}): "missing required Meta object",
+        lambda: ask.restart(alloc.id, "nope"): 'the allocation has no task "nope"',
+        lambda: ask.restart(alloc.id, "main", all_tasks=True): "either a task's name or all tasks",
+        lambda: ask.signal(alloc.id, "SIGHUP", "nope"): "the allocation has no task",
+        lambda: ask.collect(
+            alloc.id
+        ): "the node cannot garbage-collect this allocation: it is still running, or already removed",
+        lambda: ask.change_metadata({}): "set Meta in the body",
     }.items():
         with pytest.raises(OrchError, match=message):
             request()

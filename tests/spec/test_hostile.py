@@ -42,17 +42,17 @@ CASES: Final = {
     ),
     "a regular expression with huge repeats": (
         TASK % 'user = regex_replace("a", "((a{1,1000}){1,1000}){1,1000}", "b")',
-        "Call to function",
+        "The function",
     ),
     "laughs as text": (laughs('"${@}${@}${@}"'), TOO_MUCH),
     "laughs as lists": (laughs("[@, @, @]"), TOO_MUCH),
     "circular locals": (
         "locals {\n  a = local.b\n  b = local.a\n}\n" + TASK % "user = local.a",
-        'This object does not have an attribute named "b".',
+        'The object has no attribute "b".',
     ),
     "loops in loops": (TASK % f"config {{\n a = {'[for x in range(1000): ' * 9}1{']' * 9}\n}}", TOO_MUCH),
-    "a huge power": (TASK % "config {\n a = pow(10, 1e9)\n}", "Unsuitable value: the number is infinite"),
-    "invalid UTF-8": (TASK % 'user = "a\udcff"', "All input files must be UTF-8 encoded."),
+    "a huge power": (TASK % "config {\n a = pow(10, 1e9)\n}", "Wrong value: the number is infinite"),
+    "invalid UTF-8": (TASK % 'user = "a\udcff"', "These bytes are not UTF-8."),
     "a NUL byte": (TASK % 'user = "a\0b"', "User contains a null character"),
     "a NUL in the environment": (TASK % 'env {\n A = "\\u0000"\n}', "Env contains a null character"),
     "an escape in a job's name": (

@@ -73,7 +73,7 @@ def test_wrong_values_are_told_beside_wrong_names_and_nothing_that_only_follows(
 
 def test_a_problem_shows_its_line_and_what_is_wrong_there() -> None:
     assert str(problems(TASK % 'kill_timeout = "soon"')[0]) == (
-        'shop.hcl:6:23: Unsuitable duration value: time: invalid duration "soon"\n'
+        'shop.hcl:6:23: Wrong duration: "soon" is not a duration such as "90s" or "1h30m"\n'
         '  6 |       kill_timeout = "soon"\n'
         "    |                       ^^^^\n"
         '  Durations are written like "30s", "5m" or "1h30m".'
@@ -91,7 +91,7 @@ def test_a_missing_quote_is_told_once() -> None:
 
 
 def test_odd_characters_of_a_line_are_told_once() -> None:
-    assert ["not used" in one.message for one in problems(TASK % "user = $$$?")].count(True) == 1
+    assert ["has no meaning" in one.message for one in problems(TASK % "user = $$$?")].count(True) == 1
 
 
 def test_what_a_file_holds_cannot_steer_the_terminal() -> None:

@@ -48,7 +48,7 @@ def test_role_needs_its_policies_and_a_name_of_its_own() -> None:
     role = ACLRole(id="1", name="ops", policies=({"Name": "read"},))
     with pytest.raises(Conflict, match="ACL policy read not found"):
         after(access.ACLRolesUpsert(acl_roles=(role,)))
-    with pytest.raises(Conflict, match="ACL role with name ops already exists"):
+    with pytest.raises(Conflict, match="another ACL role is named ops"):
         after(policy, access.ACLRolesUpsert(acl_roles=(role, ACLRole(id="2", name="ops"))))
     assert after(policy, access.ACLRolesUpsert(acl_roles=(role,))).acl_role_by_name("ops") is not None
     with pytest.raises(NotFound):
@@ -80,7 +80,7 @@ def test_new_active_root_key_replaces_the_old_one_which_cannot_be_deleted_before
     made = [access.RootKeyUpsert(root_key=RootKey(key_id=name, state="active")) for name in ("a", "b")]
     view = after(*made, access.RootKeyDelete(key_id="a"))
     assert [(key.key_id, key.state) for key in view.root_keys()] == [("b", "active")]
-    with pytest.raises(Conflict, match="call rotate first"):
+    with pytest.raises(Conflict, match="is the active key"):
         after(*made, access.RootKeyDelete(key_id="b"))
 
 

@@ -38,7 +38,7 @@ def test_volume_can_be_used_while_its_plugin_is_healthy_somewhere() -> None:
     apply(store, NodeDeregister(node_id="n1"))
     assert [volume.schedulable for volume in store.snapshot().csi_volumes()] == [False]
     assert store.snapshot().csi_plugin("ebs") is None
-    with pytest.raises(Conflict, match="volume is currently unschedulable"):
+    with pytest.raises(Conflict, match="the volume cannot be claimed now: see `orch volume status`"):
         apply(store_with_volume(healthy=False), claim("alloc0"))
 
 
@@ -46,10 +46,10 @@ def test_only_writer_must_let_go_before_the_next_one_comes() -> None:
     store = store_with_volume()
     apply(store, claim("alloc0"))
     apply(store, claim("alloc0"))
-    with pytest.raises(Conflict, match="volume max claims reached"):
+    with pytest.raises(Conflict, match="allows no further claim"):
         apply(store, claim("alloc1"))
     apply(store, claim("alloc0", state="node-detached"))
-    with pytest.raises(Conflict, match="volume in use: data"):
+    with pytest.raises(Conflict, match="still use volume data"):
         apply(store, CSIVolumeDeregister(volume_ids=("data",), namespace="default"))
     apply(store, claim("alloc0", state="ready-to-free"))
     apply(store, claim("alloc1"))
@@ -66,15 +66,15 @@ def test_registering_again_keeps_the_claims_and_the_identity() -> None:
     volume = store.snapshot().csi_volume("default", "data")
     assert volume is not None
     assert (volume.name, set(volume.write_allocs)) == ("new", {"alloc0"})
-    with pytest.raises(Conflict, match="volume identity cannot be updated: data"):
+    with pytest.raises(Conflict, match="volume data already exists with another"):
         apply(store, CSIVolumeRegister(volumes=(CSIVolume(namespace="default", id="data", plugin_id="nfs"),)))
 
 
 def test_what_is_not_there_or_still_needed_is_said_so() -> None:
     store = store_with_volume()
-    with pytest.raises(NotFound, match='unknown alloc "ghost"'):
+    with pytest.raises(NotFound, match='allocation "ghost" does not exist'):
         apply(store, claim("ghost"))
-    with pytest.raises(NotFound, match="volume not found: x"):
+    with pytest.raises(NotFound, match='volume "x" not found'):
         apply(store, CSIVolumeDeregister(volume_ids=("x",), namespace="default"))
-    with pytest.raises(Conflict, match="plugin in use"):
+    with pytest.raises(Conflict, match="still use the plugin"):
         apply(store, CSIPluginDelete(id="ebs"))

@@ -57,7 +57,7 @@ def test_a_damaged_upload_changes_nothing() -> None:
     data = bytearray(saved(with_namespace("then", index=3)))
     data[len(data) // 2] ^= 1
     parts = upload(bytes(data), into=store)
-    with pytest.raises(UserError, match="failed to restore"):
+    with pytest.raises(UserError, match="cannot restore"):
         store.apply(store.index + 1, StateRestore(upload_id="u", parts=parts))
     with pytest.raises(UserError, match=f"part {parts} "):
         store.apply(store.index + 1, StateRestore(upload_id="u", parts=parts + 1))

@@ -72,7 +72,7 @@ def test_refused_command_changes_nothing_and_uses_up_its_index() -> None:
         allocs_updated=(make_alloc("new", "a", job_create_index=4), make_alloc("bad", "a", previous_allocation="gone")),
         job=make_job("a"),
     )
-    with pytest.raises(NotFound, match='unknown alloc "gone"') as refusal:
+    with pytest.raises(NotFound, match='allocation "gone" not found') as refusal:
         store.apply(store.index + 1, plan)
     assert refusal.value.events == ()
     assert store.export()[1:] == (marks, rows)

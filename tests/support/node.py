@@ -62,7 +62,7 @@ class FakeServers:
 
     def claim_volume(self, alloc_id: str, name: str) -> VolumeGrant:
         if name not in self.volumes:
-            raise Conflict("volume max claims reached")
+            raise Conflict("the volume's access mode allows no further claim")
         return self.volumes[name]
 
     def answer_api(self, listener: socket.socket) -> Callable[[], None]:

@@ -154,7 +154,7 @@ def problem_of(words: tuple[str, ...], *, is_complete: bool = True) -> str:
         return str(error)
     least, most = command.takes
     fits = least <= len(given.arguments) <= most
-    return f"it takes {command.arguments}" if is_complete and not fits else ""
+    return f"its usage is {command.usage}" if is_complete and not fits else ""
 
 
 def test_commands_exist_with_their_flags() -> None:

@@ -7,12 +7,13 @@ from typing import Final
 import pytest
 
 from tests.vectors.api.playing import Differs
-from tests.vectors.api.scenarios import NO_PIPES, SIGNALS, UNSUPPORTED, check_scenarios
+from tests.vectors.api.scenarios import NO_PIPES, SIGNALS, UNREADABLE, UNSUPPORTED, check_scenarios
 
 SOONER: Final = "tasks start sooner than Nomad's"
 DIFFERS: Final = (
     Differs("cli_vars_operator", "$.headers.Content*", "a saved state is compressed once, and has a type", step=16),
     Differs("cli_alloc", "$.body*", NO_PIPES, step=16),
+    Differs("python-nomad_alloc_client", "$.status", UNREADABLE, step=12),
     Differs("python-nomad_alloc_client", "$.*", SIGNALS, step=19),
     Differs("python-nomad_alloc_client", "$.body.TaskStates*", SIGNALS),
     Differs("python-nomad_cluster", "$.body.error", "the text of the connection error is orch's own", step=3),

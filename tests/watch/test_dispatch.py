@@ -60,7 +60,7 @@ def test_same_token_twice_is_one_child_even_when_both_were_under_way(cluster: Cl
     [
         ({"payload": b""}, "the job requires a payload"),
         ({"payload": b"x" * 16_385}, "the payload has 16385 bytes, and the limit is 16384"),
-        ({"meta": {}}, r"did not provide required meta keys: \[who\]"),
+        ({"meta": {}}, r"that the dispatch lacks: who"),
         ({"meta": {"who": "me", "b": "", "a": ""}}, r"nor meta_optional: \[a b\]"),
         ({"priority": 101}, "the priority of a dispatch must be from 1 to 100"),
     ],
@@ -72,5 +72,5 @@ def test_request_that_does_not_fit_is_refused(cluster: Cluster, request_: dict[s
 
 
 def test_plain_job_cannot_be_dispatched(cluster: Cluster) -> None:
-    with pytest.raises(UserError, match='"web" is not a parameterized job'):
+    with pytest.raises(UserError, match='"web" has no parameterized block'):
         dispatch(cluster.store.snapshot(), "default", "web", now=1, ids=cluster.next_id)

@@ -91,7 +91,7 @@ def test_health_in_a_deployment_that_was_left_says_nothing_about_the_next_one() 
 def test_node_that_counts_as_gone_may_not_report() -> None:
     cluster = busy_cluster()
     cluster.apply(NodeUpdateStatus(node_id="n1", status=DOWN))
-    with pytest.raises(Conflict, match="not allowed to update allocs while in status down"):
+    with pytest.raises(Conflict, match="is down, so its allocation updates are rejected"):
         clients.update_allocs(cluster.store.snapshot(), "n1", (), now=1, ids=cluster.next_id)
 
 

@@ -92,7 +92,7 @@ def test_stopped_job_launches_no_more_and_cannot_be_forced() -> None:
     office.launcher.observe(office.apply(JobDeregister(namespace="default", job_id="report")), now=office.now)
     office.pass_time(3 * HOUR)
     assert office.launches == []
-    with pytest.raises(Conflict, match="can't force run"):
+    with pytest.raises(Conflict, match="has no active schedule"):
         office.launcher.force(office.store.snapshot(), "default", "report", now=office.now)
 
 

@@ -127,8 +127,8 @@ def _exit_code(session: ExecSession) -> int:
         return session.wait()
     except DriverError as error:
         what = str(error)
-        if what.startswith(NOT_STARTED):  # clients match on Nomad's wording
-            what = f"rpc error: code = Unknown desc = failed to start command: fork/exec {what[len(NOT_STARTED) :]}"
+        if what.startswith(NOT_STARTED):
+            what = f"cannot start the command {what[len(NOT_STARTED) :]}"
         raise DriverError(what) from error
 
 

@@ -116,7 +116,7 @@ class Replicator:
             async with asyncio.timeout(SILENCE_SECONDS):
                 return unpack((await stream.receive()).data, Update)
         except TimeoutError:
-            raise Timeout(f"the feed was silent for {SILENCE_SECONDS:g} s") from None
+            raise Timeout(f"the replication feed sent nothing for {SILENCE_SECONDS:g} s") from None
 
     async def _apply(self, objects: Objects, index: int) -> None:
         server, source = self._regions.server, self._source

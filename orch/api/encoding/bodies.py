@@ -17,7 +17,7 @@ import msgspec
 
 from orch.model.errors import BadRequest
 from orch.model.record import Record
-from orch.requests.type_errors import base64_problem
+from orch.requests.type_errors import base64_problem, wrong_type
 from orch.spec.durations import parse_duration
 
 R = TypeVar("R", bound=Record)
@@ -27,7 +27,7 @@ Unsigned: TypeAlias = Annotated[int, "uint64"]
 Blob: TypeAlias = bytes
 
 Reader: TypeAlias = Callable[[Any, str], Any]
-"""Converts JSON to a value. The string names the target, for errors in Go's wording."""
+"""Converts JSON to a value. The string is the field's path, for errors."""
 
 
 class _Field(NamedTuple):
@@ -36,36 +36,13 @@ class _Field(NamedTuple):
     read: Reader
 
 
-GO_NAMES: Final[Mapping[str, str]] = {
-    "DeploymentRequest": "structs.DeploymentPromoteRequest",
-    "DrainRequest": "api.NodeUpdateDrainRequest",
-    "EligibilityRequest": "structs.NodeUpdateEligibilityRequest",
-    "MetadataRequest": "structs.NodeMetaApplyRequest",
-    "RenewRequest": "structs.NodeIdentityRenewReq",
-    "SchedulerConfig": "api.SchedulerConfiguration",
-    "SignalRequest": "structs.AllocSignalRequest",
-    "VariableRequest": "structs.VariableDecrypted",
-    **{
-        name: f"structs.{name}"
-        for name in ("EvalDeleteRequest", "JobDispatchRequest", "JobEvaluateRequest", "JobRevertRequest",
-                     "JobStabilityRequest", "Namespace", "SearchRequest")
-    },
-}  # fmt: skip
-"""The Go name of a request, by the name of its record. The default is `api.` plus the record's name."""
-
-
-def _go_name(kind: type[Record]) -> str:
-    return GO_NAMES.get(kind.__name__, f"api.{kind.__name__}")
-
-
 def read_body(value: Any, kind: type[R]) -> R:
     """A decoded body as a record; what it leaves out has the record's defaults.
 
     Raises: BadRequest that names the field.
     """
     if not isinstance(value, Mapping):
-        what = kind_of(value) if isinstance(value, str) else kind_of(value).split()[0]
-        raise BadRequest(f"json: cannot unmarshal {what} into Go value of type {_go_name(kind)}")
+        raise BadRequest(wrong_type(value, "the body", "an object"))
     return cast(R, _read_record(kind, value, ""))
 
 
@@ -75,8 +52,7 @@ def _read_record(kind: type[Record], value: Mapping[str, Any], path: str) -> Rec
     for key, item in value.items():
         field = fields.get(key.lower())
         if field is not None and item is not None:
-            inside = f"{path}.{field.name}" if path else field.name
-            found[field.attribute] = field.read(item, f"{_go_name(kind).rpartition('.')[2]}.{inside}")
+            found[field.attribute] = field.read(item, f"{path}.{field.name}" if path else field.name)
     return kind(**found)
 
 
@@ -107,7 +83,7 @@ def _reader(kind: Any) -> Reader:
 def _list(read: Reader) -> Reader:
     def items(value: Any, place: str) -> Any:
         if not isinstance(value, list):
-            raise _wrong(value, place, "[]string")
+            raise _wrong(value, place, "a list")
         return tuple(read(item, place) for item in value)
 
     return items
@@ -116,7 +92,7 @@ def _list(read: Reader) -> Reader:
 def _map(read: Reader) -> Reader:
     def items(value: Any, place: str) -> Any:
         if not isinstance(value, dict):
-            raise _wrong(value, place, "map[string]string")
+            raise _wrong(value, place, "an object")
         return {key: read(item, place) for key, item in value.items() if item is not None}
 
     return items
@@ -125,30 +101,30 @@ def _map(read: Reader) -> Reader:
 def _object(kind: type[Record]) -> Reader:
     def record(value: Any, place: str) -> Any:
         if not isinstance(value, dict):
-            raise _wrong(value, place, f"api.{kind.__name__}")
-        return _read_record(kind, value, place.partition(".")[2])
+            raise _wrong(value, place, "an object")
+        return _read_record(kind, value, place)
 
     return record
 
 
 def _text(value: Any, place: str) -> str:
     if not isinstance(value, str):
-        raise _wrong(value, place, "string")
+        raise _wrong(value, place, "a string")
     return value
 
 
 def _flag(value: Any, place: str) -> bool:
     if not isinstance(value, bool):
-        raise _wrong(value, place, "bool")
+        raise _wrong(value, place, "true or false")
     return value
 
 
-def _whole(name: str, least: int, most: int) -> Reader:
+def _whole(least: int, most: int) -> Reader:
     def number(value: Any, place: str) -> int:
         if isinstance(value, bool) or not isinstance(value, int):
-            raise _wrong(value, place, name)
+            raise _wrong(value, place, "an integer")
         if not least <= value <= most:
-            raise BadRequest(f"json: cannot unmarshal number {value} into Go struct field {place} of type {name}")
+            raise _wrong(value, place, f"an integer from {least} to {most}")
         return value
 
     return number
@@ -159,53 +135,34 @@ def _duration(value: Any, place: str) -> int:
         try:
             return parse_duration(value) if value else 0
         except ValueError as error:
-            raise BadRequest(f"{place.partition('.')[2]}: {error}") from None
-    return cast(int, _whole("time.Duration", -(2**63), 2**63 - 1)(value, place))
+            raise BadRequest(f"{place}: {error}") from None
+    return cast(int, _whole(-(2**63), 2**63 - 1)(value, place))
 
 
 def _decimal(value: Any, place: str) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float):
-        raise _wrong(value, place, "float64")
+        raise _wrong(value, place, "a number")
     return float(value)
 
 
 def _blob(value: Any, place: str) -> bytes:
     text = _text(value, place)
     if problem := base64_problem(text):
-        raise BadRequest(problem)
+        raise BadRequest(f"{place}: {problem}")
     return b64decode(text)
 
 
 _PLAIN: Final[Mapping[Any, Reader]] = {
     str: _text,
     bool: _flag,
-    int: _whole("int", -(2**63), 2**63 - 1),
+    int: _whole(-(2**63), 2**63 - 1),
     float: _decimal,
-    Unsigned: _whole("uint64", 0, 2**64 - 1),
+    Unsigned: _whole(0, 2**64 - 1),
     Duration: _duration,
     Blob: _blob,
     Any: lambda value, place: value,
 }
 
 
-def kind_of(value: Any) -> str:
-    """Go's name for the type of a JSON value."""
-    match value:
-        case None:
-            return "null"
-        case bool():
-            return "bool"
-        case float():
-            return f"number {value}"
-        case int():
-            return "number"
-        case str():
-            return "string"
-        case list():
-            return "array"
-        case _:
-            return "object"
-
-
 def _wrong(value: Any, place: str, wanted: str) -> BadRequest:
-    return BadRequest(f"json: cannot unmarshal {kind_of(value)} into Go struct field {place} of type {wanted}")
+    return BadRequest(wrong_type(value, place, wanted))

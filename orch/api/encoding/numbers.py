@@ -1,40 +1,41 @@
-"""Numbers and booleans in parameters, with Go's words for those that are none."""
+"""Integers and booleans in query parameters."""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
-from orch.api.server.query import FALSE, TRUE
+from orch.api.server.query import FALSE, TRUE, Query
 from orch.model.errors import OrchError, UserError
 
 _WHOLE: Final = re.compile(r"[+-]?\d{1,18}")
 
 
 class Unreadable(UserError):
-    """A parameter is no number, or no boolean."""
+    """A parameter is not an integer, or not a boolean."""
 
 
-def _reject(message: str, status: int) -> OrchError:
-    error = Unreadable(message)
+def _reject(query: Query, name: str, wanted: str, status: int) -> OrchError:
+    error = Unreadable(f'the parameter {name} takes {wanted}, not "{query.text(name)}"')
     error.status = status
     return error
 
 
-def go_int(text: str, complaint: str, *, kind: str = "ParseInt", status: int = 400) -> int:
-    """Parse an integer. `complaint` is the error's prefix.
-
-    Raises: UserError.
-    """
-    if not _WHOLE.fullmatch(text) or (kind == "ParseUint" and not text.isdecimal()):
-        raise _reject(f'{complaint}strconv.{kind}: parsing "{text}": invalid syntax', status)
+def int_param(query: Query, name: str, *, default: int | None = 0, signed: bool = True, status: int = 400) -> int:
+    """An integer parameter, which is required if `default` is None. Raises: UserError with `status`."""
+    text = query.text(name)
+    if not text and default is not None:
+        return default
+    if not _WHOLE.fullmatch(text) or not (signed or text.isdecimal()):
+        raise _reject(query, name, "an integer" if signed else "an integer of 0 or more", status)
     return int(text)
 
 
-def go_bool(text: str, complaint: str, *, default: bool = False, status: int = 400) -> bool:
-    """Parse a boolean; an empty string gives the default. Raises: UserError with the prefix `complaint`."""
+def bool_param(query: Query, name: str, *, default: bool = False, status: int = 400) -> bool:
+    """A boolean parameter. Raises: UserError with `status`."""
+    text = query.text(name)
     if text == "":
         return default
     if text not in TRUE | FALSE:
-        raise _reject(f'{complaint}strconv.ParseBool: parsing "{text}": invalid syntax', status)
+        raise _reject(query, name, "true or false", status)
     return text in TRUE

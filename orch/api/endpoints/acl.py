@@ -55,7 +55,7 @@ def one_of(found: R | None, missing: str, table_index: int, show: Callable[[R], 
 def check_path(query: Query, part: str, named: str, what: str) -> None:
     """Check that the body names the same object as the path, if the path names one. Raises: BadRequest."""
     if query.path.get(part, named) != named:
-        raise BadRequest(f"ACL {what} does not match request path")
+        raise BadRequest(f"the {what} in the body differs from the path: make them equal")
 
 
 # --- the first token -------------------------------------------------------------------------------------------------
@@ -123,7 +123,7 @@ def one_token(state: Snapshot, query: Query) -> Found:
     accessor_id, own = query.path["accessor_id"], query.holder.token
     query.demand(query.holder.rights.is_management or (own is not None and own.accessor_id == accessor_id))
     if len(accessor_id) != ID_LENGTH:
-        raise Rejected("acl token lookup failed: index error: UUID must be 36 characters")
+        raise Rejected("an accessor ID has 36 characters: pass the token's full accessor ID")
     token = state.acl_token(accessor_id)
     return one_of(token, "ACL token not found", state.table_index("acl_token"), token_json)
 
@@ -174,7 +174,7 @@ async def make_one_time(server: Server, query: Query) -> Any:
     """Create a one-time secret that can be exchanged for the caller's token."""
     token = query.holder.token
     if token is None or token is ANONYMOUS:
-        raise Rejected("acl token lookup failed: missing secret id")
+        raise Rejected("the request has no token: send its secret ID in the X-Nomad-Token header")
     reply = await ask(server, "acl.onetime.make", {"AccessorID": token.accessor_id})
     return {"Index": reply["Index"], "OneTimeToken": one_time_json(reply["OneTimeToken"])}
 
@@ -224,10 +224,12 @@ def own_policies(state: Snapshot, query: Query) -> Found:
 def one_policy(state: Snapshot, query: Query) -> Found:
     """One policy."""
     if not query.path["name"]:
-        raise BadRequest("Missing Policy Name")
+        raise BadRequest("add the policy's name to the path")
     found = next((one for one in _own_policies(state, query) if one.name == query.path["name"]), None)
     query.demand(found is not None or query.holder.rights.is_management)
-    return one_of(found, "ACL policy not found", state.table_index("acl_policy"), policy_json)
+    return one_of(
+        found, "ACL policy not found: see `orch acl policy list`", state.table_index("acl_policy"), policy_json
+    )
 
 
 @call("/v1/acl/policy/{name}", gives=None, takes=PolicyRequest, params=if_match_param(POLICY))
@@ -278,7 +280,7 @@ def one_role(state: Snapshot, query: Query) -> Found:
     wanted = query.path.get("id"), query.path.get("name")
     found = next((one for one in _own_roles(state, query) if one.id == wanted[0] or one.name == wanted[1]), None)
     query.demand(found is not None or query.holder.rights.is_management)
-    return one_of(found, "ACL role not found", state.table_index("acl_roles"), full)
+    return one_of(found, "ACL role not found: see `orch acl role list`", state.table_index("acl_roles"), full)
 
 
 @call("/v1/acl/role", "/v1/acl/role/{id}", gives=objects.ACLRole, takes=RoleRequest, params=if_match_param(ROLE))

@@ -118,7 +118,7 @@ async def servers(server: Server, query: Query) -> Any:
 async def set_servers(server: Server, query: Query) -> None:
     """Nodes of orch find their servers themselves, so there is nothing to set."""
     if not query.text("address"):
-        raise BadRequest("missing server address")
+        raise BadRequest("pass at least one server as the parameter address")
 
 
 @call("/v1/agent/health", methods=("GET",), gives=objects.AgentHealthResponse, params={"type": str})
@@ -144,12 +144,12 @@ def _verdict(ok: bool, problem: str) -> dict[str, Any]:
 
 @call("/v1/agent/keyring/{what}", methods=ANY_METHOD)
 async def gossip_keys(server: Server, query: Query) -> Any:
-    """orch has no gossip keyring, and responds as Nomad does without gossip encryption."""
+    """orch has no gossip keyring."""
     if query.path["what"] not in ("list", "install", "use", "remove"):
-        raise NotFound("resource not found")
+        raise NotFound("this path is not part of the API: see /v1/openapi.json")
     if query.path["what"] != "list" and query.body is None:
-        raise BadRequest("Request body is empty")
-    raise Rejected("1/1 nodes reported failure")
+        raise BadRequest("the request needs a JSON body")
+    raise Rejected("orch has no gossip keyring: its servers communicate through Ray")
 
 
 @call("/v1/status/leader", methods=("GET",), gives=str)
@@ -213,12 +213,12 @@ async def scheduler_config(server: Server, query: Query) -> Any:
 async def change_schedulers(server: Server, query: Query) -> Any:
     """`orch up` sets the number of schedulers, so only a request for the current number succeeds."""
     if query.body is None:
-        raise BadRequest("Invalid request: Request body is empty")
+        raise BadRequest("the request needs a JSON body")
     body = query.body if isinstance(query.body, dict) else {}
     count, types = body.get("num_schedulers"), body.get("enabled_schedulers")
     known = await scheduler_config(server, query)
     if not isinstance(count, int) or count < 0 or not isinstance(types, list) or not set(types) <= set(SCHEDULERS):
-        raise BadRequest("Invalid request")
+        raise BadRequest(f"set num_schedulers to a count, and enabled_schedulers to some of {', '.join(SCHEDULERS)}")
     if count != known["num_schedulers"]:
         raise BadRequest(f"there are {known['num_schedulers']} schedulers; change that with `orch up --schedulers`")
     return known

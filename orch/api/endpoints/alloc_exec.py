@@ -15,7 +15,7 @@ from aiohttp import WSCloseCode, WSMsgType, web
 
 from orch.actors.server import Server
 from orch.api.encoding.json_text import read_json
-from orch.api.encoding.numbers import go_bool
+from orch.api.encoding.numbers import bool_param
 from orch.api.server.cors import check_tokenless
 from orch.api.server.node_proxy import ask_host, node_of_alloc, opened, parts_of
 from orch.api.server.query import Query, Rejected
@@ -33,7 +33,7 @@ async def run_command(server: Server, query: Query, request: web.Request) -> web
     """Run a command in a task."""
 
     def wanted() -> dict[str, Any]:
-        tty = go_bool(query.text("tty"), "tty value is not a boolean: ", status=500)
+        tty = bool_param(query, "tty", status=500)
         return {"task": query.text("task"), "tty": tty, "command": _command(query.text("command"))}
 
     return await _session(server, query, request, query.path["alloc_id"], wanted)
@@ -45,9 +45,9 @@ def _command(text: str) -> list[str]:
     try:
         command = read_json(text.encode())
     except BadRequest as error:
-        raise OrchError(f"failed to marshal command into json: {error}") from error
+        raise OrchError(f"the parameter command is not JSON: {error}") from error
     if not isinstance(command, list) or not all(isinstance(part, str) for part in command):
-        raise OrchError("failed to marshal command into json: expected a list of strings")
+        raise OrchError("the parameter command must be a JSON list of strings")
     return command
 
 
@@ -56,14 +56,14 @@ async def run_action(server: Server, query: Query, request: web.Request) -> web.
     """Run an action that the job defines."""
 
     def wanted() -> dict[str, Any]:
-        tty = go_bool(query.text("tty"), "tty value is not a boolean: ", status=500)
+        tty = bool_param(query, "tty", status=500)
         if not query.text("allocID"):
-            raise BadRequest("missing AllocID")
+            raise BadRequest("pass the allocation's ID as the parameter allocID")
         task, name = _task_of(server, query), query.text("action")
         for action in task.actions:
             if action.name == name:
                 return {"task": task.name, "tty": tty, "command": [action.command, *action.args]}
-        raise NotFound(f"action {name} not found in task {task.name}")
+        raise NotFound(f'task {task.name} has no action "{name}": add an action block to the task')
 
     return await _session(server, query, request, query.text("allocID"), wanted)
 
@@ -76,11 +76,11 @@ def _task_of(server: Server, query: Query) -> Task:
     if alloc is None or job is None:
         raise NotFound(f'Unknown allocation "{query.text("allocID")}"')
     if not query.text("task"):
-        raise BadRequest("must provide task name")
+        raise BadRequest("pass the task's name as the parameter task")
     group = job.group(alloc.task_group)
     task = group.task(query.text("task")) if group else None
     if task is None:
-        raise NotFound(f"task {query.text('task')} not found in job {job.id}")
+        raise NotFound(f"job {job.id} has no task {query.text('task')}")
     return task
 
 
@@ -89,7 +89,7 @@ async def _session(
 ) -> web.StreamResponse:
     """Always open the websocket, because errors are reported through it too."""
     if request.headers.get("Upgrade", "").lower() != "websocket":
-        raise Rejected("websocket connection not found in context")
+        raise Rejected("this route needs a WebSocket: send an Upgrade request")
     socket = web.WebSocketResponse(max_msg_size=MAX_MESSAGE, heartbeat=30.0, timeout=1.0, compress=False)
     await socket.prepare(request)
     try:
@@ -102,7 +102,7 @@ async def _session(
                 query.present(text)
         arguments = wanted()
         if not arguments["task"]:
-            raise BadRequest("must provide task name")
+            raise BadRequest("pass the task's name as the parameter task")
         node_id = node_of_alloc(server, alloc_id)
         async with opened(server, node_id, "host.exec", alloc_id=alloc_id, **arguments) as flow:
             await _talk(server, node_id, flow, socket)

@@ -44,28 +44,34 @@ def list_allocs(state: Snapshot, query: Query) -> Found:
     )
 
 
-def check_id(text: str, complaint: str) -> None:
+def check_id(text: str, noun: str) -> None:
     """Raises: Rejected when the string is not a valid ID."""
     if len(text) != ID_LENGTH:
-        raise Rejected(f"{complaint}index error: UUID must be 36 characters")
+        raise Rejected(f"{noun} IDs have 36 characters: pass the full ID")
 
 
 @read("/v1/allocation/{alloc_id}", gives=objects.Allocation)
 def one_alloc(state: Snapshot, query: Query) -> Found:
     """One allocation with its job."""
-    check_id(query.path["alloc_id"], "alloc lookup failed: ")
+    check_id(query.path["alloc_id"], "allocation")
     alloc = state.alloc(query.path["alloc_id"])
     if alloc is None:
-        return Found(missing="alloc not found", index=state.table_index("allocs"))
+        return Found(
+            missing="allocation not found: check the ID; finished allocations are garbage-collected",
+            index=state.table_index("allocs"),
+        )
     return Found(lambda: alloc_json(alloc, state), alloc.modify_index)
 
 
 @read("/v1/allocation/{alloc_id}/services", gives=list[objects.ServiceRegistration])
 def services(state: Snapshot, query: Query) -> Found:
     """Service instances that the allocation registered."""
-    check_id(query.path["alloc_id"], "alloc lookup failed: ")
+    check_id(query.path["alloc_id"], "allocation")
     if state.alloc(query.path["alloc_id"]) is None:
-        return Found(missing="allocation not found", index=state.table_index("service_registrations"))
+        return Found(
+            missing="allocation not found: check the ID; finished allocations are garbage-collected",
+            index=state.table_index("service_registrations"),
+        )
     found = state.services_by_alloc(query.path["alloc_id"])
     return Found(lambda: full(found), state.table_index("service_registrations"))
 
@@ -84,13 +90,13 @@ async def stop(server: Server, query: Query) -> Any:
         "Reschedule": query.flag("reschedule"),
         **if_match(query, ALLOCATION, alloc_id),
     }
-    check_id(alloc_id, "alloc lookup failed: ")
+    check_id(alloc_id, "allocation")
     if server.state().alloc(alloc_id) is None:
-        return ApiResponse("allocation not found", status=404)
+        return ApiResponse("allocation not found: check the ID; finished allocations are garbage-collected", status=404)
     return await ask(server, "alloc.stop", arguments)
 
 
 @call("/v1/allocation/{alloc_id}/{other:.*}", methods=ANY_METHOD)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an allocation."""
-    return ApiResponse("resource not found", status=404)
+    return ApiResponse("this path is not part of the API: see /v1/openapi.json", status=404)

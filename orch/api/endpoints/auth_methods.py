@@ -50,7 +50,12 @@ def list_methods(state: Snapshot, query: Query) -> Found:
 def one_method(state: Snapshot, query: Query) -> Found:
     """One auth method."""
     found = state.acl_auth_method(query.path["name"])
-    return one_of(found, "ACL auth-method not found", state.table_index("acl_auth_methods"), method_json)
+    return one_of(
+        found,
+        "ACL auth method not found: see `orch acl auth-method list`",
+        state.table_index("acl_auth_methods"),
+        method_json,
+    )
 
 
 @call("/v1/acl/auth-method", "/v1/acl/auth-method/{name}", gives=objects.ACLAuthMethod, takes=MethodRequest)
@@ -100,7 +105,12 @@ def list_rules(state: Snapshot, query: Query) -> Found:
 def one_rule(state: Snapshot, query: Query) -> Found:
     """One binding rule."""
     found = state.acl_binding_rule(query.path["id"])
-    return one_of(found, "ACL binding rule not found", state.table_index("acl_binding_rules"), rule_json)
+    return one_of(
+        found,
+        "ACL binding rule not found: see `orch acl binding-rule list`",
+        state.table_index("acl_binding_rules"),
+        rule_json,
+    )
 
 
 @call("/v1/acl/binding-rule", "/v1/acl/binding-rule/{id}", gives=objects.ACLBindingRule, takes=RuleRequest)
@@ -112,7 +122,7 @@ async def upsert_rule(server: Server, query: Query) -> Any:
         if request.selector:
             compile_filter(request.selector)
     except BadRequest as error:
-        raise BadRequest(f"binding rule 0 invalid: {describe([f'selector is invalid: {error}'])}") from error
+        raise BadRequest(f"the binding rule is invalid: {describe([f'Selector is malformed: {error}'])}") from error
     rule = ACLBindingRule(**asdict(request))
     return stored(await ask(server, "acl.rule.upsert", {"Rule": pack(rule)}), "Rule", ACLBindingRule, rule_json)
 

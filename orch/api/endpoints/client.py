@@ -11,8 +11,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from orch.actors.server import Server
-from orch.api.encoding.bodies import kind_of
-from orch.api.encoding.numbers import go_bool, go_int
+from orch.api.encoding.numbers import bool_param, int_param
 from orch.api.encoding.responses import TEXT, json_response, text_response
 from orch.api.endpoints.keyring import AUDIENCE
 from orch.api.server.if_match import check_first, if_match_param
@@ -23,6 +22,7 @@ from orch.client import objects
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.record import Record
 from orch.requests.preconditions import ALLOCATION
+from orch.requests.type_errors import wrong_type
 
 NO_SCRIPTS: Final = {"Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; sandbox"}
 """A task's files must never execute in an operator's browser."""
@@ -44,18 +44,15 @@ async def files(server: Server, query: Query, request: web.Request) -> web.Strea
     match verb:
         case "stat":
             if not query.text("path"):
-                raise BadRequest("must provide a file name")
+                raise BadRequest("pass the file's path as the parameter path")
             return json_response(request, await ask_alloc(server, alloc_id, "host.stat", path=query.text("path")), {})
         case "cat" | "readat":
-            try:
-                return await _content(server, query, request)
-            except OrchError as error:  # the message with status 200, as Nomad's clients expect
-                return text_response(request, str(error), {}, 200)
+            return await _content(server, query, request)
         case "stream":
             return await _follow_file(server, query, request)
         case "logs":
             return await _logs(server, query, request)
-    raise NotFound("Invalid method")
+    raise NotFound(f'"{verb}" is not a file operation: use ls, stat, cat, readat, stream or logs')
 
 
 @call(
@@ -73,22 +70,27 @@ async def _content(server: Server, query: Query, request: web.Request) -> web.St
     """A file, or with `readat` a range of it. The content type is detected from its first bytes."""
     alloc_id, offset, limit = query.path["alloc_id"], 0, 0
     if not alloc_id:
-        raise BadRequest("must provide a valid alloc id")
+        raise BadRequest("add the allocation's ID to the path")
     if not query.text("path"):
-        raise BadRequest("must provide a file name")
+        raise BadRequest("pass the file's path as the parameter path")
     if query.path["verb"] == "readat":
-        offset = go_int(query.text("offset"), "error parsing offset: ")
-        limit = go_int(query.text("limit"), "error parsing limit: ") if query.text("limit") else 0
+        offset = int_param(query, "offset", default=None)
+        limit = int_param(query, "limit")
     node_id = node_of_alloc(server, alloc_id)
     whole = None if limit <= 0 else limit
     wanted = {"alloc_id": alloc_id, "path": query.text("path"), "offset": offset, "limit": whole}
     async with opened(server, node_id, "host.content", **wanted) as flow:
         sender: Sender | None = None
-        async for part in parts_of(server, node_id, flow):
+        try:
+            async for part in parts_of(server, node_id, flow):
+                if sender is None:
+                    sender = Sender(request, {"Content-Type": safe_type(part), **NO_SCRIPTS})
+                    await sender.begin()
+                await sender.send(part)
+        except OrchError:
             if sender is None:
-                sender = Sender(request, {"Content-Type": safe_type(part), **NO_SCRIPTS})
-                await sender.begin()
-            await sender.send(part)
+                raise
+            return sender.abort()
         return text_response(request, "", {}, 200) if sender is None else await sender.end()
 
 
@@ -103,17 +105,17 @@ def safe_type(head: bytes) -> str:
 async def _follow_file(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     alloc_id = query.path["alloc_id"]
     if not query.text("path"):
-        raise BadRequest("must provide a file name")
-    offset = go_int(query.text("offset"), "error parsing offset: ", status=500) if query.text("offset") else 0
+        raise BadRequest("pass the file's path as the parameter path")
+    offset = int_param(query, "offset", status=500)
     wanted = {
         "alloc_id": alloc_id,
         "path": query.text("path"),
         "offset": offset,
         "origin": _origin(query),
-        "follow": go_bool(query.text("follow"), "failed to parse follow field to boolean: ", default=True),
+        "follow": bool_param(query, "follow", default=True),
     }
     if offset < 0:
-        raise Rejected(f"can't seek to offset {offset}: invalid argument")
+        raise Rejected(f"the offset cannot be negative, but is {offset}")
     node_id = node_of_alloc(server, alloc_id)
     try:
         return await relay(server, request, node_id, "host.file", {"Content-Type": TEXT}, **wanted)
@@ -124,19 +126,19 @@ async def _follow_file(server: Server, query: Query, request: web.Request) -> we
 def _origin(query: Query) -> str:
     origin = query.text("origin") or "start"
     if origin not in ("start", "end"):
-        raise BadRequest("origin must be start or end")
+        raise BadRequest('the parameter origin takes "start" or "end"')
     return origin
 
 
 async def _logs(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     alloc_id = query.path["alloc_id"]
     if not query.text("task"):
-        raise BadRequest("must provide task name")
-    follow = go_bool(query.text("follow"), "failed to parse follow field to boolean: ")
-    plain = go_bool(query.text("plain"), "failed to parse plain field to boolean: ")
+        raise BadRequest("pass the task's name as the parameter task")
+    follow = bool_param(query, "follow")
+    plain = bool_param(query, "plain")
     if query.text("type") not in ("stdout", "stderr"):
-        raise BadRequest("must provide log type (stdout/stderr)")
-    offset = go_int(query.text("offset"), "error parsing offset: ") if query.text("offset") else 0
+        raise BadRequest('set the parameter type to "stdout" or "stderr"')
+    offset = int_param(query, "offset")
     wanted = {
         "alloc_id": alloc_id,
         "task": query.text("task"),
@@ -192,7 +194,7 @@ async def restart(server: Server, query: Query) -> Any:
     await check_first(server, query, ALLOCATION, alloc_id)
     alloc = server.state().alloc(alloc_id)
     if alloc is not None and alloc.is_terminal:  # its node may have garbage-collected it
-        raise Rejected("restart of an alloc that should not run")
+        raise Rejected("the allocation has stopped, so its tasks cannot restart")
     await ask_alloc(server, alloc_id, "host.restart", task=wanted.task_name, all_tasks=wanted.all_tasks)
     return ApiResponse(DONE, indexed=False)
 
@@ -206,7 +208,7 @@ async def restart(server: Server, query: Query) -> Any:
 async def signal(server: Server, query: Query) -> Any:
     """Send a signal to tasks."""
     if query.body is None:
-        raise BadRequest("Failed to decode body: Request body is empty")
+        raise BadRequest("the request needs a JSON body")
     wanted = query.read(SignalRequest)
     await check_first(server, query, ALLOCATION, query.path["alloc_id"])
     await ask_alloc(server, query.path["alloc_id"], "host.signal", task=wanted.task, signal=wanted.signal or "SIGINT")
@@ -225,7 +227,7 @@ async def pause(server: Server, query: Query) -> Any:
     """orch does not support task schedules."""
     wanted = query.read(PauseRequest, optional=True)
     if wanted.schedule_state not in SCHEDULE_STATES:
-        raise BadRequest("Not a valid task schedule state")
+        raise BadRequest('set ScheduleState to "run", "pause" or "scheduled"')
     return ApiResponse(NO_SCHEDULES, status=500)
 
 
@@ -259,7 +261,7 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
     """The data of an allocation as a tar file."""
     alloc_id = query.path["alloc_id"]
     if server.state().alloc(alloc_id) is None:
-        raise Rejected("allocation not found")
+        raise Rejected("allocation not found: check the ID; finished allocations are garbage-collected")
     headers = {"Content-Type": "application/octet-stream"}
     return await relay(server, request, node_of_alloc(server, alloc_id), "host.snapshot", headers, alloc_id=alloc_id)
 
@@ -267,7 +269,7 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
 @call("/v1/client/allocation/{rest:.*}", methods=ANY_METHOD)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an allocation."""
-    return ApiResponse("resource not found", status=404)
+    return ApiResponse("this path is not part of the API: see /v1/openapi.json", status=404)
 
 
 # --- the host --------------------------------------------------------------------------------------------------------
@@ -315,12 +317,13 @@ async def change_metadata(server: Server, query: Query) -> Any:
         raise BadRequest("Meta must be an object of strings; null removes a key")
     for key, value in (wanted.meta or {}).items():
         if value is not None and not isinstance(value, str):
-            what = f"{kind_of(value)} into Go struct field NodeMetaApplyRequest.Meta of type string"
-            raise BadRequest(f"json: cannot unmarshal {what}")
+            raise BadRequest(wrong_type(value, f"Meta.{key}", "a string or null"))
         if not key:
-            raise BadRequest("metadata keys must not be empty")
+            raise BadRequest("a metadata key is empty")
         if not METADATA_KEY.fullmatch(key):
-            raise BadRequest(f'"{key}" is invalid; metadata keys must be valid dotted hcl identifiers')
+            raise BadRequest(
+                f'the metadata key "{key}" is invalid: use names of letters, digits, "_" and "-", joined by dots'
+            )
     return await ask_host(
         server, chosen_node(server, query, wanted.node_id), "host.change_metadata", meta=wanted.meta or {}
     )

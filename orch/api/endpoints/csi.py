@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
+from orch.api.endpoints.rejections import as_rejection
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import BY_ID, page
@@ -18,10 +19,12 @@ from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, re
 from orch.client import objects
 from orch.model import csi
 from orch.model.codec import pack, to_json, unpack
-from orch.model.errors import BadRequest, NotFound, UserError
+from orch.model.errors import BadRequest, NotFound
 from orch.model.record import Record
 from orch.model.volume import CSIPlugin, CSIVolume, Topology, TopologyRequest, VolumeCapability
 from orch.requests.csi import (
+    check_detachable,
+    check_unclaimed,
     check_volume,
     find_controller,
     find_plugin,
@@ -31,7 +34,7 @@ from orch.requests.csi import (
 )
 from orch.requests.preconditions import CSI_VOLUME
 from orch.state.snapshot import Snapshot
-from orch.watch.volumes import claims_of, has_ended
+from orch.watch.volumes import claims_of
 
 PLUGIN_SECONDS: Final = 120.0
 """How long a plugin may take to create a volume or a snapshot."""
@@ -89,7 +92,7 @@ def one_volume(state: Snapshot, query: Query) -> Found:
     """One volume, with the allocations that use it."""
     volume = _find(state, query)
     if volume is None:
-        return Found(missing="volume not found", index=state.table_index("csi_volumes"))
+        return Found(missing="volume not found: see `orch volume status`", index=state.table_index("csi_volumes"))
 
     def body() -> Any:
         users = _alloc_stubs(state, (*volume.read_allocs, *volume.write_allocs))
@@ -116,7 +119,7 @@ def _find_writable(state: Snapshot, query: Query) -> CSIVolume | None:
 def _known(state: Snapshot, query: Query) -> CSIVolume:
     volume = _find_writable(state, query)
     if volume is None:
-        raise Rejected(f"volume not found: {query.path['volume_id']}")
+        raise Rejected(f'volume "{query.path["volume_id"]}" not found: see `orch volume status`')
     return volume
 
 
@@ -124,8 +127,8 @@ def _known(state: Snapshot, query: Query) -> CSIVolume:
 async def other_method(server: Server, query: Query) -> Any:
     """Any other path under a volume."""
     if query.method == "GET":
-        return ApiResponse("Invalid method", status=405)
-    raise NotFound("resource not found")
+        return ApiResponse("no route has this method and path", status=405)
+    raise NotFound("this path is not part of the API: see /v1/openapi.json")
 
 
 # --- creating, registering, deleting ----------------------------------------------------------------------------------
@@ -163,7 +166,7 @@ def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
     """The volumes of a request. Raises: BadRequest, Rejected, Forbidden."""
     definitions = query.read(CSIVolumeRequest).volumes
     if not definitions:
-        raise Rejected("missing volume definition")
+        raise Rejected("the body has no volume: put the definition in Volumes")
     found = []
     for one in definitions:
         namespace = query.text("namespace") or one.namespace or "default"
@@ -174,11 +177,9 @@ def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
         volume = with_known_secrets(
             server.state(), CSIVolume(**{**fields, "namespace": namespace, "name": one.name or one.id})
         )
-        try:
+        with as_rejection():
             check_volume(volume, is_new=is_new)
             find_plugin(server.state(), volume.plugin_id)
-        except UserError as error:
-            raise Rejected(str(error)) from error
         found.append(volume)
     return found
 
@@ -201,10 +202,8 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
     known = server.state().csi_volume(volume.namespace, volume.id)
     if known is None:
         return volume
-    try:
+    with as_rejection():
         volume = updated_volume(known, volume)
-    except UserError as error:
-        raise Rejected(str(error)) from error
     if not needs_expansion(volume):
         return volume
     answer = await _ask_plugin(
@@ -220,11 +219,9 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
 async def _ask_plugin(server: Server, plugin_id: str, method: str, request: csi.Message, ability: str = "") -> Any:
     """Call a controller of the plugin. Raises: Rejected for a user's error, SystemFailure."""
     about = {"plugin": plugin_id, "method": method, "request": request}
-    try:
+    with as_rejection():
         node = find_controller(server.state(), plugin_id, ability)
         return unpack(await server.ask_node(node, "host.csi", pack(about), timeout=PLUGIN_SECONDS), Any)
-    except UserError as error:
-        raise Rejected(str(error)) from error
 
 
 @call("/v1/volumes", "/v1/volume/csi/{volume_id}", gives=objects.CSIVolumeCreateResponse, takes=CSIVolumeRequest)
@@ -275,7 +272,7 @@ async def create_csi(server: Server, query: Query) -> Any:
 async def deregister_csi(server: Server, query: Query) -> Any:
     """Deregister a volume; the storage provider keeps the data."""
     if query.text("force") not in {"", *TRUE, *FALSE}:
-        raise BadRequest("invalid force value")
+        raise BadRequest("the parameter force takes true or false")
     volume = _known(server.state(), query)
     about = {"Namespace": volume.namespace, "ID": volume.id, "Force": query.is_set("force")}
     return await ask(server, "csi.deregister", about | if_match(query, CSI_VOLUME, volume.id, volume.namespace))
@@ -285,8 +282,8 @@ async def deregister_csi(server: Server, query: Query) -> Any:
 async def delete_csi(server: Server, query: Query) -> Any:
     """Delete a volume and its data through its plugin."""
     volume = _known(server.state(), query)
-    if claims_of(volume):
-        raise Rejected(f"volume in use: {volume.id}")
+    with as_rejection():
+        check_unclaimed(volume)
     request = {"volume_id": volume.external_id, "secrets": {**volume.secrets, **query.plugin_secrets}}
     await _ask_plugin(server, volume.plugin_id, "DeleteVolume", request, "supports_create_delete")
     return await ask(server, "csi.deregister", {"Namespace": volume.namespace, "ID": volume.id})
@@ -297,14 +294,13 @@ async def detach_csi(server: Server, query: Query) -> Any:
     """Take a volume off a node that has no use for it any more."""
     node = query.text("node")
     if not node:
-        raise BadRequest("detach requires node ID")
+        raise BadRequest("pass the node's ID as the parameter node")
     state = server.state()
     volume = _find_writable(state, query)
     if volume is None:
-        raise Rejected("no such volume")
-    held = [claim for claim in claims_of(volume) if claim.node_id.startswith(node)]
-    if users := [claim.allocation_id for claim in held if not has_ended(state, claim)]:
-        raise Rejected(f"volume {volume.id} is in use on that node by allocations {', '.join(users)}: stop them first")
+        raise Rejected("volume not found: see `orch volume status`")
+    with as_rejection():
+        check_detachable(state, volume, node)
     return await ask(server, "csi.detach", {"Namespace": volume.namespace, "ID": volume.id, "Node": node})
 
 
@@ -365,7 +361,7 @@ async def create_snapshots(server: Server, query: Query) -> Any:
     for wish in query.read(CSISnapshotCreateRequest).snapshots:
         volume = server.state().csi_volume(query.namespace, wish.source_volume_id)
         if volume is None:
-            raise Rejected(f"no such volume: {wish.source_volume_id}")
+            raise Rejected(f'volume "{wish.source_volume_id}" not found: see `orch volume status`')
         request = {
             "source_volume_id": volume.external_id,
             "name": wish.name,
@@ -452,7 +448,7 @@ def one_plugin(state: Snapshot, query: Query) -> Found:
     """One plugin, with its nodes and its health on each."""
     plugin = state.csi_plugin(query.path["plugin_id"])
     if plugin is None:
-        return Found(missing="plugin not found", index=state.table_index("csi_plugins"))
+        return Found(missing="CSI plugin not found: see `orch plugin status`", index=state.table_index("csi_plugins"))
     allocs = dict.fromkeys(info.alloc_id for part in (plugin.controllers, plugin.nodes) for info in part.values())
 
     def body() -> Any:

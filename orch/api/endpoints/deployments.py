@@ -39,25 +39,25 @@ def list_deployments(state: Snapshot, query: Query) -> Found:
 def one_deployment(state: Snapshot, query: Query) -> Found:
     """One deployment."""
     if not query.path["deployment_id"]:
-        raise Rejected("missing deployment ID")
-    check_id(query.path["deployment_id"], "deployment lookup failed: ")
+        raise Rejected("add the deployment's ID to the path")
+    check_id(query.path["deployment_id"], "deployment")
     found = state.deployment(query.path["deployment_id"])
     if found is None:
-        return Found(missing="deployment not found", index=state.table_index("deployment"))
+        return Found(missing="deployment not found: see `orch deployment list`", index=state.table_index("deployment"))
     return Found(lambda: full(found), found.modify_index)
 
 
 @call("/v1/deployment/{deployment_id}/{other:.*}", methods=("GET",))
 async def nothing(server: Server, query: Query) -> Any:
     """As in Nomad, an unknown path under a deployment is treated as a deployment ID."""
-    check_id(f"{query.path['deployment_id']}/{query.path['other']}", "deployment lookup failed: ")
-    raise NotFound("deployment not found")
+    check_id(f"{query.path['deployment_id']}/{query.path['other']}", "deployment")
+    raise NotFound("deployment not found: see `orch deployment list`")
 
 
 @read("/v1/deployment/allocations/{deployment_id}", gives=list[objects.AllocationListStub])
 def allocations(state: Snapshot, query: Query) -> Found:
     """Allocations that belong to the deployment."""
-    check_id(query.path["deployment_id"], "")
+    check_id(query.path["deployment_id"], "deployment")
     found = state.allocs_by_deployment(query.path["deployment_id"])
     index = max((alloc.modify_index for alloc in found), default=0) or state.table_index("allocs")
     return Found(lambda: every(found, lambda alloc: alloc_stub(alloc, state.job_of(alloc))), index)
@@ -78,9 +78,9 @@ def _requested(query: Query) -> DeploymentRequest:
     """The body. Raises: BadRequest when the body names another deployment than the path."""
     request = query.read(DeploymentRequest)
     if not request.deployment_id:
-        raise BadRequest("DeploymentID must be specified")
+        raise BadRequest("set DeploymentID in the body")
     if request.deployment_id != query.path["deployment_id"]:
-        raise BadRequest("Deployment ID does not match")
+        raise BadRequest("DeploymentID in the body differs from the path: make them equal")
     return request
 
 
@@ -124,7 +124,7 @@ async def pause(server: Server, query: Query) -> Any:
 async def fail(server: Server, query: Query) -> Any:
     """Fail a deployment. The body is ignored."""
     if not query.path["deployment_id"]:
-        raise Rejected("missing deployment ID")
+        raise Rejected("add the deployment's ID to the path")
     return await ask(server, "deployment.fail", _checked(query))
 
 

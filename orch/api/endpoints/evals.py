@@ -34,7 +34,7 @@ def list_evals(state: Snapshot, query: Query) -> Found:
     """Evaluations of a namespace."""
     job_id, status = query.text("job"), query.text("status")
     if query.text("filter") and (job_id or status):
-        raise BadRequest("Filter expression cannot be used with other filter parameters")
+        raise BadRequest("use either filter or the parameters job and status, not both")
     found = (one for one in _evals(state, query) if job_id in ("", one.job_id) and status in ("", one.status))
     return Found(lambda: page(found, query, BY_AGE, full), state.table_index("evals"))
 
@@ -65,10 +65,13 @@ def chosen(evaluations: Iterable[Evaluation], text: str) -> Iterator[Evaluation]
 @read("/v1/evaluation/{eval_id}", gives=objects.Evaluation, params={"related": str})
 def one_eval(state: Snapshot, query: Query) -> Found:
     """One evaluation; with `related`, also its predecessors and successors."""
-    check_id(query.path["eval_id"], "failed to lookup eval: eval lookup failed: ")
+    check_id(query.path["eval_id"], "evaluation")
     found = state.eval(query.path["eval_id"])
     if found is None:
-        return Found(missing="eval not found", index=state.table_index("evals"))
+        return Found(
+            missing="evaluation not found: check the ID; finished evaluations are garbage-collected",
+            index=state.table_index("evals"),
+        )
     if not query.is_set("related"):
         return Found(lambda: full(found), found.modify_index)
     related = _related(state, found)
@@ -103,8 +106,8 @@ def allocations(state: Snapshot, query: Query) -> Found:
 @call("/v1/evaluation/{eval_id}/{other:.*}", methods=("GET",))
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an evaluation. The whole path is treated as its ID."""
-    check_id(f"{query.path['eval_id']}/{query.path['other']}", "failed to lookup eval: eval lookup failed: ")
-    raise NotFound("eval not found")
+    check_id(f"{query.path['eval_id']}/{query.path['other']}", "evaluation")
+    raise NotFound("evaluation not found: check the ID; finished evaluations are garbage-collected")
 
 
 @call("/v1/evaluation/{eval_id}/explain", methods=("GET",), gives=dict[str, Any])
@@ -113,19 +116,19 @@ async def explain(server: Server, query: Query) -> Any:
 
     `candidates`: how many nodes to rank for each group. `node`: also explain this node for each group.
     """
-    check_id(query.path["eval_id"], "failed to lookup eval: eval lookup failed: ")
+    check_id(query.path["eval_id"], "evaluation")
     candidates, node_id = query.number("candidates"), query.text("node")
     async with dry_view(server) as view:
         state = server.state()
         found = state.eval(query.path["eval_id"])
         if found is None:
-            raise NotFound("eval not found")
+            raise NotFound("evaluation not found: check the ID; finished evaluations are garbage-collected")
         if found.type not in TRIES:
             raise BadRequest(f"evaluations of type {found.type!r} do not schedule a job")
         bundle = eval_bundle(state, found)
         catch_up(view, server)
         if node_id and view.node(node_id) is None:
-            raise NotFound("node not found")
+            raise NotFound("node not found: see `orch node status`")
         ask = partial(report_placement, bundle, view, now=server.clock.now(), node_id=node_id)
         account = await asyncio.to_thread(ask, candidates=SHOWN_CANDIDATES if candidates is None else candidates)
     return full(account)
@@ -143,9 +146,9 @@ async def delete(server: Server, query: Query) -> Any:
     """Delete evaluations, while the broker is paused."""
     request = query.read(EvalDeleteRequest)
     if request.eval_ids and request.filter:
-        raise BadRequest("evals cannot be deleted by both ID and filter")
+        raise BadRequest("set either EvalIDs or Filter, not both")
     if not request.eval_ids and not request.filter:
-        raise BadRequest("evals must be deleted by either ID or filter")
+        raise BadRequest("set EvalIDs or Filter to select the evaluations")
     ids = list(request.eval_ids)
     if request.filter:
         state = server.state()

@@ -27,7 +27,7 @@ from orch.actors.server import Server
 from orch.api.encoding.acl_json import shown_config
 from orch.api.encoding.full_alloc import bare_alloc_json
 from orch.api.encoding.json_cache import Texts
-from orch.api.encoding.numbers import go_int
+from orch.api.encoding.numbers import int_param
 from orch.api.encoding.wire import full, shallow
 from orch.api.server.node_proxy import Sender, framed
 from orch.api.server.query import Query
@@ -303,9 +303,7 @@ def read_topics(texts: tuple[str, ...]) -> frozenset[tuple[str, str]]:
     for text in texts:
         topic, colon, key = text.partition(":")
         if not topic or ":" in key:
-            raise BadRequest(
-                f"Invalid topic query: error parsing topics: Invalid key value pair for topic, topic: {text}"
-            )
+            raise BadRequest(f'the topic "{text}" is malformed: write Topic or Topic:key')
         wanted.add((topic, key if colon else ALL))
     return frozenset(wanted or {(ALL, ALL)})
 
@@ -322,7 +320,7 @@ def is_wanted(event: Event, wish: Subscription) -> bool:
 @raw("GET", "/v1/event/stream", gives=bytes, params={"index": str, "topic": list[str]})
 async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Events as lines of JSON, one for each command; `{}` is a heartbeat."""
-    index = go_int(query.text("index"), "Unable to parse index: ", kind="Atoi") if query.text("index") else 0
+    index = int_param(query, "index")
     wish = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
     hub = hub_of(server)
     sender = Sender(request, {"Content-Type": "application/json", "Cache-Control": "no-cache"}, may_compress=False)

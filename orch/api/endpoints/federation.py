@@ -49,7 +49,7 @@ class JoinRequest(Record):
 async def join(server: Server, query: Query) -> Any:
     """Federate with the regions of the servers at these API addresses."""
     if not query.text("address"):
-        raise BadRequest("missing address to join")
+        raise BadRequest("pass a server to join as the parameter address")
     query.demand(query.holder.rights.is_management)  # a member region can read every global token
     token = query.read(JoinRequest, optional=True).peer_token or query.token
     addresses = query.lists["address"]
@@ -72,9 +72,9 @@ async def force_leave(server: Server, query: Query) -> None:
     """Remove a failed server, or another region by its name. A live or unknown server is left alone."""
     name = query.text("node")
     if not name:
-        raise BadRequest("missing node to force leave")
+        raise BadRequest("pass the server's name as the parameter node")
     if query.text("prune") not in {"", *TRUE, *FALSE}:
-        raise BadRequest("invalid prune value")
+        raise BadRequest("the parameter prune takes true or false")
     peers = server.regions.peers()
     if name in peers:
         query.demand(query.holder.rights.is_management)

@@ -51,8 +51,11 @@ class JobPlanRequest(Record):
 async def plan(server: Server, query: Query) -> Any:
     """Dry-run the registration of a job."""
     request = query.read(JobPlanRequest)
-    words = {"no_id": "Job must have a valid ID", "other_id": "Job ID does not match"}
-    read = partial(job_document, server, query, request.job, request="JobPlanRequest", capability="plan-job", **words)
+    words = {
+        "no_id": "set the job's ID in the body",
+        "other_id": "the job's ID in the body differs from the path: make them equal",
+    }
+    read = partial(job_document, server, query, request.job, capability="plan-job", **words)
     document = local_copy(server, await off_loop(query, read), is_plan=True)
     if not server.replica.is_leader:
         await server.replica.read_barrier()
@@ -140,8 +143,8 @@ async def validate(server: Server, query: Query) -> Any:
     """Validate a job."""
     job = query.read(JobValidateRequest).job
     if job is None:
-        raise BadRequest("Job must be specified")
-    await off_loop(query, partial(check_document, job, "JobValidateRequest"))
+        raise BadRequest('the body has no job: send {"Job": {...}}')
+    await off_loop(query, partial(check_document, job))
     job = local_copy(server, job, is_plan=False)
     context = Context(now=server.clock.now(), ids=server.ids, settings=server.settings)
     settings = server_settings(server.state(), context)
@@ -170,7 +173,7 @@ async def parse(server: Server, query: Query) -> Any:
     """Turn a job file into JSON."""
     request = query.read(JobsParseRequest)
     if not request.job_hcl:
-        raise BadRequest("Job spec is empty")
+        raise BadRequest("JobHCL is empty: send the text of the job file")
     wanted = ParseRequest(source=request.job_hcl, variables=request.variables, canonicalize=request.canonicalize)
     if len(request.job_hcl) + len(request.variables) > LARGE_FILE:
         return msgspec.Raw(await work_apart("parse", wanted))

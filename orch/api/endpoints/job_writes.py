@@ -61,7 +61,6 @@ def job_document(
     *,
     no_id: str,
     other_id: str,
-    request: str = "JobRegisterRequest",
     capability: str = "register-job",
 ) -> dict[str, Any]:
     """The job of a request body, in the request's region and namespace.
@@ -70,8 +69,8 @@ def job_document(
     without `capability` in the namespace or without the capabilities that the job's volumes and tasks require.
     """
     if job is None:
-        raise BadRequest("Job must be specified")
-    check_document(job, request)
+        raise BadRequest('the body has no job: send {"Job": {...}}')
+    check_document(job)
     known = {key.lower(): value for key, value in job.items()}
     if known.get("id") is None:
         raise BadRequest(no_id)
@@ -101,7 +100,7 @@ def _with_merged_maps(job: Mapping[str, Any]) -> dict[str, Any]:
     return merged
 
 
-def check_document(job: Any, request: str) -> None:
+def check_document(job: Any) -> None:
     """Raises: BadRequest for a document that is not a job, or that has too many tasks."""
     known = {key.lower(): value for key, value in job.items()} if isinstance(job, Mapping) else {}
     groups = known.get("taskgroups")
@@ -116,7 +115,7 @@ def check_document(job: Any, request: str) -> None:
         raise BadRequest(
             f"the job has {tasks} tasks, and at most {MAX_TASKS} are allowed: give groups a `count`, or split the job"
         )
-    if misfit := first_misfit(job, request):
+    if misfit := first_misfit(job):
         raise BadRequest(misfit)
 
 
@@ -130,7 +129,10 @@ def check_document(job: Any, request: str) -> None:
 async def register(server: Server, query: Query) -> Any:
     """Register a job, or a new job version."""
     request = query.read(JobRegisterRequest)
-    words = {"no_id": "Job ID hasn't been provided", "other_id": "Job ID does not match name"}
+    words = {
+        "no_id": "set the job's ID in the body",
+        "other_id": "the job's ID in the body differs from the path: make them equal",
+    }
     job = await off_loop(query, partial(job_document, server, query, request.job, **words))
     check_priority(request.eval_priority)
     job_id = next(value for key, value in job.items() if key.lower() == "id")
@@ -217,17 +219,22 @@ async def evaluate(server: Server, query: Query) -> Any:
     request = JobEvaluateRequest(job_id=query.path["job_id"])
     if query.body is not None:
         request = query.read(JobEvaluateRequest)
-        check_job_id(query, request.job_id, missing="Job ID must be specified", other="JobID not same as job name")
+        check_job_id(
+            query,
+            request.job_id,
+            missing="set JobID in the body",
+            other="the job's ID in the body differs from the path: make them equal",
+        )
     force = request.eval_options.force_reschedule
     return await ask(server, "job.evaluate", {**job_of(query), "ForceReschedule": force})
 
 
-def check_job_id(query: Query, given: str, *, missing: str = "JobID must be specified", other: str = "") -> None:
+def check_job_id(query: Query, given: str, *, missing: str = "set JobID in the body", other: str = "") -> None:
     """Raises: BadRequest when the body does not name the job of the path."""
     if not given:
         raise BadRequest(missing)
     if given != query.path["job_id"]:
-        raise BadRequest(other or "Job ID does not match")
+        raise BadRequest(other or "the job's ID in the body differs from the path: make them equal")
 
 
 # --- children, versions, scaling -------------------------------------------------------------------------------------
@@ -367,10 +374,6 @@ async def scale(server: Server, query: Query) -> Any:
         raise BadRequest("the scaling request has no Target.Group")
     if request.target.get("Job", query.path["job_id"]) != query.path["job_id"]:
         raise BadRequest("Target.Job names another job than the path")
-    if request.error and request.count is not None:
-        raise BadRequest("a scaling request cannot have both Count and Error")
-    if request.count is not None and request.count < 0:
-        raise BadRequest("Count must not be negative")
     arguments = {**checked_job(query), **full(request), "Group": request.target["Group"]}
     try:
         return await ask(server, "job.scale", arguments)

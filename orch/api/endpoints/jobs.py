@@ -188,7 +188,7 @@ def actions(state: Snapshot, query: Query) -> Found:
     """Commands that may be run in the job's tasks."""
     job = state.job(query.namespace, query.path["job_id"])
     if job is None:
-        raise Rejected(f'Unknown job "{query.path["job_id"]}"')
+        raise Rejected(f'job "{query.path["job_id"]}" not found: see `orch job status`')
     found = [
         {**action.to_json(), "TaskName": task.name, "TaskGroupName": group.name}
         for group in job.task_groups
@@ -210,7 +210,7 @@ def versions(state: Snapshot, query: Query) -> Found:
     """The tracked versions, newest first; `diffs` adds the changes between them."""
     found = state.job_versions(query.namespace, query.path["job_id"])
     if not found:
-        return Found(missing="job versions not found", index=state.table_index("job_version"))
+        return Found(missing="job not found, so it has no versions", index=state.table_index("job_version"))
     with_diffs, other = query.flag("diffs"), query.count("diff_version")
     index = found[0].modify_index
     diffs = _diffs(found, query.text("diff_tag"), other) if with_diffs else None
@@ -248,11 +248,14 @@ def submission(state: Snapshot, query: Query) -> Found:
     """The text that a version came from."""
     text = query.text("version")
     if not text.isascii() or not text.isdecimal():
-        raise BadRequest("Unable to parse job submission version parameter")
+        raise BadRequest("set the parameter version to a version number of the job")
     key = (query.namespace, query.path["job_id"], int(text))
     found, job = state.job_submission(*key), state.job_version(*key)
     if found is None:
-        return Found(missing="job source not found", index=state.table_index("job_submission"))
+        return Found(
+            missing="job source not found: this version was submitted without its file, or does not exist",
+            index=state.table_index("job_submission"),
+        )
     index = job.job_modify_index if job else 0
     names = {"Namespace": key[0], "JobID": key[1], "Version": key[2], "JobModifyIndex": index}
     return Found({**full(found), **names}, index)

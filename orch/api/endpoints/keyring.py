@@ -81,7 +81,7 @@ async def delete_key(server: Server, query: Query) -> Any:
 @call("/v1/operator/keyring/{rest:.*}", methods=ANY_METHOD)
 async def no_such_key_operation(server: Server, query: Query) -> Any:
     """Any other keyring path."""
-    return ApiResponse("Invalid method", status=405)
+    return ApiResponse("no route has this method and path", status=405)
 
 
 class IntroductionRequest(Record):
@@ -117,4 +117,4 @@ def public_keys(state: Snapshot, query: Query) -> Found:
 @call("/.well-known/openid-configuration", methods=("GET",))
 async def discovery(server: Server, query: Query) -> Any:
     """The OIDC discovery document, which is disabled unless an issuer is configured."""
-    raise NotFound("OIDC Discovery endpoint disabled")
+    raise NotFound("OIDC discovery is off, because the servers have no oidc_issuer")

@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orch.acl.grants import granted, token_name, traits_of
-from orch.acl.identities import LoginSettings, check, read_head, read_settings
+from orch.acl.identities import LoginSettings, allows_redirect, check, read_head, read_settings
 from orch.actors.server import Server
 from orch.api.encoding.acl_json import token_json
 from orch.api.endpoints.acl import stored
@@ -45,7 +45,6 @@ AT_ONCE: Final = 10
 """Concurrent logins for which a server calls identity providers; further logins wait."""
 MAX_USED: Final = 10_000
 NO_LOGIN: Final = "the state belongs to no login of this cluster: log in again"
-LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 
 
 @final
@@ -102,15 +101,15 @@ async def login(server: Server, query: Query) -> Any:
 
 
 def _demand(what: str, given: Mapping[str, str]) -> None:
-    missing = [f"missing {name}" for name, value in given.items() if not value]
+    missing = [f"set the {name}" for name, value in given.items() if not value]
     if missing:
-        raise BadRequest(f"invalid {what} request: {describe(missing)}")
+        raise BadRequest(f"the {what} request is incomplete: {describe(missing)}")
 
 
 def _method(server: Server, name: str, kind: str) -> tuple[ACLAuthMethod, LoginSettings]:
     method = server.state().acl_auth_method(name)
     if method is None:
-        raise BadRequest(f'auth-method "{name}" not found')
+        raise BadRequest(f'ACL auth method "{name}" not found: see `orch acl auth-method list`')
     if method.type != kind:
         how = "in a browser: `orch login`" if method.type == "OIDC" else "with a token: `orch login -login-token=…`"
         raise BadRequest(f"the auth method {name} has the type {method.type}: log in {how}")
@@ -174,7 +173,7 @@ async def auth_url(server: Server, query: Query) -> Any:
     name, redirect, nonce = request.auth_method_name, request.redirect_uri, request.client_nonce
     _demand("OIDC auth-url", {"auth method name": name, "redirect URI": redirect, "client nonce": nonce})
     _, settings = _method(server, name, "OIDC")
-    if not any(_is_same_place(redirect, one) for one in settings.redirects):
+    if not allows_redirect(settings, redirect):
         allowed = ", ".join(settings.redirects) or "none: set AllowedRedirectURIs"
         raise BadRequest(f"the redirect URI {redirect[:200]} is not allowed; the auth method allows: {allowed}")
     provider = await logins_of(server).issuers.provider(settings)
@@ -191,17 +190,6 @@ async def auth_url(server: Server, query: Query) -> Any:
         asked |= {"code_challenge": _digest(pending.verifier), "code_challenge_method": "S256"}
     place = _endpoint(provider, "authorization_endpoint")
     return {"AuthURL": f"{place}{'&' if '?' in place else '?'}{urlencode(asked)}"}
-
-
-def _is_same_place(wanted: str, allowed: str) -> bool:
-    """Whether two addresses are the same. On one's own machine the port may differ: programs take one that is free."""
-    try:
-        one, other = urlsplit(wanted), urlsplit(allowed)
-        if one.hostname in LOOPBACK and one.scheme == "http" and one.username is None:
-            one, other = (part._replace(netloc=part.hostname or "") for part in (one, other))
-    except ValueError:
-        return False
-    return one == other
 
 
 def _has_pkce(settings: LoginSettings, provider: Mapping[str, Any]) -> bool:

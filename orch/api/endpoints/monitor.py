@@ -13,7 +13,7 @@ from aiohttp import web
 
 from orch.actors.recent_log import LEVELS, LONGEST_WAIT, LogLine, ReadLog
 from orch.actors.server import Server
-from orch.api.encoding.numbers import go_bool
+from orch.api.encoding.numbers import bool_param
 from orch.api.server.members import full_name, members
 from orch.api.server.node_proxy import Sender
 from orch.api.server.query import Query
@@ -39,17 +39,19 @@ async def export(server: Server, query: Query, request: web.Request) -> web.Stre
     """Export the recent log lines, with `on_disk`. There is no journal for a `service_name`."""
     if query.text("service_name"):
         raise BadRequest("orch cannot export the systemd journal: use on_disk=true instead")
-    if not go_bool(query.text("on_disk"), "Unknown option for on_disk: "):
-        raise BadRequest("Either -service-name or -on-disk must be set")
+    if not bool_param(query, "on_disk"):
+        raise BadRequest("pass on_disk=true to export the agent's log file")
     return await _send(server, query, request, follows=False)
 
 
 async def _send(server: Server, query: Query, request: web.Request, *, follows: bool) -> web.StreamResponse:
     level = query.text("log_level").lower() or "info"
     if level not in LEVELS:
-        raise BadRequest(f"Unknown log level: {query.text('log_level')}")
-    plain = go_bool(query.text("plain"), "Unknown option for plain: ")
-    shown = _as_json if go_bool(query.text("log_json"), "Unknown option for log_json: ") else _as_text
+        raise BadRequest(
+            f'the log level "{query.text("log_level")}" does not exist: use trace, debug, info, warn or error'
+        )
+    plain = bool_param(query, "plain")
+    shown = _as_json if bool_param(query, "log_json") else _as_text
     ask = await _whose(server, query)
     lines = await _read(ask, ReadLog(level=level))
     sender = Sender(request, {"Content-Type": "text/plain" if plain else "application/json"})
@@ -73,7 +75,7 @@ async def _whose(server: Server, query: Query) -> Ask:
     """The call that reads the requested log: this server's, unless the request names another server or a node."""
     node_id, wanted = query.text("node_id"), query.text("server_id")
     if node_id and wanted:
-        raise BadRequest("Cannot target node and server simultaneously")
+        raise BadRequest("pass either node_id or server_id, not both")
     if node_id:
         if server.state().node(node_id) is None:
             raise NotFound(f"Unknown node {node_id}")
@@ -86,7 +88,7 @@ async def _whose(server: Server, query: Query) -> Ask:
         found = next(fitting, None)
         if found is None:
             names = ", ".join(full_name(one) for one in known)
-            raise NotFound(f"unknown nomad server {wanted}: there are {names}")
+            raise NotFound(f"server {wanted} not found: the servers are {names}")
         server_id = found
     return lambda payload: server.ask_server(server_id, "server.log", payload, timeout=LONGEST_WAIT + SPARE_SECONDS)
 

@@ -36,10 +36,10 @@ def list_namespaces(state: Snapshot, query: Query) -> Found:
 def one_namespace(state: Snapshot, query: Query) -> Found:
     """One namespace."""
     if not query.path["name"]:
-        raise BadRequest("Missing Namespace Name")
+        raise BadRequest("add the namespace's name to the path")
     found = state.namespace(query.path["name"])
     if found is None:
-        return Found(missing="Namespace not found", index=state.table_index("namespaces"))
+        return Found(missing="namespace not found: see `orch namespace list`", index=state.table_index("namespaces"))
     return Found(lambda: namespace_json(found), found.modify_index)
 
 
@@ -48,7 +48,7 @@ async def upsert(server: Server, query: Query) -> Any:
     """Create or update a namespace. Without `FairShareWeight`, which Nomad's clients never send, the weight stays."""
     wanted, name = query.read(Namespace), query.path.get("name")
     if name and wanted.name != name:
-        raise BadRequest("Namespace name does not match request path")
+        raise BadRequest("Name in the body differs from the path: make them equal")
     has_weight = any(key.lower() == "fairshareweight" and value is not None for key, value in query.body.items())
     return written(await ask(server, "namespace.upsert", {"Namespace": to_json(wanted), "SetsWeight": has_weight}))
 

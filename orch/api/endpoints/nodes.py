@@ -48,7 +48,7 @@ def list_nodes(state: Snapshot, query: Query) -> Found:
     try:
         with_resources, with_os = query.flag("resources"), query.flag("os")
     except Rejected as error:
-        raise BadRequest(f"Failed to parse node list fields: {error}") from error
+        raise BadRequest(f"cannot select the node list's fields: {error}") from error
 
     def show(node: Node) -> msgspec.Raw:
         key = (node.id, with_resources, with_os)
@@ -60,10 +60,10 @@ def list_nodes(state: Snapshot, query: Query) -> Found:
 @read("/v1/node/{node_id}", gives=objects.Node)
 def one_node(state: Snapshot, query: Query) -> Found:
     """One node; its secret is never shown."""
-    check_id(query.path["node_id"], "node lookup failed: ")
+    check_id(query.path["node_id"], "node")
     node = state.node(query.path["node_id"])
     if node is None:
-        return Found(missing="node not found", index=state.table_index("nodes"))
+        return Found(missing="node not found: see `orch node status`", index=state.table_index("nodes"))
     return Found(lambda: _texts.of(node.id, node, lambda: node_json(node)), node.modify_index)
 
 
@@ -153,8 +153,8 @@ async def evaluate(server: Server, query: Query) -> Any:
 @call("/v1/node/{node_id}/{other:.*}", methods=("GET",))
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under a node. The whole path is treated as its ID."""
-    check_id(f"{query.path['node_id']}/{query.path['other']}", "node lookup failed: ")
-    raise NotFound("node not found")
+    check_id(f"{query.path['node_id']}/{query.path['other']}", "node")
+    raise NotFound("node not found: see `orch node status`")
 
 
 @call("/v1/node/{node_id}/purge", gives=objects.NodePurgeResponse)
@@ -166,7 +166,7 @@ async def purge(server: Server, query: Query) -> Any:
 def _checked(query: Query, node_id: str) -> dict[str, Any]:
     """The node of the path and the request's precondition. Raises: BadRequest if the body names another node."""
     if node_id not in ("", query.path["node_id"]):
-        raise BadRequest("Node ID does not match request path")
+        raise BadRequest("NodeID in the body differs from the path: make them equal")
     return {"NodeID": query.path["node_id"], **if_match(query, NODE, query.path["node_id"])}
 
 
@@ -203,7 +203,7 @@ def one_pool(state: Snapshot, query: Query) -> Found:
     """One node pool."""
     pool = state.node_pool(query.path["name"])
     if pool is None:
-        return Found(missing="node pool not found", index=state.table_index("node_pools"))
+        return Found(missing="node pool not found: see `orch node pool list`", index=state.table_index("node_pools"))
     return Found(lambda: pool_json(pool), pool.modify_index)
 
 
@@ -217,7 +217,7 @@ def pool_nodes(state: Snapshot, query: Query) -> Found:
 
 def _pool_without_prefix(query: Query) -> str:
     if query.text("prefix"):
-        raise BadRequest("prefix argument not allowed")
+        raise BadRequest("this route does not take the parameter prefix: use filter")
     return query.path["name"]
 
 
@@ -238,7 +238,7 @@ async def upsert_pool(server: Server, query: Query) -> Any:
     """Create or update a node pool."""
     sent, name = query.read(PoolRequest), query.path.get("name")
     if name and sent.name != name:
-        raise BadRequest("Node pool name does not match request path")
+        raise BadRequest("Name in the body differs from the path: make them equal")
     query.demand(query.holder.rights.allows_pool(sent.name, "write"))
     pool = NodePool(**{field: getattr(sent, field) for field in PoolRequest.__struct_fields__})
     return written(await ask(server, "node_pool.upsert", {"NodePools": [to_json(pool)]}))

@@ -47,7 +47,7 @@ async def change_scheduler_configuration(server: Server, query: Query) -> Any:
     try:
         config = query.read(SchedulerConfig)
     except BadRequest as error:
-        raise BadRequest(f"Error parsing scheduler config: {error}") from error
+        raise BadRequest(f"cannot read the scheduler configuration: {error}") from error
     return await ask(server, "scheduler.configure", {"Config": to_json(config), "CAS": cas(query)})
 
 
@@ -115,7 +115,7 @@ async def reconcile(server: Server, query: Query) -> None:
 def upgrade_check(state: Snapshot, query: Query) -> Found:
     """Upgrade blockers. There are none, since orch never supported Vault's legacy tokens."""
     if query.path["check"] != "vault-workload-identity":
-        raise NotFound(f"Path /v1/operator/upgrade-check/{query.path['check']} not found")
+        raise NotFound(f'the upgrade check "{query.path["check"]}" does not exist')
     body: Mapping[str, Any] = {"JobsWithoutVaultIdentity": [], "OutdatedNodes": [], "VaultTokens": None}
     index = state.table_index("jobs", "nodes")
     return Found({**body, "Index": index, **ASKED, "KnownLeader": True}, index)

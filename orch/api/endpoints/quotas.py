@@ -96,7 +96,7 @@ def _matching(state: Snapshot, query: Query) -> list[QuotaSpec]:
 
 def _name(query: Query) -> str:
     if not query.path["name"]:
-        raise BadRequest("Missing Quota Name")
+        raise BadRequest("add the quota's name to the path")
     return query.path["name"]
 
 
@@ -135,7 +135,7 @@ async def upsert(server: Server, query: Query) -> Any:
     """Create or update a quota. Lowering a limit stops no allocation."""
     quota, name = read_quota(query.body), query.path.get("name")
     if name and quota.name != name:
-        raise BadRequest("Quota name does not match request path")
+        raise BadRequest("Name in the body differs from the path: make them equal")
     return written(await ask(server, "quota.upsert", {"Quota": to_json(quota)}))
 
 

@@ -8,7 +8,7 @@ from orch.actors.consensus.server_status import BUILD, GroupHealth
 from orch.actors.messages import Regroup
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Duration, Unsigned
-from orch.api.encoding.numbers import go_int
+from orch.api.encoding.numbers import int_param
 from orch.api.encoding.wire import full, rfc3339
 from orch.api.server.members import full_name, members
 from orch.api.server.query import Query, Rejected
@@ -44,7 +44,7 @@ async def add_peer(server: Server, query: Query) -> Any:
     """Start a server on a host of the Ray cluster. It votes once it is stable, with `non_voting` never."""
     host = query.text("host")
     if not host:
-        raise BadRequest("Must specify the host on which the new server shall run")
+        raise BadRequest("name the host on which the new server will run")
     request = Regroup(what="add", host=host, is_reader=query.flag("non_voting"))
     return {"ID": str(await server.change_group(request)), "Host": host}
 
@@ -53,9 +53,9 @@ async def add_peer(server: Server, query: Query) -> Any:
 async def remove_peer(server: Server, query: Query) -> None:
     """Take a server out of the group for good."""
     if query.text("address"):
-        raise BadRequest("Removing a peer by address is not supported in the current raft protocol version")
+        raise BadRequest("remove a peer by its ID instead of its address: see `orch operator raft list-peers`")
     if not query.text("id"):
-        raise BadRequest("Must specify the peer's ID to remove")
+        raise BadRequest("pass the peer's ID as the parameter id: see `orch operator raft list-peers`")
     await server.change_group(Regroup(what="remove", server=_known_server(server, query)))
 
 
@@ -63,13 +63,13 @@ async def remove_peer(server: Server, query: Query) -> None:
 async def promote_peer(server: Server, query: Query) -> None:
     """Have a server vote at once."""
     if not query.text("id"):
-        raise BadRequest("Must specify the ID of the peer to promote")
+        raise BadRequest("pass the ID of the peer to promote")
     await server.change_group(Regroup(what="promote", server=_known_server(server, query)))
 
 
 def _known_server(server: Server, query: Query) -> int:
     if (target := _server_id(server, query.text("id"))) == 0:
-        raise Rejected(f'id "{query.text("id")}" was not found in the Raft configuration')
+        raise Rejected(f'no Raft peer has the ID "{query.text("id")}": see `orch operator raft list-peers`')
     return target
 
 
@@ -89,15 +89,15 @@ async def transfer(server: Server, query: Query) -> Any:
     """Have another server lead."""
     named, address = query.text("id"), query.text("address")
     if not named and not address:
-        raise BadRequest("must specify id or address")
+        raise BadRequest("name the peer with the parameter id or address")
     if named and address:
-        raise BadRequest("must specify either id or address")
+        raise BadRequest("pass either id or address, not both")
     target = _server_id(server, named)
     if address:
         target = next((one.id for one in await members(server) if one.address == address), 0)
     if target == 0:
         what = f'id "{named}"' if named else f'address "{address}"'
-        raise BadRequest(f"{what} was not found in the Raft configuration")
+        raise BadRequest(f"no Raft peer has the {what}: see `orch operator raft list-peers`")
     before = server.replica.leader
     await server.change_group(Regroup(what="transfer", server=target))
     return {"From": str(before), "To": str(target), "Noop": before == target}
@@ -106,13 +106,13 @@ async def transfer(server: Server, query: Query) -> Any:
 @call("/v1/operator/raft/{rest:.*}", "/v1/operator/autopilot/{rest:.*}", methods=ANY_METHOD)
 async def nothing_there(server: Server, query: Query) -> Any:
     """Any other Raft path."""
-    raise NotFound("Invalid method")
+    raise NotFound("no route has this method and path")
 
 
 @call("/v1/operator/raft/peer", methods=("GET",))
 async def not_a_question(server: Server, query: Query) -> Any:
     """This path only adds and removes servers; `configuration` lists them."""
-    raise NotFound("Invalid method")
+    raise NotFound("no route has this method and path")
 
 
 # --- autopilot -------------------------------------------------------------------------------------------------------
@@ -147,7 +147,7 @@ async def change_autopilot(server: Server, query: Query) -> Any:
         config = query.read(AutopilotConfiguration)
     except BadRequest as error:
         text = str(error).removeprefix(f"{TIMES[0]}: ").removeprefix(f"{TIMES[1]}: ")
-        raise BadRequest(f"Error parsing autopilot config: {text}") from error
+        raise BadRequest(f"cannot read the autopilot configuration: {text}") from error
     names = AutopilotConfiguration.__struct_fields__
     complete = full(AutopilotConfig(**{name: getattr(config, name) for name in names}))
     return await ask(server, "autopilot.configure", {"Config": complete, "CAS": cas(query)})
@@ -156,7 +156,7 @@ async def change_autopilot(server: Server, query: Query) -> Any:
 def cas(query: Query) -> int | None:
     """The index that a setting must still have to be changed; None: any."""
     text = query.text("cas")
-    return go_int(text, "Error parsing cas value: ", kind="ParseUint") if text else None
+    return int_param(query, "cas", signed=False) if text else None
 
 
 @call("/v1/operator/autopilot/health", methods=("GET",), gives=objects.OperatorHealthReply)
@@ -197,4 +197,4 @@ def health_json(group: GroupHealth) -> dict[str, Any]:
 @call("/v1/operator/autopilot/health", methods=("PUT", "POST", "DELETE"))
 async def health_is_read(server: Server, query: Query) -> Any:
     """The health path is read-only."""
-    raise NotFound("Invalid method")
+    raise NotFound("no route has this method and path")

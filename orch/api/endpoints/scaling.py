@@ -35,5 +35,8 @@ def policy(state: Snapshot, query: Query) -> Found:
     """One scaling policy."""
     found = next((one for one in state.scaling_policies() if one.id == query.path["policy_id"]), None)
     if found is None:
-        return Found(missing="policy not found", index=state.table_index("scaling_policy"))
+        return Found(
+            missing="scaling policy not found: see `orch scaling policy list`",
+            index=state.table_index("scaling_policy"),
+        )
     return Found(found.to_json, found.modify_index)

@@ -46,7 +46,7 @@ def one_service(state: Snapshot, query: Query) -> Found:
     """Instances of a service; with `choose=N|KEY` the same N of them for the same key as long as they live."""
     name = query.path["name"]
     if name.count("/") > 1:
-        raise BadRequest("invalid URI")
+        raise BadRequest("the path must be /v1/service/NAME/ID")
     found: Iterable[ServiceRegistration] = state.services_by_name(query.namespace, name)
     if query.namespaces is None:
         found = tuple(one for one in state.services() if one.service_name == name)
@@ -68,7 +68,7 @@ def choose(found: Iterable[ServiceRegistration], wish: str) -> list[ServiceRegis
     """
     count, _, key = wish.partition("|")
     if not key or not count.isascii() or not count.isdecimal():
-        raise BadRequest("failed to choose services: Parameter for choose must be in form '<number>|<key>'")
+        raise BadRequest("write the parameter choose as COUNT|KEY, such as 2|web")
     ranked = sorted(found, key=lambda one: hashlib.sha256(f"{key}\0{one.id}".encode()).digest())
     return ranked[: int(count)]
 

@@ -119,7 +119,9 @@ def alloc_detail(state: Snapshot, query: Query) -> Found:
     """An allocation's health, and the tasks in which the caller may run commands."""
     alloc = state.alloc(query.path["alloc_id"])
     if alloc is None:
-        return Found(missing="allocation not found", index=state.index)
+        return Found(
+            missing="allocation not found: check the ID; finished allocations are garbage-collected", index=state.index
+        )
     need = need_of("GET", f"{ALLOC}/exec")
     assert need is not None, "every route has a permission"
     rights = query.holder.rights
@@ -138,7 +140,7 @@ def node_detail(state: Snapshot, query: Query) -> Found:
     """A node's reservations and GPUs."""
     node = state.node(query.path["node_id"])
     if node is None:
-        return Found(missing="node not found", index=state.index)
+        return Found(missing="node not found: see `orch node status`", index=state.index)
     return Found(lambda: nodes.node_detail(state, node), state.index)
 
 

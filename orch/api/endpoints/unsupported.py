@@ -13,13 +13,13 @@ from orch.model.errors import BadRequest
 from orch.state.snapshot import Snapshot
 
 NAMELESS: Final[Mapping[str, tuple[int, str]]] = {
-    "/v1/node/": (500, "missing node ID"),
-    "/v1/service/": (400, "missing service name"),
-    "/v1/volume/csi/": (500, "missing volume ID"),
-    "/v1/volume/host/": (404, "resource not found"),
-    "/v1/plugin/csi/": (500, "missing plugin ID"),
-    "/v1/client/fs/": (404, "Invalid method"),
-    "/v1/acl/policy/": (400, "Missing Policy Name"),
+    "/v1/node/": (500, "add the node's ID to the path"),
+    "/v1/service/": (400, "add the service's name to the path"),
+    "/v1/volume/csi/": (500, "add the volume's ID to the path"),
+    "/v1/volume/host/": (404, "this path is not part of the API: see /v1/openapi.json"),
+    "/v1/plugin/csi/": (500, "add the plugin's ID to the path"),
+    "/v1/client/fs/": (404, "no route has this method and path"),
+    "/v1/acl/policy/": (400, "add the policy's name to the path"),
 }
 """Paths that lack the object's name."""
 

@@ -18,26 +18,22 @@ from orch.api.encoding.responses import GUESSED
 from orch.api.encoding.wire import full
 from orch.api.server.idempotency import name_of
 from orch.api.server.pagination import Order, page
-from orch.api.server.query import ANY_NAMESPACE, Query, Rejected
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, call, read
 from orch.client import objects
 from orch.model.codec import pack
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.record import Record
 from orch.model.security import StoredVariable, VariableLock
-from orch.model.values import HOUR, SECOND
-from orch.requests.variables import check
-from orch.spec.durations import format_duration, parse_duration
+from orch.requests.variables import check, check_write, new_lock
+from orch.spec.durations import format_duration
 from orch.state.snapshot import Snapshot
 
 BY_PATH: Final = Order(lambda r: (r.namespace, r.path), ".".join, lambda token: tuple(token.partition(".")[::2]))
-SHORTEST_TTL: Final = 10 * SECOND
-LONGEST_TTL: Final = 24 * HOUR
-USUAL_TTL: Final = 15 * SECOND
-USUAL_DELAY: Final = 15 * SECOND
 LOCKING: Final = ("lock-acquire", "lock-renew", "lock-release")
-GONE: Final = "variable doesn't exist"
-FREE: Final = "variable doesn't hold a lock"
+GONE: Final = "the variable does not exist, so it has no lock"
+NO_LOCK_ID: Final = "set Lock.ID in the body to the ID that acquiring the lock returned"
+FREE: Final = "the variable is not locked"
 
 
 class LockRequest(Record):
@@ -98,24 +94,21 @@ async def write(server: Server, query: Query) -> Any:
     namespace = request.namespace or query.namespace
     query.demand(query.holder.rights.allows_variable(namespace, path, "write"))
     if sum(name in query.values for name in LOCKING) > 1:
-        raise BadRequest("multiple lock operations")
+        raise BadRequest("pass only one of lock-acquire, lock-renew and lock-release")
     held = StoredVariable(namespace=namespace, path=path, lock=_lock_of(request))
     if "lock-renew" in query.values:
         return await _renew(server, query, held)
     if "lock-release" in query.values:
         return await _release(server, query, held)
     if not request.items and "lock-acquire" not in query.values:
-        raise BadRequest("variable missing required Items object")
+        raise BadRequest("the variable has no items: set Items in the body")
     lock = _new_lock(server, request) if "lock-acquire" in query.values else None
     try:
         check(path, request.items)
-        if namespace == ANY_NAMESPACE:
-            raise BadRequest('can not target wildcard ("*")namespace')
-        if lock is not None and not SHORTEST_TTL <= lock.ttl <= LONGEST_TTL:
-            raise BadRequest("1 error occurred:\n\t* TTL must be between 10 seconds and 24 hours\n\n")
+        check_write(namespace, lock)
     except BadRequest as error:
         headers = {"X-Nomad-Index": str(server.state().table_index("variables"))}
-        return ApiResponse(f"RPC Error:: 400,{error}", status=400, headers=headers)
+        return ApiResponse(str(error), status=400, headers=headers)
     key = await server.secrets.key(server.replica)
     sealed = server.secrets.seal(key, namespace, path, request.items)
     if lock is not None:
@@ -135,7 +128,7 @@ async def delete(server: Server, query: Query) -> Any:
 @call("/v1/var/{path:.*}", methods=("PATCH", "HEAD"))
 async def other_method(server: Server, query: Query) -> Any:
     """Clients expect another status here than elsewhere."""
-    raise BadRequest("Invalid method")
+    raise BadRequest("a variable takes GET, PUT, POST or DELETE")
 
 
 # --- details ---------------------------------------------------------------------------------------------------------
@@ -143,14 +136,14 @@ async def other_method(server: Server, query: Query) -> Any:
 
 def _path(query: Query) -> str:
     if not query.path["path"]:
-        raise BadRequest("missing variable path")
+        raise BadRequest("add the variable's path after /v1/var/")
     return query.path["path"]
 
 
 def _cas(query: Query) -> int | None:
     value = query.text("cas")
     if value and not (value.isascii() and value.isdecimal() and int(value) < 2**64):
-        raise BadRequest(f'can not parse cas: strconv.ParseUint: parsing "{value}": invalid syntax')
+        raise BadRequest(f'the parameter cas takes a modify index, not "{value}"')
     return int(value) if value else None
 
 
@@ -193,11 +186,7 @@ def _whole(server: Server, query: Query, variable: StoredVariable, lock_id: str)
 def _new_lock(server: Server, request: VariableRequest) -> VariableLock:
     """The requested lock. Raises: BadRequest for an invalid duration."""
     wanted = request.lock or LockRequest()
-    return VariableLock(
-        id=wanted.id or server.ids(),
-        ttl=_duration(wanted.ttl, USUAL_TTL),
-        lock_delay=_duration(wanted.lock_delay, USUAL_DELAY),
-    )
+    return new_lock(wanted.id or server.ids(), wanted.ttl, wanted.lock_delay)
 
 
 async def _acquire(
@@ -213,7 +202,7 @@ async def _acquire(
 async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
     """Renew the lock on the leader."""
     if held.lock is None:
-        raise Rejected("1 error occurred:\n\t* missing lock ID\n\n")
+        raise Rejected(NO_LOCK_ID)
     try:
         await server.handle("tell", pack(Tell(what="renew", lock=(held.namespace, held.path, held.lock.id))))
     except Conflict as error:
@@ -223,14 +212,14 @@ async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
             raise NotFound(GONE) from error
         if found.lock is None:
             raise Conflict(FREE) from error
-        raise Conflict("attempting to modify locked variable") from error
+        raise Conflict("the variable is locked: send its lock ID, or wait for the release") from error
     return _about(server.state().variable(held.namespace, held.path) or held, query, held.lock.id)
 
 
 async def _release(server: Server, query: Query, held: StoredVariable) -> Any:
     """Release the lock; the response omits the items."""
     if held.lock is None:
-        raise BadRequest("RPC Error:: 400,missing lock information")
+        raise BadRequest(NO_LOCK_ID)
     if not server.replica.is_leader:
         await server.replica.read_barrier()
     found = server.state().variable(held.namespace, held.path)
@@ -242,10 +231,3 @@ async def _release(server: Server, query: Query, held: StoredVariable) -> Any:
 
 def _lock_of(request: VariableRequest) -> VariableLock | None:
     return VariableLock(id=request.lock.id) if request.lock and request.lock.id else None
-
-
-def _duration(text: str, default: int) -> int:
-    try:
-        return parse_duration(text) if text else default
-    except ValueError as error:
-        raise BadRequest(str(error)) from error

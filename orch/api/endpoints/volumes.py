@@ -11,6 +11,7 @@ from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
 from orch.api.endpoints.csi import list_csi_volumes
+from orch.api.endpoints.rejections import as_rejection
 from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import Order, page
@@ -18,11 +19,11 @@ from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.codec import to_json
-from orch.model.errors import OrchError, UserError
+from orch.model.errors import OrchError
 from orch.model.record import Record
 from orch.model.volume import HostVolume
 from orch.requests.preconditions import HOST_VOLUME
-from orch.requests.volumes import check_volume, place_volume, volume_users
+from orch.requests.volumes import check_registration, check_unused, pending_volume, place_volume, volume_users
 from orch.state.snapshot import Snapshot
 
 BY_ID: Final = Order(lambda one: one.id, str, str)
@@ -51,7 +52,7 @@ def list_volumes(state: Snapshot, query: Query) -> Found:
     """The volumes of one type; CSI by default."""
     kind = query.text("type")
     if kind not in ("", "csi", "host"):
-        return Found(ApiResponse("resource not found", status=404), is_bare=True)
+        return Found(ApiResponse('the parameter type takes "csi" or "host"', status=404), is_bare=True)
     if kind == "":
         return Found([], is_bare=True)
     if kind == "csi":
@@ -77,7 +78,7 @@ def one_volume(state: Snapshot, query: Query) -> Found:
     """One volume, with the allocations that use it."""
     volume = _find(state, query)
     if volume is None:
-        return Found(missing="volume not found", index=state.table_index("host_volumes"))
+        return Found(missing="volume not found: see `orch volume status`", index=state.table_index("host_volumes"))
 
     def body() -> Any:
         users = [alloc for user in volume_users(state, volume) if (alloc := state.alloc(user)) is not None]
@@ -108,27 +109,11 @@ def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
     """The volume of a request with its id. Raises: BadRequest, Rejected, Forbidden without the capability."""
     volume = query.read(VolumeRequest).volume
     if volume is None:
-        raise Rejected("missing volume definition")
-    now, namespace = server.clock.now(), query.text("namespace") or volume.namespace or "default"
+        raise Rejected("the body has no volume: put the definition in Volume")
+    namespace = query.text("namespace") or volume.namespace or "default"
     query.demand(query.holder.rights.allows(namespace, capability))
-    known = server.state().host_volume(namespace, volume.id) if volume.id else None
-    if volume.id and known is None:
-        raise Rejected(f"no such volume: {volume.id}")
-    try:
-        checked = check_volume(volume)
-    except UserError as error:
-        raise Rejected(str(error)) from error
-    return replace(
-        checked,
-        id=known.id if known else server.ids(),
-        node_id=known.node_id if known else volume.node_id,
-        namespace=namespace,
-        state="pending",
-        create_time=known.create_time if known else now,
-        modify_time=now,
-        create_index=0,
-        modify_index=0,
-    )
+    with as_rejection():
+        return pending_volume(server.state(), replace(volume, namespace=namespace), server.ids, server.clock.now())
 
 
 async def _keep(server: Server, volume: HostVolume) -> Any:
@@ -140,10 +125,8 @@ async def _keep(server: Server, volume: HostVolume) -> Any:
 async def create(server: Server, query: Query) -> Any:
     """Create a volume on a host."""
     volume = _wanted(server, query, "host-volume-create")
-    try:
+    with as_rejection():
         node = place_volume(server.state(), volume)
-    except UserError as error:
-        raise Rejected(str(error)) from error
     try:
         path = await ask_host(
             server,
@@ -159,7 +142,7 @@ async def create(server: Server, query: Query) -> Any:
             capacity_max=volume.requested_capacity_max_bytes,
         )
     except OrchError as error:
-        raise Rejected(f"HostVolume.Create error: {error}") from error
+        raise Rejected(f"the node cannot create the volume: {error}") from error
     return await _keep(server, replace(volume, node_id=node.id, node_pool=node.node_pool, host_path=path))
 
 
@@ -167,15 +150,13 @@ async def create(server: Server, query: Query) -> Any:
 async def register(server: Server, query: Query) -> Any:
     """Register an existing directory of a host as a volume."""
     volume = _wanted(server, query, "host-volume-register")
-    if not volume.host_path:
-        raise Rejected("cannot register volume: host path is required")
-    if server.state().node(volume.node_id) is None:
-        raise Rejected(f'cannot register volume: node ID is required and must exist, not "{volume.node_id}"')
+    with as_rejection():
+        check_registration(server.state(), volume)
     wanted = {"volume_id": volume.id, "name": volume.name, "path": volume.host_path}
     try:
         await ask_host(server, volume.node_id, "host.register_volume", **wanted)
     except OrchError as error:
-        raise Rejected(f"HostVolume.Register error: {error}") from error
+        raise Rejected(f"the node cannot register the volume: {error}") from error
     return await _keep(server, volume)
 
 
@@ -191,9 +172,9 @@ async def delete(server: Server, query: Query) -> Any:
     state, volume_id = server.state(), query.path["volume_id"]
     volume = _find(state, query)
     if volume is None:
-        raise Rejected(f"no such volume: {volume_id}")
-    if users := volume_users(state, volume):
-        raise Rejected(f"volume {volume_id} in use by allocations: [{' '.join(users)}]")
+        raise Rejected(f'volume "{volume_id}" not found: see `orch volume status`')
+    with as_rejection():
+        check_unused(state, volume)
     await check_first(server, query, HOST_VOLUME, volume_id, volume.namespace)
     try:
         await ask_host(server, volume.node_id, "host.delete_volume", volume_id=volume_id)

@@ -130,28 +130,28 @@ def _find(selector: Selector, record: Any, names: Mapping[str, Any]) -> tuple[An
                 continue
             if at == len(path) - 1 and at > 0:
                 raise _Absent
-            raise _lost(f'{shown} at part {at}: couldn\'t find key "{part}"')
+            raise _lost(f'{shown}: part {at}, "{part}", does not exist')
         if isinstance(value, tuple | list):
             value = _item(value, part, f"{shown} at part {at}")
         elif isinstance(value, msgspec.Struct | Document):
             fields = _fields(type(value))
             if part not in fields:
-                raise _lost(f'{shown} at part {at}: couldn\'t find key: struct field with name "{part}"')
+                raise _lost(f'{shown}: part {at}, "{part}", does not exist')
             value = _field(value, part, fields[part])
         else:
-            raise _lost(f"{shown}: at part {at}, invalid value kind: {_kind(value, path[at - 1])}")
+            raise _lost(f"{shown}: part {at} selects from a value without fields ({_kind(value, path[at - 1])})")
     return value, path[-1] if path else ""
 
 
 def _lost(what: str) -> BadRequest:
-    return BadRequest(f"error finding value in datum: {what}")
+    return BadRequest(f"cannot follow the selector {what}")
 
 
 def _item(value: tuple[Any, ...] | list[Any], part: str, place: str) -> Any:
     if not part.isdecimal():
-        raise _lost(f'{place}: strconv.ParseInt: parsing "{part}": invalid syntax')
+        raise _lost(f'{place}: a list takes an integer index, not "{part}"')
     if int(part) >= len(value):
-        raise _lost(f"{place}: index {int(part)} is out of range (length = {len(value)})")
+        raise _lost(f"{place}: the list has {len(value)} elements, so no index {int(part)}")
     return value[int(part)]
 
 
@@ -205,7 +205,7 @@ def _kind(value: Any, name: str) -> str:
 def _equal(match: Match, value: Any, name: str) -> bool:
     kind = _kind(value, name)
     if kind not in _READ:
-        raise BadRequest("unable to find suitable primitive comparison function for matching")
+        raise BadRequest("== and != compare only strings, numbers and booleans")
     return bool(_wanted(match.value, kind) == value)
 
 
@@ -214,10 +214,7 @@ def _wanted(text: str, kind: str) -> Any:
     try:
         return _READ[kind](text)
     except ValueError:
-        parser = {"bool": "ParseBool", "uint64": "ParseUint", "float64": "ParseFloat"}.get(kind, "ParseInt")
-        raise BadRequest(
-            f"error getting match value in expression: strconv.{parser}: parsing {quoted(text)}: invalid syntax"
-        ) from None
+        raise BadRequest(f"the value {quoted(text)} cannot be compared with a field of type {kind}") from None
 
 
 def _truth(text: str) -> bool:
@@ -254,35 +251,35 @@ def _in(match: Match, value: Any, name: str) -> bool:
         for item in value:
             kind = _kind(item, name)
             if kind not in _READ:
-                raise BadRequest('unable to find suitable primitive comparison function for "in" comparison')
+                raise BadRequest('"in" searches only lists of strings, numbers and booleans')
             if _wanted(match.value, kind) == item:
                 return True
         return False
     kind = _kind(value, name)
-    raise BadRequest(f'cannot perform in/contains operations on type {kind} for selector: "{match.selector.text}"')
+    raise BadRequest(f'"in" and "contains" need a string, list or map, but "{match.selector.text}" is a {kind}')
 
 
 def _matches(match: Match, value: Any, name: str) -> bool:
     if not isinstance(value, str):
-        raise BadRequest(f"value of type {_kind(value, name)} is not convertible to []byte")
+        raise BadRequest(f'"matches" needs a string, not a {_kind(value, name)}')
     try:
         return compile_pattern(match.value).search(value)
     except BadPattern as error:
-        reason = check_regexp(match.value) or f"error parsing regexp: {error}"
-        raise BadRequest(f"failed to compile regular expression {quoted(match.value)}: {reason}") from None
+        reason = check_regexp(match.value) or f"{error}"
+        raise BadRequest(f"{quoted(match.value)} is not a regular expression: {reason}") from None
 
 
 def _empty(match: Match, value: Any, name: str) -> bool:
     if not isinstance(value, str | Mapping | tuple | list):
         kind = _kind(value, name)
-        raise BadRequest(f'cannot perform is-empty operations on type {kind} for selector: "{match.selector.text}"')
+        raise BadRequest(f'"is empty" needs a string, list or map, but "{match.selector.text}" is a {kind}')
     return len(value) == 0
 
 
 def _nil(match: Match, value: Any, name: str) -> bool:
     if isinstance(value, str | int | float):
         kind = _kind(value, name)
-        raise BadRequest(f'cannot perform is-nil operations on type {kind} for selector: "{match.selector.text}"')
+        raise BadRequest(f'"is nil" does not apply to "{match.selector.text}", which is a {kind}')
     return value is None or (isinstance(value, Mapping | tuple | list) and not value)
 
 

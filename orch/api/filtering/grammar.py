@@ -180,7 +180,7 @@ RULES: Final[dict[str, Piece]] = {
         row(rule("selector"), _EQUALS, rule("value"), make=_match),
         row(rule("selector"), _STATES, make=_match),
         row(rule("value"), _WITHIN, rule("selector"), make=lambda value, how, s: _match(s, how, value)),
-        row(rule("value"), _WITHIN, unless(rule("selector")), mistake("match", "Invalid selector")),
+        row(rule("value"), _WITHIN, unless(rule("selector")), mistake("match", "Expected the name of a field")),
     ),
     "selector": either(
         row(rule("name"), many(rule("step"), join=False), make=_path),
@@ -199,18 +199,18 @@ RULES: Final[dict[str, Piece]] = {
     ),
     "index": either(
         row(silent(word("[")), GAP, rule("string"), GAP, silent(word("]"))),
-        row(word("["), GAP, unless(rule("string")), mistake("index", "Invalid index")),
-        row(word("["), GAP, rule("string"), GAP, unless(word("]")), mistake("index", "Unclosed index expression")),
+        row(word("["), GAP, unless(rule("string")), mistake("index", "Write the index as a quoted string")),
+        row(word("["), GAP, rule("string"), GAP, unless(word("]")), mistake("index", 'Add "]" after the index')),
     ),
     "value": either(row(rule("selector"), make=lambda selector: selector.text), rule("number"), rule("string")),
     "number": either(
         row(maybe(word("-")), _INTEGER, before(_AFTER_NUMBER)),
-        row(maybe(word("-")), _INTEGER, unless(_AFTER_NUMBER), mistake("number", "Invalid number literal")),
+        row(maybe(word("-")), _INTEGER, unless(_AFTER_NUMBER), mistake("number", "This is not a number")),
     ),
     "string": either(
         row(either(row(word("`"), _RAW, word("`")), row(word('"'), _QUOTED, word('"'))), make=_unquoted),
         row(either(row(word("`"), _RAW), row(word('"'), _QUOTED)), END,
-            mistake("string", "Unterminated string literal")),
+            mistake("string", "Add the string's closing quote")),
     ),
 }  # fmt: skip
 

@@ -174,7 +174,7 @@ def read_all(text: str, rules: Mapping[str, Piece], start: str) -> Any:
     if reader.mistakes:
         raise ValueError("\n".join(reader.mistakes))
     if found is None:
-        raise ValueError(f"{reader.place(reader.farthest)}: no match found, expected: {_listed(reader.expected)}")
+        raise ValueError(f"{reader.place(reader.farthest)}: expected {_listed(reader.expected)}")
     return found[0]
 
 

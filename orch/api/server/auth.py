@@ -62,7 +62,7 @@ def _disabled(route: Route) -> Call:
 
     async def answer(server: Server, query: Query) -> Any:
         if query.body is None and route.takes is not None and route.path != "/v1/acl/bootstrap":
-            raise BadRequest("Request body is empty")
+            raise BadRequest("the request needs a JSON body")
         raise BadRequest("ACL support disabled")
 
     return answer

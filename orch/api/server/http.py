@@ -200,7 +200,7 @@ async def _dispatch(
     method = _method(request, place)
     route = place.methods.get(method)
     if route is None:
-        return text_response(request, "Invalid method", {}, 405)
+        return text_response(request, "no route has this method and path", {}, 405)
     body = None if route.kind == "raw" or method == "GET" else await read_request_body(request, is_json=route.is_json)
     query = make_query(request, method, place.parts, body, secrets=server.secrets)
     key = request.headers.get(KEY_HEADER)

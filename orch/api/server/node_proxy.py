@@ -36,9 +36,9 @@ async def ask_host(server: Server, node_id: str, method: str, **arguments: Any) 
 def node_of_alloc(server: Server, alloc_id: str) -> str:
     """The node of an allocation. Raises: BadRequest, Rejected, NotFound."""
     if not alloc_id:
-        raise BadRequest("must provide a valid alloc id")
+        raise BadRequest("add the allocation's ID to the path")
     if len(alloc_id) != ID_LENGTH:
-        raise Rejected("alloc lookup failed: index error: UUID must be 36 characters")
+        raise Rejected("allocation IDs have 36 characters: pass the full ID")
     alloc = server.state().alloc(alloc_id)
     if alloc is None:
         raise NotFound(f'Unknown allocation "{alloc_id}"')
@@ -55,7 +55,7 @@ def chosen_node(server: Server, query: Query, named: str = "", *, unknown: type[
     node_id = query.text("node_id") or named
     if node_id:
         if len(node_id) != ID_LENGTH:
-            raise Rejected("node lookup failed: index error: UUID must be 36 characters")
+            raise Rejected("node IDs have 36 characters: pass the full ID")
         if server.state().node(node_id) is None:
             raise unknown(f"Unknown node {node_id}")
         return node_id
@@ -149,6 +149,12 @@ class Sender:
                 self._request.transport.abort()
             raise ConnectionError("the client does not read") from None
 
+    def abort(self) -> web.StreamResponse:
+        """Close the connection without the last chunk, so that the client sees that the response is incomplete."""
+        if self._request.transport is not None:
+            self._request.transport.close()
+        return self.response
+
     async def end(self) -> web.StreamResponse:
         """Send what is left."""
         if self._packer is not None:
@@ -168,5 +174,6 @@ async def relay(
             async for part in parts_of(server, node_id, flow):
                 await sender.send(part)
         except OrchError:
-            pass  # the response has started, so the only way to report the error is to end it
+            if not arguments.get("follow"):  # a followed file has no end that the client could miss
+                return sender.abort()
         return await sender.end()

@@ -177,7 +177,7 @@ def _matches(chosen: Filter, record: T, extra: Callable[[T], Mapping[str, Any]] 
     try:
         return chosen.matches(record, extra(record) if extra else None)
     except BadRequest as error:
-        raise BadRequest(f"failed to read result page: {error}") from error
+        raise BadRequest(f"cannot apply the filter: {error}") from error
 
 
 def query_filter(query: Query) -> Filter | None:
@@ -188,4 +188,4 @@ def query_filter(query: Query) -> Filter | None:
     try:
         return compile_filter(text)
     except BadRequest as error:
-        raise BadRequest(f"failed to create result paginator: failed to read filter expression: {error}") from error
+        raise BadRequest(f"failed to create result paginator: the filter is malformed: {error}") from error

@@ -70,7 +70,7 @@ class Query:
         if self.body is None:
             if optional:
                 return kind()
-            raise BadRequest("Request body is empty")
+            raise BadRequest("the request needs a JSON body")
         return read_body(self.body, kind)
 
     def text(self, name: str, default: str = "") -> str:
@@ -83,8 +83,7 @@ class Query:
         if value == "":
             return default
         if value not in TRUE | FALSE:
-            raise Rejected(f'Failed to parse value of "{name}" ({value}) as a bool: strconv.ParseBool: '
-                          f'parsing "{value}": invalid syntax')  # fmt: skip
+            raise Rejected(f'the parameter {name} takes true or false, not "{value}"')
         return value in TRUE
 
     def is_set(self, name: str) -> bool:
@@ -97,8 +96,7 @@ class Query:
         if value == "":
             return None
         if not _NUMBER.fullmatch(value):
-            raise Rejected(f'Failed to parse value of "{name}" ({value}) as a int: strconv.Atoi: '
-                          f'parsing "{value}": invalid syntax')  # fmt: skip
+            raise Rejected(f'the parameter {name} takes an integer, not "{value}"')
         return int(value)
 
     def count(self, name: str) -> int | None:
@@ -107,8 +105,7 @@ class Query:
         if value == "":
             return None
         if not value.isascii() or not value.isdecimal() or int(value) >= 2**64:
-            raise Rejected(f'Failed to parse value of "{name}" ({value}) as a uint64: strconv.ParseUint: '
-                          f'parsing "{value}": invalid syntax')  # fmt: skip
+            raise Rejected(f'the parameter {name} takes an integer of 0 or more, not "{value}"')
         return int(value)
 
     @property
@@ -126,7 +123,7 @@ class Query:
         """The index that a blocking query waits to exceed. Raises: BadRequest."""
         value = self.text("index")
         if value and not (value.isascii() and value.isdecimal() and int(value) < 2**64):
-            raise BadRequest("Invalid index")
+            raise BadRequest("the parameter index takes the number from an X-Nomad-Index header")
         return int(value or 0)
 
     @property
@@ -138,7 +135,7 @@ class Query:
         try:
             wait = parse_duration(value)
         except ValueError as error:
-            raise BadRequest("Invalid wait time") from error
+            raise BadRequest("the parameter wait takes a duration such as 30s") from error
         return min(max(wait, 0), MAX_WAIT) or MAX_WAIT
 
     @property
@@ -146,7 +143,7 @@ class Query:
         """Whether a follower may respond from stale state. Raises: BadRequest."""
         value = self.values.get("stale")
         if value not in (None, "") and value not in TRUE | FALSE:
-            raise BadRequest("Expect `true` or `false` for `stale` query string parameter")
+            raise BadRequest("the parameter stale takes true or false")
         return value is not None and value not in FALSE
 
     @property
@@ -154,7 +151,7 @@ class Query:
         """Size of a page; 0: everything at once. Raises: BadRequest."""
         value = self.text("per_page")
         if value and not (_NUMBER.fullmatch(value) and -(2**31) <= int(value) < 2**31):
-            raise BadRequest("Expect a number for `per_page` query string parameter")
+            raise BadRequest("the parameter per_page takes an integer")
         return int(value or 0)
 
 

@@ -95,26 +95,19 @@ async def work_apart(task: str, request: Record) -> bytes:
 
 
 def parse(request: ParseRequest) -> Any:
-    """The job of a file. Raises: BadRequest with all that is wrong, in Nomad's words."""
+    """The job of a file. Raises: BadRequest with all that is wrong."""
     errors = [one for one in parse_hcl(request.variables.encode(), API_VARIABLES)[1] if one.severity == "error"]
     if errors:
-        raise BadRequest(f"Failed to parse job: unable to parse var content: {_listed(errors)}")
+        raise BadRequest(f"Variables is not valid HCL: {_listed(errors)}")
     parsed = parse_api(request.source, request.variables, canonical=request.canonicalize)
     if parsed.job is None or not parsed.is_valid:
-        raise BadRequest(f"Failed to parse job: {_listed(parsed.diagnostics)}")
+        raise BadRequest(f"the job file has errors: {_listed(parsed.diagnostics)}")
     return parsed.job
 
 
 def _listed(diagnostics: Iterable[Diagnostic]) -> str:
-    """One error a line. Where Nomad names no place, neither does this text: scripts compare it."""
-    return "\n".join(
-        str(msgspec.structs.replace(one, subject=None, context=None) if one.summary.startswith(_UNPLACED) else one)
-        for one in diagnostics
-        if one.severity == "error"
-    )
-
-
-_UNPLACED: Final = "Unset variable"
+    """One error a line."""
+    return "\n".join(str(one) for one in diagnostics if one.severity == "error")
 
 
 def verdict(checked: PreparedJob) -> dict[str, Any]:

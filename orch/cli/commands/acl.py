@@ -12,17 +12,16 @@ from orch.cli.lookup import path
 from orch.cli.render import pairs, table
 
 Json = Mapping[str, Any]
-ONE = "one argument: <name>"
 
 
-@command("[options] [<path>]", JSON, TEMPLATE, takes=(0, 1), arguments="no arguments or one: <path>")
+@command("[options] [<path>]", JSON, TEMPLATE, takes=(0, 1))
 def bootstrap(call: Call) -> None:
     """Create the first management token.
 
     Works once per cluster. To choose the secret ID, pass a file that contains it, or - for standard input.
     """
     secret = read_source(call.args[0]).decode().strip() if call.args else ""
-    with call.trying("Error bootstrapping"):
+    with call.trying("Error: cannot bootstrap ACLs"):
         token = call.client.put("/v1/acl/bootstrap", {"BootstrapSecret": secret} if secret else None).data
     if not call.prints_data(token):
         call.say(token_text(token))
@@ -31,7 +30,7 @@ def bootstrap(call: Call) -> None:
 @command("[options]", JSON, TEMPLATE)
 def policy_list(call: Call) -> None:
     """List the cluster's ACL policies."""
-    with call.trying("Error listing ACL policies"):
+    with call.trying("Error: cannot list the ACL policies"):
         found = call.client.get("/v1/acl/policies").data
     if call.prints_data(found):
         return
@@ -42,7 +41,7 @@ def policy_list(call: Call) -> None:
 @command("[options]", JSON, TEMPLATE)
 def own_policies(call: Call) -> None:
     """List the ACL policies of the current token."""
-    with call.trying("Error fetching WI policies"):
+    with call.trying("Error: cannot get the workload identity's policies"):
         found = call.client.get("/v1/acl/policy/self").data
     if call.prints_data(found):
         return
@@ -53,10 +52,10 @@ def own_policies(call: Call) -> None:
     call.say(table(rows) if found else "No policies found")
 
 
-@command("[options] <name>", JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <name>", JSON, TEMPLATE, takes=(1, 1))
 def policy_info(call: Call) -> None:
     """Show an ACL policy and its rules."""
-    with call.trying("Error fetching info on ACL policy"):
+    with call.trying("Error: cannot get the ACL policy"):
         policy = call.client.get(path("acl", "policy", call.args[0])).data
     if call.prints_data(policy):
         return
@@ -79,7 +78,6 @@ def policy_info(call: Call) -> None:
     option("group", "With -job, attach the policy only to this task group.", value="name", needs="job"),
     option("task", "With -group, attach the policy only to this task.", value="name", needs="group"),
     takes=(2, 2),
-    arguments="two arguments: <name> <path>",
 )
 def policy_apply(call: Call) -> None:
     """Write an ACL policy from a rules file.
@@ -96,14 +94,14 @@ def policy_apply(call: Call) -> None:
         space = call.text("namespace-of-job") or call.namespace or "default"
         request["JobACL"] = {"Namespace": space, "JobID": call.text("job"), "Group": call.text("group"),
                              "Task": call.text("task")}  # fmt: skip
-    with call.trying("Error writing ACL policy"):
+    with call.trying("Error: cannot write the ACL policy"):
         call.client.put(path("acl", "policy", name), request)
-    call.say(f'Successfully wrote "{name}" ACL policy!')
+    call.say(f'Applied ACL policy "{name}"')
 
 
-@command("[options] <name>", takes=(1, 1), arguments=ONE)
+@command("[options] <name>", takes=(1, 1))
 def policy_delete(call: Call) -> None:
     """Remove an ACL policy."""
-    with call.trying("Error deleting ACL policy"):
+    with call.trying("Error: cannot delete the ACL policy"):
         call.client.delete(path("acl", "policy", call.args[0]))
-    call.say(f"Successfully deleted {call.args[0]} policy!")
+    call.say(f'Deleted ACL policy "{call.args[0]}"')

@@ -49,7 +49,7 @@ def _show(call: Call, kind: Kind, thing: Json) -> None:
 
 def _lister(kind: Kind) -> Command:
     def list_all(call: Call) -> None:
-        with call.trying(f"Error listing ACL {kind.noun}s"):
+        with call.trying(f"Error: cannot list the ACL {kind.noun}s"):
             found = call.client.get(f"/v1/acl/{kind.where}s").data
         if call.prints_data(found):
             return
@@ -68,23 +68,22 @@ def _reader(kind: Kind) -> Command:
 
     def info(call: Call) -> None:
         parts = ("name", call.args[0]) if by_name and call.on("by-name") else (call.args[0],)
-        with call.trying(f"Error reading ACL {kind.noun}"):
+        with call.trying(f"Error: cannot read the ACL {kind.noun}"):
             found = call.client.get(path("acl", kind.where, *parts)).data
         _show(call, kind, found)
 
     info.__doc__ = f"Show one ACL {kind.noun}."
-    what = f"one argument: <{kind.key}>"
-    return command(f"[options] <{kind.key}>", *by_name, JSON, TEMPLATE, takes=(1, 1), arguments=what)(info)
+    return command(f"[options] <{kind.key}>", *by_name, JSON, TEMPLATE, takes=(1, 1))(info)
 
 
 def _deleter(kind: Kind) -> Command:
     def delete(call: Call) -> None:
-        with call.trying(f"Error deleting ACL {kind.noun}"):
+        with call.trying(f"Error: cannot delete the ACL {kind.noun}"):
             call.client.delete(path("acl", kind.where, call.args[0]))
-        call.say(f'Successfully deleted ACL {kind.noun} "{call.args[0]}"')
+        call.say(f'Deleted ACL {kind.noun} "{call.args[0]}"')
 
     delete.__doc__ = f"Remove an ACL {kind.noun}."
-    return command(f"[options] <{kind.key}>", takes=(1, 1), arguments=f"one argument: <{kind.key}>")(delete)
+    return command(f"[options] <{kind.key}>", takes=(1, 1))(delete)
 
 
 _FIELDS: Final[Mapping[str, Mapping[str, tuple[Flag, str]]]] = {
@@ -173,13 +172,13 @@ def _before(call: Call, kind: Kind, where: str) -> Json:
 
 
 def _writer(kind: Kind, *, is_new: bool) -> Command:
-    verb = "creating" if is_new else "updating"
+    verb = "create" if is_new else "update"
 
     def write(call: Call) -> None:
         request = _given(call, kind)
         if not request:
             raise Failure("Pass at least one flag with a field to set")
-        with call.trying(f"Error {verb} ACL {kind.noun}"):
+        with call.trying(f"Error: cannot {verb} the ACL {kind.noun}"):
             where = path("acl", kind.where) if is_new else path("acl", kind.where, call.args[0])
             before = _before(call, kind, where) if call.args else {}
             stored = call.client.put(where, {**before, **request}).data
@@ -187,9 +186,9 @@ def _writer(kind: Kind, *, is_new: bool) -> Command:
 
     write.__doc__ = f"{'Add' if is_new else 'Change'} an ACL {kind.noun}."
     flags = [*(flag for flag, _ in _FIELDS[kind.where].values()), *(() if is_new else (NO_MERGE,))]
-    takes, what = ((0, 0), "no arguments") if is_new else ((1, 1), f"one argument: <{kind.key}>")
+    takes = (0, 0) if is_new else (1, 1)
     usage = "[options]" if is_new else f"[options] <{kind.key}>"
-    return command(usage, *flags, JSON, TEMPLATE, takes=takes, arguments=what)(write)
+    return command(usage, *flags, JSON, TEMPLATE, takes=takes)(write)
 
 
 role_list, role_info, role_delete = _lister(ROLE), _reader(ROLE), _deleter(ROLE)

@@ -12,7 +12,6 @@ from orch.cli.lookup import path
 from orch.cli.render import moment, nanoseconds, pairs, table
 
 Json = Mapping[str, Any]
-ONE = "one argument: <token_accessor_id>"
 
 
 def token_text(token: Json) -> str:
@@ -40,8 +39,8 @@ def token_text(token: Json) -> str:
 def own(call: Call) -> None:
     """Show the current ACL token."""
     if not call.client.token:
-        raise Failure("No token present in the environment or set via the CLI flag")
-    with call.trying("Error fetching self token"):
+        raise Failure("No token is set: pass -token, or set NOMAD_TOKEN")
+    with call.trying("Error: cannot get your token"):
         token = call.client.get("/v1/acl/token/self").data
     if not call.prints_data(token):
         call.say(token_text(token))
@@ -50,7 +49,7 @@ def own(call: Call) -> None:
 @command("[options]", JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the cluster's ACL tokens."""
-    with call.trying("Error listing ACL tokens"):
+    with call.trying("Error: cannot list the ACL tokens"):
         found = call.client.get("/v1/acl/tokens").data
     if call.prints_data(found):
         return
@@ -61,21 +60,21 @@ def list_all(call: Call) -> None:
     call.say(table(rows) if found else "No tokens found")
 
 
-@command("[options] <token_accessor_id>", JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <token_accessor_id>", JSON, TEMPLATE, takes=(1, 1))
 def info(call: Call) -> None:
     """Show an ACL token by accessor ID."""
-    with call.trying("Error fetching token"):
+    with call.trying("Error: cannot get the token"):
         token = call.client.get(path("acl", "token", call.args[0])).data
     if not call.prints_data(token):
         call.say(token_text(token))
 
 
-@command("[options] <token_accessor_id>", takes=(1, 1), arguments=ONE)
+@command("[options] <token_accessor_id>", takes=(1, 1))
 def delete(call: Call) -> None:
     """Invalidate an ACL token."""
-    with call.trying("Error deleting token"):
+    with call.trying("Error: cannot delete the token"):
         call.client.delete(path("acl", "token", call.args[0]))
-    call.say(f"Token {call.args[0]} successfully deleted")
+    call.say(f"Deleted token {call.args[0]}")
 
 
 _HOLDS = (
@@ -91,20 +90,20 @@ def _roles(call: Call) -> list[dict[str, str]]:
     return [{"Name": name} for name in call.texts("role-name")] + [{"ID": id} for id in call.texts("role-id")]
 
 
-@command("[options] <token_accessor_id>", *_HOLDS, takes=(1, 1), arguments=ONE)
+@command("[options] <token_accessor_id>", *_HOLDS, takes=(1, 1))
 def update(call: Call) -> None:
     """Change an ACL token's name, type, policies or roles.
 
     Fields that no flag names keep their value.
     """
-    with call.trying("Error fetching token"):
+    with call.trying("Error: cannot get the token"):
         token = dict(call.client.get(path("acl", "token", call.args[0])).data)
     given = {"Name": ("name", call.text("name")), "Type": ("type", call.text("type")),
              "Policies": ("policy", list(call.texts("policy")))}  # fmt: skip
     token |= {field: value for field, (flag, value) in given.items() if call.has(flag)}
     if call.has("role-name") or call.has("role-id"):
         token["Roles"] = _roles(call)
-    with call.trying("Error updating token"):
+    with call.trying("Error: cannot update the token"):
         stored = call.client.put(path("acl", "token", call.args[0]), token).data
     call.say(token_text(stored))
 
@@ -128,7 +127,7 @@ def create(call: Call) -> None:
     }
     if call.text("ttl"):
         request["ExpirationTTL"] = call.text("ttl")
-    with call.trying("Error creating token"):
+    with call.trying("Error: cannot create the token"):
         token = call.client.put("/v1/acl/token", request).data
     if not call.prints_data(token):
         call.say(token_text(token))

@@ -26,7 +26,6 @@ Json = Mapping[str, Any]
     option("group", "Task group that defines the action. Needed only if several groups do.", value="name"),
     option("task", "Task that defines the action. Needed only if several tasks do.", value="name"),
     takes=(1, 1),
-    arguments="one argument: <action>",
 )
 def action(call: Call) -> int:
     """Run one of a job's named actions inside a task.
@@ -34,7 +33,7 @@ def action(call: Call) -> int:
     Exits with the action's exit code.
     """
     if not call.text("job"):
-        raise Failure("A job ID is required: -job=<id>")
+        raise Failure("Name the job with -job=<id>")
     job_id, call.client.namespace = find_job(call, call.text("job"))
     with_terminal = call.on("t") if call.has("t") else has_terminal()
     named = {"action": call.args[0], **_target(call, job_id, call.args[0])}
@@ -47,7 +46,7 @@ def action(call: Call) -> int:
         ):
             return connect(call, socket, call.on("i"), with_terminal, escape.encode())
     except OrchError as error:
-        raise Failure(f"failed to exec into task: {said(error)}") from error
+        raise Failure(f"Error: cannot run the command in the task: {said(error)}") from error
 
 
 def _task_with(call: Call, job: Json, name: str) -> tuple[str, str]:
@@ -75,7 +74,7 @@ def _target(call: Call, job_id: str, name: str) -> dict[str, str]:
         groups = [one for one in alloc["Job"]["TaskGroups"] if one["Name"] == alloc["TaskGroup"]]
         group, task = _task_with(call, {**alloc["Job"], "TaskGroups": groups}, name)
         return {"allocID": alloc["ID"], "group": group, "task": task}
-    with call.trying("Error querying job"):
+    with call.trying("Error: cannot get the job"):
         group, task = _task_with(call, call.read("Job", path("job", job_id)), name)
         allocs = call.read("AllocationListStub", path("job", job_id, "allocations"))
     for one in allocs:

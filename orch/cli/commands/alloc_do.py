@@ -10,8 +10,6 @@ from orch.cli.render import moment, pairs
 from orch.cli.shapes import shaped
 from orch.cli.task_choice import TASK, check_task
 
-ONE = "one argument: <allocation>"
-
 
 @command(
     "[options] <allocation> <task>",
@@ -19,7 +17,6 @@ ONE = "one argument: <allocation>"
     switch("all-tasks", "Restart every task in lifecycle order, including tasks that have finished."),
     VERBOSE,
     takes=(1, 2),
-    arguments="one or two arguments: <allocation> <task>",
 )
 def restart(call: Call) -> None:
     """Restart an allocation's tasks on the same node."""
@@ -29,7 +26,7 @@ def restart(call: Call) -> None:
         raise Failure("Pass either a task or -all-tasks, not both")
     if task:
         check_task(alloc, task)
-    with call.trying("Failed to restart allocation"):
+    with call.trying("Error: cannot restart the allocation"):
         request = {"TaskName": task, "AllTasks": call.on("all-tasks")}
         call.client.put(path("client", "allocation", alloc["ID"], "restart"), request)
 
@@ -40,12 +37,11 @@ def restart(call: Call) -> None:
     switch("no-shutdown-delay", "Skip the shutdown_delay of the task group and its tasks."),
     VERBOSE,
     takes=(1, 1),
-    arguments=ONE,
 )
 def stop(call: Call) -> int:
     """Stop an allocation so that the scheduler replaces it."""
     alloc = find_alloc(call, call.args[0])
-    with call.trying("Error stopping allocation"):
+    with call.trying("Error: cannot stop the allocation"):
         skip = call.on("no-shutdown-delay")
         answer = call.client.put(path("allocation", alloc["ID"], "stop"), no_shutdown_delay=skip).data
     return follow(call, answer["EvalID"])
@@ -57,7 +53,6 @@ def stop(call: Call) -> int:
     TASK,
     VERBOSE,
     takes=(1, 2),
-    arguments="one or two arguments: <allocation> <task>",
 )
 def signal(call: Call) -> None:
     """Send a signal to an allocation's tasks."""
@@ -65,15 +60,15 @@ def signal(call: Call) -> None:
     task = call.text("task") or (call.args[1] if len(call.args) > 1 else "")
     if task:
         check_task(alloc, task)
-    with call.trying("Error signalling allocation"):
+    with call.trying("Error: cannot signal the allocation"):
         call.client.put(path("client", "allocation", alloc["ID"], "signal"), {"Task": task, "Signal": call.text("s")})
 
 
-@command("[options] <allocation>", VERBOSE, JSON, TEMPLATE, takes=(1, 1), arguments="one argument (allocation ID)")
+@command("[options] <allocation>", VERBOSE, JSON, TEMPLATE, takes=(1, 1))
 def checks(call: Call) -> None:
     """Show the latest results of an allocation's health checks."""
     alloc = find_alloc(call, call.args[0])
-    with call.trying("Error querying allocation checks"):
+    with call.trying("Error: cannot get the allocation checks"):
         found = call.client.get(path("client", "allocation", alloc["ID"], "checks"), namespace=alloc["Namespace"]).data
     if call.prints_data(found):
         return

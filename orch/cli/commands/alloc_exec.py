@@ -52,7 +52,7 @@ def execute(call: Call) -> int:
     """
     alloc, words = chosen_alloc(call)
     if not words:
-        raise call.usage_error("A command is required")
+        raise call.usage_error("Name the command to run after the allocation")
     task = only_task(alloc, call.text("task"))
     with_terminal = call.on("t") if call.has("t") else has_terminal()
     escape = "" if call.text("e") == "none" else call.text("e")
@@ -74,7 +74,7 @@ def run_in(
         ):
             return connect(call, socket, is_interactive, with_terminal, escape.encode())
     except OrchError as error:
-        raise Failure(f"failed to exec into task: {said(error)}") from error
+        raise Failure(f"Error: cannot run the command in the task: {said(error)}") from error
 
 
 def connect(call: Call, socket: WebSocket, is_interactive: bool, with_terminal: bool, escape: bytes) -> int:

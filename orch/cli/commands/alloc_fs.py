@@ -30,7 +30,6 @@ Json = Mapping[str, Any]
     GROUP,
     VERBOSE,
     takes=(0, 2),
-    arguments="up to two arguments: <allocation> <path>",
 )
 def fs(call: Call) -> None:
     """List or print an allocation's files.
@@ -87,7 +86,7 @@ def _show(call: Call, alloc_id: str, wanted: str, length: int) -> None:
         for frame in call.client.stream(where, offset=start, origin="start", follow=True):
             call.stdout.write_raw(base64.b64decode(frame.get("Data") or ""))
     except OrchError as error:
-        raise Failure(f"Error reading file: {said(error)}") from error
+        raise Failure(f"Error: cannot read the file: {said(error)}") from error
 
 
 def _start(call: Call, alloc_id: str, wanted: str, length: int) -> int:

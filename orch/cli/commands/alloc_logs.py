@@ -33,7 +33,6 @@ LINE_BYTES = 120
     TASK,
     VERBOSE,
     takes=(0, 2),
-    arguments="up to two arguments: <allocation> <task>",
 )
 def logs(call: Call) -> int:
     """Print a task's stdout or stderr.
@@ -54,7 +53,7 @@ def logs(call: Call) -> int:
             for part in _tail(*where, kind) if call.on("tail") else log_parts(*where, kind):
                 out.write_raw(part)
         except OrchError as error:
-            raise Failure(f"Failed to read {kind} file: error reading file: {said(error)}") from error
+            raise Failure(f"Error: cannot read the task's {kind}: {said(error)}") from error
     return 0
 
 
@@ -104,6 +103,6 @@ def _follow(call: Call, alloc_id: str, task: str, kinds: list[str]) -> int:
             if part is None:
                 break
             if isinstance(part, OrchError):
-                raise Failure(f"Failed to read the logs: {said(part)}")
+                raise Failure(f"Error: cannot read the logs: {said(part)}")
             out.write_raw(part)
     return 0

@@ -25,7 +25,6 @@ Json = Mapping[str, Any]
     TEMPLATE,
     VERBOSE,
     takes=(0, 1),
-    arguments="one argument: <allocation>, or none with -json or -t",
 )
 def status(call: Call) -> None:
     """Show an allocation's tasks, resources and events.
@@ -33,10 +32,10 @@ def status(call: Call) -> None:
     Name the allocation by ID prefix or as job.group[index].
     """
     if not call.args:
-        with call.trying("Error querying allocations"):
+        with call.trying("Error: cannot list the allocations"):
             if call.prints_data(lambda: call.read("AllocationListStub", "/v1/allocations")):
                 return
-        raise call.usage_error("This command takes one argument: <allocation>")  # fmt: skip
+        raise call.usage_error("Name an allocation, or list all allocations with -json or -t")
     alloc = find_alloc(call, call.args[0])
     if call.prints_data(alloc):
         return
@@ -44,7 +43,7 @@ def status(call: Call) -> None:
         _short(call, alloc)
     else:
         _full(call, alloc)
-    call.hint("View allocation details", f"allocations/{alloc['ID']}")
+    call.hint("This allocation in the web UI", f"allocations/{alloc['ID']}")
 
 
 def _short(call: Call, alloc: Json) -> None:
@@ -170,7 +169,7 @@ def _usage(call: Call, alloc: Json) -> Mapping[str, Json]:
         return dict((found or {}).get("Tasks") or {})
     except OrchError as error:
         if alloc["ClientStatus"] == "running":
-            call.warn(f"Couldn't retrieve stats: {said(error)}")
+            call.warn(f"Resource usage is unavailable: {said(error)}")
         return {}
 
 

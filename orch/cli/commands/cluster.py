@@ -220,7 +220,6 @@ def _dev_files(call: Call) -> dict[str, Setting]:
     option("data-dir", "Data directory on each host. By default the directory used last.", "", "path"),
     switch("yes", "Recover. Without this flag, only print what would happen."),
     takes=(1, 1),
-    arguments="one argument: <peers file>",
     is_remote=False,
 )
 def recover(call: Call) -> None:
@@ -253,7 +252,7 @@ def _peers(name: str) -> tuple[tuple[int, ...], tuple[int, ...]]:
         listed = json.loads(Path(name).read_bytes())
         ids = [(int(one["id"]), bool(one.get("non_voter", False))) for one in listed]
     except OSError as error:
-        raise Failure(f"Error reading {name}: {(error.strerror or '').lower()}") from None
+        raise Failure(f"Error: cannot read {name}: {(error.strerror or '').lower()}") from None
     except (ValueError, TypeError, KeyError, AttributeError):
         raise Failure(f'{name} must be a list like [{{"id": "2"}}, {{"id": "3", "non_voter": true}}]') from None
     voters = tuple(server for server, is_reader in ids if not is_reader)

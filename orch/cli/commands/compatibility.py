@@ -26,7 +26,7 @@ def setup_vault(call: Call) -> None:
     """
     if not call.on("check"):
         raise Failure("orch does not support `setup vault`: docs/vault.md has the commands that configure Vault")
-    with call.trying("Error checking for legacy Vault tokens"):
+    with call.trying("Error: cannot check for legacy Vault tokens"):
         found = call.client.get("/v1/operator/upgrade-check/vault-workload-identity").data
     if not call.prints_data(found):
         call.say("No job depends on legacy Vault tokens")

@@ -7,7 +7,7 @@ from orch.cli.completion import SCRIPTS
 from orch.cli.failure import Failure
 
 
-@command("bash|zsh|fish", takes=(1, 1), arguments="one argument: bash, zsh or fish", is_remote=False)
+@command("bash|zsh|fish", takes=(1, 1), is_remote=False)
 def completion(call: Call) -> None:
     """Print the shell setup for tab completion.
 

@@ -11,7 +11,7 @@ from orch.cli.failure import Failure
 from orch.cli.render import table
 
 
-@command("<config_path> [<config_path...>]", takes=(1, 1000), arguments="at least one path", is_remote=False)
+@command("<config_path> [<config_path...>]", takes=(1, 1000), is_remote=False)
 def validate(call: Call) -> None:
     """Check configuration files and directories, merged in the order given.
 
@@ -28,7 +28,7 @@ def validate(call: Call) -> None:
         call.warn(f"WARNING: {warning}")
     if config.host.is_server and not is_tls_on(settings.server_options):
         call.warn("WARNING: TLS is not configured: the API is served as plain HTTP")
-    call.say("Configuration is valid!")
+    call.say("The configuration is valid.")
 
 
 @command(

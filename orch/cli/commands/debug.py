@@ -103,7 +103,7 @@ def debug(call: Call) -> None:
                 bundle.addfile(entry, io.BytesIO(data))
     except OSError as error:
         raise Failure(f"cannot write {target}: {error.strerror}") from None
-    call.say(f"Created debug archive: {target}")
+    call.say(f"Wrote the debug archive {target}")
 
 
 def _files(call: Call) -> Iterator[tuple[str, str]]:

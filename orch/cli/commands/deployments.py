@@ -14,7 +14,6 @@ from orch.cli.render import moment, short
 from orch.cli.shapes import shaped
 from orch.cli.tables import deployment_list, deployment_text
 
-ONE = "one argument: <deployment id>"
 DETACH = switch("detach", "Print the evaluation ID and exit, instead of following the evaluation.")
 
 
@@ -26,7 +25,6 @@ DETACH = switch("detach", "Print the evaluation ID and exit, instead of followin
     switch("monitor", "Follow the deployment until it finishes."),
     ignored("wait", "-monitor prints each change as it happens.", ""),
     takes=(0, 1),
-    arguments=ONE,
 )
 def status(call: Call) -> None:
     """Show a deployment's progress by task group."""
@@ -41,7 +39,7 @@ def status(call: Call) -> None:
         follow_deployment(call, deployment["ID"], verbose=call.on("verbose"))
     else:
         call.say(deployment_text(deployment, call.bold, verbose=call.on("verbose")))
-    call.hint("View all deployments for this job", f"jobs/{quote(deployment['JobID'], safe='')}/deployments")
+    call.hint("This job's deployments in the web UI", f"jobs/{quote(deployment['JobID'], safe='')}/deployments")
     return None
 
 
@@ -58,17 +56,17 @@ def list_all(call: Call) -> None:
 
 
 def _list(call: Call) -> None:
-    with call.trying("Error retrieving deployments"):
+    with call.trying("Error: cannot list the deployments"):
         found = call.read("Deployment", "/v1/deployments", filter=call.parsed.flags.get("filter") or None)
     if not call.prints_data(found):
         call.say(deployment_list(found, verbose=call.on("verbose")))
 
 
-def _ask(call: Call, verb: str, doing: str, body: dict[str, Any] | None = None) -> tuple[str, dict[str, Any]]:
+def _ask(call: Call, verb: str, action: str, body: dict[str, Any] | None = None) -> tuple[str, dict[str, Any]]:
     """Apply an operation to a deployment. Returns the deployment's ID and the response."""
     deployment = find_deployment(call, call.args[0])
     request = {"DeploymentID": deployment["ID"], **(body or {})}
-    with call.trying(f"Error {doing} deployment"):
+    with call.trying(f"Error: cannot {action} the deployment"):
         data = call.client.put(path("deployment", verb, deployment["ID"]), request).data
         answer = shaped("DeploymentUpdateResponse", data)
     return deployment["ID"], answer
@@ -84,30 +82,30 @@ def _follow(call: Call, answer: dict[str, Any]) -> int:
     return monitor(call, answer["EvalID"], verbose=call.on("verbose"))
 
 
-@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1), arguments=ONE)
+@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
 def fail(call: Call) -> int:
     """Abort a deployment.
 
     If the job sets auto_revert, it rolls back to its last stable version.
     """
-    id, answer = _ask(call, "fail", "failing")
+    id, answer = _ask(call, "fail", "fail")
     call.say(f'Deployment "{short(id, call.on("verbose"))}" failed')
     if answer["RevertedJobVersion"] is not None:
         call.say(f"\nJob reverted to version {answer['RevertedJobVersion']}")
     return _follow(call, answer)
 
 
-@command("[options] <deployment id>", VERBOSE, takes=(1, 1), arguments=ONE)
+@command("[options] <deployment id>", VERBOSE, takes=(1, 1))
 def pause(call: Call) -> None:
     """Suspend a deployment's placements."""
-    id, _ = _ask(call, "pause", "pausing", {"Pause": True})
+    id, _ = _ask(call, "pause", "pause", {"Pause": True})
     call.say(f'Deployment "{short(id, call.on("verbose"))}" paused')
 
 
-@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1), arguments=ONE)
+@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
 def resume(call: Call) -> int:
     """Continue a paused deployment."""
-    id, answer = _ask(call, "pause", "resuming", {"Pause": False})
+    id, answer = _ask(call, "pause", "resume", {"Pause": False})
     call.say(f'Deployment "{short(id, call.on("verbose"))}" resumed')
     return _follow(call, answer)
 
@@ -118,23 +116,22 @@ def resume(call: Call) -> int:
     VERBOSE,
     option("group", "Promote only this task group's canaries. Repeatable.", (), "name"),
     takes=(1, 1),
-    arguments=ONE,
 )
 def promote(call: Call) -> int:
     """Accept a deployment's canaries and continue the rollout."""
     groups = call.texts("group")
-    _, answer = _ask(call, "promote", "promoting", {"All": not groups, "Groups": list(groups) or None})
+    _, answer = _ask(call, "promote", "promote", {"All": not groups, "Groups": list(groups) or None})
     return _follow(call, answer)
 
 
-@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1), arguments=ONE)
+@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
 def unblock(call: Call) -> None:
     """Mark a blocked multi-region deployment successful.
 
     A deployment is blocked while it waits for other regions. Use this command when another region has failed or is
     lost. It affects one region: select that region with -region.
     """
-    id, answer = _ask(call, "unblock", "unblocking")
+    id, answer = _ask(call, "unblock", "unblock")
     name = short(id, call.on("verbose"))
     if not answer["DeploymentModifyIndex"]:
         raise Failure(f'Deployment "{name}" is not blocked; see `{call.program} deployment status {name}`')

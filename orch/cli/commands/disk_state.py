@@ -44,10 +44,12 @@ def _copied(folder: Path, name: str) -> Iterator[Path]:
             yield target
         except (OSError, sqlite3.Error, shutil.Error) as error:
             what = "server" if name == LOG else "node"
-            raise Failure(f"Error reading {source}: is {folder} the data directory of a {what}? ({error})") from None
+            raise Failure(
+                f"Error: cannot read {source}: is {folder} the data directory of a {what}? ({error})"
+            ) from None
 
 
-@command("<path>", takes=(1, 1), arguments="one argument: <path>", is_remote=False)
+@command("<path>", takes=(1, 1), is_remote=False)
 def client_state(call: Call) -> None:
     """Print the allocations in a node's data directory as JSON.
 
@@ -82,10 +84,10 @@ def _recovered(folder: Path) -> Recovered:
         try:
             return replay(copy).recovered
         except OrchError as error:
-            raise Failure(f"Error reading the log: {str(error).replace(str(copy), str(folder / LOG))}") from error
+            raise Failure(f"Error: cannot read the log: {str(error).replace(str(copy), str(folder / LOG))}") from error
 
 
-@command("<path>", takes=(1, 1), arguments="one argument: <path>", is_remote=False)
+@command("<path>", takes=(1, 1), is_remote=False)
 def raft_info(call: Call) -> None:
     """Summarize the Raft log in a server's data directory.
 
@@ -111,7 +113,6 @@ def raft_info(call: Call) -> None:
     "<path>",
     switch("pretty", "Indent the JSON of each log entry."),
     takes=(1, 1),
-    arguments="one argument: <path>",
     is_remote=False,
 )
 def raft_logs(call: Call) -> None:
@@ -146,7 +147,6 @@ def _command_of(entry: Entry) -> Command | None:
         "index",
     ),
     takes=(1, 1),
-    arguments="one argument: <path>",
     is_remote=False,
 )
 def raft_state(call: Call) -> None:

@@ -216,7 +216,7 @@ def _cluster(call: Call) -> Iterator[Finding]:
         leader = answer.read().decode("utf-8", "replace").strip().strip('"')
         connection.close()
     except OSError as error:
-        yield Finding(DOUBTFUL, f"no server answers at {client.address}: {error}",
+        yield Finding(DOUBTFUL, f"no server responds at {client.address}: {error}",
                       "start one with `orch dev` or `orch up`, or name the address: -address, ORCH_ADDR")  # fmt: skip
         return
     if answer.status == 200 and leader:

@@ -28,7 +28,6 @@ Json = Mapping[str, Any]
     TEMPLATE,
     VERBOSE,
     takes=(1, 1),
-    arguments="one argument: <evaluation>",
 )
 def status(call: Call) -> int:
     """Show an evaluation's trigger, placements and failures."""
@@ -41,7 +40,7 @@ def status(call: Call) -> int:
     call.say(pairs(_head(evaluation, verbose=verbose)))
     _related(call, evaluation["RelatedEvals"] or [])
     _annotations(call, evaluation)
-    with call.trying("Error querying related allocations"):
+    with call.trying("Error: cannot list the related allocations"):
         allocs = call.read("AllocationListStub", path("evaluation", evaluation["ID"], "allocations"))
     if allocs:
         call.title("Placed Allocations")
@@ -49,7 +48,7 @@ def status(call: Call) -> int:
     _failures(call, evaluation)
     if call.on("explain"):
         _explain_groups(call, _account(call, evaluation)["Groups"])
-    call.hint("View evaluation details", f"evaluations?currentEval={evaluation['ID']}")
+    call.hint("This evaluation in the web UI", f"evaluations?currentEval={evaluation['ID']}")
     return 0
 
 
@@ -57,7 +56,7 @@ def find_eval(call: Call, prefix: str) -> Json:
     """The evaluation with this ID prefix."""
     check_id(call, prefix, "evaluation", "eval list")
     begin = even(prefix)
-    with call.trying("Error querying evaluation"):
+    with call.trying("Error: cannot get the evaluation"):
         if len(prefix) < ID_LENGTH:
             found = call.read("Evaluation", "/v1/evaluations", prefix=begin)
         else:
@@ -65,7 +64,7 @@ def find_eval(call: Call, prefix: str) -> Json:
         if not found:
             raise Failure(f'No evaluation(s) with prefix or id "{begin}" found')
         if len(found) > 1:
-            raise Failure(f"Prefix matched multiple evaluations\n\n{_table(found, verbose=True)}")
+            raise Failure(f"Several evaluations have this prefix; type more of the ID\n\n{_table(found, verbose=True)}")
         evaluation: Json = call.read("Evaluation", path("evaluation", found[0]["ID"]), related=True)
     return evaluation
 
@@ -166,7 +165,7 @@ def _annotations(call: Call, evaluation: Json) -> None:
 def list_all(call: Call) -> None:
     """List evaluations, newest first."""
     asked = {"job": call.text("job") or None, "status": call.text("status") or None}
-    with call.trying("Error querying evaluations"):
+    with call.trying("Error: cannot list the evaluations"):
         data, meta = call.client.get("/v1/evaluations", **asked, **asked_page(call))
     found = in_order("Evaluation", shaped("Evaluation", data))
     if call.prints_data(found):
@@ -195,18 +194,17 @@ def _table(evals: list[Json], *, verbose: bool) -> str:
     FILTER,
     switch("yes", "Skip the confirmation prompt."),
     takes=(0, 1),
-    arguments="either no arguments and a -filter, or one: <evaluation>",
 )
 def delete(call: Call) -> None:
     """Remove one evaluation, or all that match a filter."""
     if bool(call.args) == bool(call.text("filter")):
         raise Failure("Pass either an evaluation ID or -filter")
     if call.args:
-        with call.trying("Error deleting evaluation"):
+        with call.trying("Error: cannot delete the evaluation"):
             call.client.delete("/v1/evaluations", {"EvalIDs": [find_eval(call, call.args[0])["ID"]]})
-        call.say("Successfully deleted 1 evaluation")
+        call.say("Deleted 1 evaluation")
         return
-    with call.trying("Error deleting evaluations"):
+    with call.trying("Error: cannot delete the evaluations"):
         count = call.client.get("/v1/evaluations/count", filter=call.text("filter")).data["Count"]
         if not count:
             call.say("No evaluations matched the filter")
@@ -214,14 +212,13 @@ def delete(call: Call) -> None:
         if not call.on("yes"):
             confirm(call, f"Delete {count} evaluations? [y/N]")
         deleted = call.client.delete("/v1/evaluations", {"Filter": call.text("filter")}).data["Count"]
-    call.say(f"Successfully deleted {deleted} evaluation{'s' if deleted != 1 else ''}")
+    call.say(f"Deleted {deleted} evaluation{'s' if deleted != 1 else ''}")
 
 
 @command(
     "[options] <evaluation|job>",
     option("node", "Also explain whether each task group fits on this node.", value="id"),
     takes=(1, 1),
-    arguments="one argument: <evaluation|job>",
 )
 def explain(call: Call) -> None:
     """Explain the scheduler's decisions for an evaluation or job.
@@ -265,7 +262,7 @@ def explain(call: Call) -> None:
 
 def _eval_or_job(call: Call, wanted: str) -> Json:
     """The evaluation with this ID prefix, or the latest finished evaluation of a job. An exact job ID comes first."""
-    with call.trying("Error querying evaluation"):
+    with call.trying("Error: cannot get the evaluation"):
         is_job = read_or_none(call, "Job", "job", wanted) is not None if call.namespace != "*" else False
         is_id = len(wanted) > 1 and HEX.issuperset(wanted)
         if is_id and not is_job and call.read("Evaluation", "/v1/evaluations", prefix=even(wanted)):
@@ -297,7 +294,7 @@ def _explain_allocs(call: Call, reasons: list[Json]) -> None:
 def _account(call: Call, evaluation: Json, node_id: str = "") -> Json:
     """The scheduler's explanation for the evaluation's job, and for one node if given."""
     asked = {"node": node_id} if node_id else {}
-    with call.trying("Error querying evaluation"):
+    with call.trying("Error: cannot get the evaluation"):
         account: Json = call.client.get(path("evaluation", evaluation["ID"], "explain"), **asked).data
     return account
 

@@ -68,7 +68,7 @@ def _format(call: Call, path: Path) -> bool:
         try:
             path.write_bytes(text)
         except OSError as error:
-            raise Failure(f"Error writing {path}: {(error.strerror or str(error)).lower()}") from None
+            raise Failure(f"Error: cannot write {path}: {(error.strerror or str(error)).lower()}") from None
     return True
 
 
@@ -86,7 +86,7 @@ def _files(names: tuple[str, ...], *, is_recursive: bool) -> Iterator[Path]:
     for name in names:
         path = Path(name)
         if not path.exists():
-            raise Failure(f"No file or directory at {name}")
+            raise Failure(f"{name} does not exist")
         if not path.is_dir():
             yield path
             continue

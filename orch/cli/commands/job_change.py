@@ -16,7 +16,6 @@ from orch.cli.shapes import shaped
     VERBOSE,
     option("check-index", "Scale only if the job's modify index equals this value.", 0, "n"),
     takes=(2, 3),
-    arguments="two or three arguments: <job> [<group>] <count>",
 )
 def scale(call: Call) -> int:
     """Set a task group's count.
@@ -27,26 +26,26 @@ def scale(call: Call) -> int:
     if not count.lstrip("-").isdecimal():
         raise Failure(f"Invalid count {count!r}: expected an integer")
     job_id, namespace = find_job(call, prefix)
-    with call.trying("Error querying job"):
+    with call.trying("Error: cannot get the job"):
         groups = [group["Name"] for group in call.read("Job", path("job", job_id), namespace=namespace)["TaskGroups"]]
     if not named and len(groups) != 1:
-        raise Failure(f"Group name required: the job has {', '.join(groups)}")
+        raise Failure(f"Name one of the job's groups: {', '.join(groups)}")
     group = named[0] if named else groups[0]
     if group not in groups:
-        raise Failure(f"Group {group} not found within job")
+        raise Failure(f'The job has no group "{group}"')
     request = {
         "Count": int(count),
         "Target": {"Namespace": namespace, "Job": job_id, "Group": group},
-        "Message": f"submitted using the {call.product} CLI",
+        "Message": f"scaled with the {call.product} command",
         "JobModifyIndex": call.number("check-index"),
     }
-    with call.trying("Error submitting scaling request"):
+    with call.trying("Error: cannot scale the job"):
         data = call.client.put(path("job", job_id, "scale"), request, namespace=namespace).data
     answer = shaped("JobRegisterResponse", data)
     if answer["Warnings"]:
         call.say(call.colour(f"Job Warnings:\n{answer['Warnings']}", "1;33") + "\n")
     if call.on("detach") or not answer["EvalID"]:
-        call.say("Job scale successful")
+        call.say("Scaled the job")
         return _tell(call, answer["EvalID"])
     return monitor(call, answer["EvalID"], verbose=call.on("verbose"))
 
@@ -62,7 +61,6 @@ def _tell(call: Call, eval_id: str) -> int:
     DETACH,
     VERBOSE,
     takes=(2, 2),
-    arguments="two arguments: <job> <version|tag>",
 )
 def revert(call: Call) -> int:
     """Roll a job back to an earlier version.
@@ -70,7 +68,7 @@ def revert(call: Call) -> int:
     Name the version by number or by tag. The rollback is submitted as a new version.
     """
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error retrieving job versions"):
+    with call.trying("Error: cannot list the job versions"):
         version = _version(call, job_id, namespace, call.args[1])
         request = {"JobID": job_id, "JobVersion": version}
         data = call.client.put(path("job", job_id, "revert"), request, namespace=namespace).data
@@ -87,7 +85,7 @@ def _version(call: Call, job_id: str, namespace: str, wanted: str) -> int:
     for one in versions:
         if (one.get("VersionTag") or {}).get("Name") == wanted:
             return int(one["Version"])
-    raise Failure(f"Error retrieving job versions: tag {wanted} not found on job {job_id}")
+    raise Failure(f'No version of job "{job_id}" has the tag "{wanted}"')
 
 
 @command(
@@ -96,18 +94,17 @@ def _version(call: Call, job_id: str, namespace: str, wanted: str) -> int:
     VERBOSE,
     option("group", "Promote only this task group's canaries. Repeatable.", (), "name"),
     takes=(1, 1),
-    arguments="one argument: <job>",
 )
 def promote(call: Call) -> int:
     """Accept a job's canaries and continue the rollout."""
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error retrieving latest deployment"):
+    with call.trying("Error: cannot get the latest deployment"):
         deployment = call.read("Deployment", path("job", job_id, "deployment"), namespace=namespace)
     if not deployment:
         raise Failure(f'Job "{job_id}" has no deployment to promote')
     groups = call.texts("group")
     request = {"DeploymentID": deployment["ID"], "All": not groups, "Groups": list(groups) or None}
-    with call.trying(f'Error promoting deployment "{deployment["ID"]}" for job "{job_id}"'):
+    with call.trying(f'Error: cannot promote deployment "{deployment["ID"]}" of job "{job_id}"'):
         answer = call.client.put(path("deployment", "promote", deployment["ID"]), request).data
     if call.on("detach") or not answer["EvalID"]:
         return _tell(call, answer["EvalID"])

@@ -25,7 +25,6 @@ from orch.cli.render import pairs, short
     DETACH,
     VERBOSE,
     takes=(1, 2),
-    arguments="one or two arguments: <parameterized job> [input source]",
 )
 def dispatch(call: Call) -> int:
     """Launch a parameterized job.
@@ -40,7 +39,7 @@ def dispatch(call: Call) -> int:
         "IdPrefixTemplate": call.text("id-prefix-template"),
         "Priority": call.number("priority"),
     }
-    with call.trying("Failed to dispatch job"):
+    with call.trying("Error: cannot dispatch the job"):
         where = path("job", job_id, "dispatch")
         token = call.text("idempotency-token") or None
         answer = call.client.put(where, request, namespace=namespace, idempotency_token=token).data
@@ -53,7 +52,7 @@ def dispatch(call: Call) -> int:
         call.warn("Warning: -wait has no effect with -detach.")
     if call.on("detach") or not (eval_id or call.on("wait")):
         return 0
-    call.hint("View this job", f"jobs/{quote(child, safe='')}@{namespace}", end="\n")
+    call.hint("This job in the web UI", f"jobs/{quote(child, safe='')}@{namespace}", end="\n")
     call.say()
     code = monitor(call, eval_id, verbose=call.on("verbose")) if eval_id else 0
     if not call.on("wait"):
@@ -67,7 +66,7 @@ def _payload(where: str) -> bytes:
     try:
         return sys.stdin.buffer.read() if where == "-" else Path(where).read_bytes()
     except OSError as error:
-        raise Failure(f"Error reading input data: {where}: {error.strerror}") from None
+        raise Failure(f"Error: cannot read the payload {where}: {error.strerror}") from None
 
 
 def _pair(text: str) -> tuple[str, str]:
@@ -77,16 +76,16 @@ def _pair(text: str) -> tuple[str, str]:
     return name, value
 
 
-@command("[options] <job>", DETACH, VERBOSE, takes=(1, 1), arguments="one argument: <job>")
+@command("[options] <job>", DETACH, VERBOSE, takes=(1, 1))
 def force(call: Call) -> int:
     """Launch a periodic job now, outside its schedule."""
     job_id, namespace = find_job(
         call, call.args[0], kind="periodic", block="periodic", fits=lambda job: job["Periodic"]
     )
-    with call.trying(f'Error forcing periodic job "{job_id}"'):
+    with call.trying(f'Error: cannot launch the periodic job "{job_id}"'):
         eval_id = call.client.put(path("job", job_id, "periodic", "force"), namespace=namespace).data["EvalID"]
     if not eval_id or call.on("detach"):
-        call.say("Force periodic successful")
+        call.say("Launched the periodic job")
         if eval_id:
             call.say(f"Evaluation ID: {eval_id}")
         return 0
@@ -99,13 +98,12 @@ def force(call: Call) -> int:
     DETACH,
     VERBOSE,
     takes=(1, 1),
-    arguments="one argument: <job>",
 )
 def evaluate(call: Call) -> int:
     """Have the scheduler re-evaluate a job."""
     job_id, namespace = find_job(call, call.args[0])
     request = {"JobID": job_id, "EvalOptions": {"ForceReschedule": call.on("force-reschedule")}}
-    with call.trying("Error evaluating job"):
+    with call.trying("Error: cannot evaluate the job"):
         eval_id = call.client.put(path("job", job_id, "evaluate"), request, namespace=namespace).data["EvalID"]
     if call.on("detach"):
         call.say(f"Created eval ID: {short(eval_id, call.on('verbose'))}")

@@ -7,7 +7,7 @@ from orch.cli.jobfile import FILE_FLAGS, read_job
 from orch.cli.render import as_json
 
 
-@command("[options] <path>", *FILE_FLAGS, takes=(1, 1), arguments="one argument: <path>", is_remote=False)
+@command("[options] <path>", *FILE_FLAGS, takes=(1, 1), is_remote=False)
 def convert(call: Call) -> None:
     """Convert a job file between HCL and JSON.
 

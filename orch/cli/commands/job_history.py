@@ -14,7 +14,6 @@ from orch.cli.render import as_json, moment, pairs
 from orch.cli.shapes import shaped
 
 Json = Mapping[str, Any]
-ONE = "one argument: <job>"
 
 
 @command(
@@ -27,7 +26,6 @@ ONE = "one argument: <job>"
     JSON,
     TEMPLATE,
     takes=(1, 1),
-    arguments=ONE,
 )
 def history(call: Call) -> None:
     """List a job's versions, newest first."""
@@ -37,7 +35,7 @@ def history(call: Call) -> None:
         raise Failure("-diff-tag and -diff-version need -p")
     job_id, namespace = find_job(call, call.args[0])
     against = {"diff_tag": call.text("diff-tag") or None, "diff_version": call.text("diff-version") or None}
-    with call.trying("Error retrieving job versions"):
+    with call.trying("Error: cannot list the job versions"):
         where = path("job", job_id, "versions")
         answer = call.client.get(where, namespace=namespace, diffs=call.on("p") or None, **against).data
     versions = shaped("Job", answer["Versions"] or [])
@@ -82,21 +80,20 @@ def _version(call: Call, job: Json, diff: list[Json]) -> str:
     JSON,
     TEMPLATE,
     takes=(0, 1),
-    arguments=ONE,
 )
 def inspect(call: Call) -> None:
     """Print a job's stored definition."""
     if call.on("with-vars") and not call.on("hcl"):
-        raise Failure("can only use -with-vars with -hcl")
+        raise Failure("-with-vars needs -hcl")
     if call.on("hcl") and (call.on("json") or call.text("t")):
         raise Failure("cannot use -hcl with -json or -t")
     if not call.args:
-        with call.trying("Error querying jobs"):
+        with call.trying("Error: cannot list the jobs"):
             if call.prints_data(lambda: call.read("JobListStub", "/v1/jobs")):
                 return
-        raise call.usage_error(f"This command takes {ONE}")
+        raise call.usage_error("Name a job, or list all jobs with -json or -t")
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error inspecting job"):
+    with call.trying("Error: cannot get the job"):
         versions: list[Json] = []
         if call.text("version") or call.on("hcl"):
             versions = call.client.get(path("job", job_id, "versions"), namespace=namespace).data["Versions"]
@@ -104,7 +101,7 @@ def inspect(call: Call) -> None:
             wanted = _number(call.text("version"))
             versions = [one for one in versions if one["Version"] == wanted]
             if not versions:
-                raise Failure(f'Error inspecting job: job "{job_id}" with version {wanted} not found')
+                raise Failure(f'Error: job "{job_id}" has no version {wanted}')
         if call.on("hcl"):
             _source(call, job_id, namespace, versions[0]["Version"])
             return
@@ -136,7 +133,6 @@ def _source(call: Call, job_id: str, namespace: str, version: int) -> None:
     option("description", "Free-text description of the tag.", value="text"),
     option("version", "Job version to tag. Default: the latest.", value="number"),
     takes=(1, 1),
-    arguments=ONE,
 )
 def tag(call: Call) -> None:
     """Tag a job version.
@@ -145,31 +141,30 @@ def tag(call: Call) -> None:
     """
     name = _name(call)
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error tagging job version"):
+    with call.trying("Error: cannot tag the version"):
         version = _number(call.text("version")) if call.text("version") else None
         if version is None:
             version = call.read("Job", path("job", job_id), namespace=namespace)["Version"]
         request = {"Version": version, "Description": call.text("description")}
         call.client.put(path("job", job_id, "versions", name, "tag"), request, namespace=namespace)
-    call.say(f'Job version {version} tagged with name "{name}"')
+    call.say(f'Tagged version {version} as "{name}"')
 
 
 @command(
     "[options] -name <name> <job>",
     option("name", "Name of the tag. Required.", value="name"),
     takes=(1, 1),
-    arguments=ONE,
 )
 def untag(call: Call) -> None:
     """Untag a job version."""
     name = _name(call)
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error removing tag from job version"):
+    with call.trying("Error: cannot remove the tag"):
         call.client.delete(path("job", job_id, "versions", name, "tag"), namespace=namespace)
-    call.say(f'Tag "{name}" removed from job "{job_id}"')
+    call.say(f'Removed the tag "{name}" from job "{job_id}"')
 
 
 def _name(call: Call) -> str:
     if not call.text("name"):
-        raise call.usage_error("A version tag name is required")
+        raise call.usage_error("Name the tag with -name")
     return call.text("name")

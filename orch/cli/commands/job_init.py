@@ -92,7 +92,6 @@ job "example" {
     option("template", "Copy the `template` item of the variable nomad/job-templates/<name>.", value="name"),
     switch("list-templates", "List the job templates stored in the cluster, and write no file."),
     takes=(0, 1),
-    arguments="no arguments or one: <filename>",
 )
 def init(call: Call) -> None:
     """Write a starter job file.
@@ -109,16 +108,16 @@ def init(call: Call) -> None:
 
 
 def _list_templates(call: Call) -> None:
-    with call.trying("Error listing the variables under nomad/job-templates/"):
+    with call.trying("Error: cannot list the variables under nomad/job-templates/"):
         found = call.client.get("/v1/vars", prefix=TEMPLATES).data
     if not found:
-        raise Failure("No variables in nomad/job-templates")
+        raise Failure("No job template is stored under nomad/job-templates")
     call.say("\n".join(one["Path"].removeprefix(TEMPLATES) for one in found))
 
 
 def _template(call: Call, name: str) -> str:
     """The text of a template. Raises: Failure."""
-    with call.trying(f"Error reading the template {name!r}"):
+    with call.trying(f"Error: cannot read the template {name!r}"):
         items = call.client.get(f"/v1/var/{TEMPLATES}{name}").data["Items"]
     if "template" not in items:
         raise Failure(f"The variable {TEMPLATES}{name} has no `template` item")

@@ -7,15 +7,14 @@ from orch.cli.lookup import find_job, path
 from orch.cli.render import moment, short, table
 from orch.cli.tables import alloc_list, deployment_list, deployment_text
 
-ONE = "one argument: <job>"
 ALL = switch("all", "Include objects from earlier jobs that had the same ID.")
 
 
-@command("[options] <job>", ALL, JSON, TEMPLATE, VERBOSE, takes=(1, 1), arguments=ONE)
+@command("[options] <job>", ALL, JSON, TEMPLATE, VERBOSE, takes=(1, 1))
 def allocs(call: Call) -> None:
     """List a job's allocations."""
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error retrieving allocations"):
+    with call.trying("Error: cannot list the allocations"):
         where = path("job", job_id, "allocations")
         found = call.read("AllocationListStub", where, namespace=namespace, all=call.on("all"))
     if not call.prints_data(found):
@@ -30,13 +29,12 @@ def allocs(call: Call) -> None:
     TEMPLATE,
     VERBOSE,
     takes=(1, 1),
-    arguments=ONE,
 )
 def deployments(call: Call) -> None:
     """List a job's deployments."""
     job_id, namespace = find_job(call, call.args[0])
     verbose = call.on("verbose")
-    with call.trying("Error retrieving deployments"):
+    with call.trying("Error: cannot list the deployments"):
         if call.on("latest"):
             latest = call.read("Deployment", path("job", job_id, "deployment"), namespace=namespace)
             if not call.prints_data(latest):
@@ -48,11 +46,11 @@ def deployments(call: Call) -> None:
         call.say(deployment_list(found, verbose=verbose))
 
 
-@command("[options] <job>", VERBOSE, takes=(1, 1), arguments="one argument: <job_id>")
+@command("[options] <job>", VERBOSE, takes=(1, 1))
 def scaling_events(call: Call) -> None:
     """List the count changes of a job's task groups."""
     job_id, namespace = find_job(call, call.args[0])
-    with call.trying("Error listing scaling events"):
+    with call.trying("Error: cannot list the scaling events"):
         scale = call.client.get(path("job", job_id, "scale"), namespace=namespace).data
     events = [(group, one) for group, state in scale["TaskGroups"].items() for one in state["Events"] or ()]
     if not events:

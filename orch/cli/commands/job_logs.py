@@ -34,7 +34,6 @@ Json = Mapping[str, Any]
     option("group", "Print only the logs of this task group.", value="name"),
     option("task", "Print only the logs of this task.", value="name"),
     takes=(1, 1),
-    arguments="one argument: <job>",
 )
 def logs(call: Call) -> None:
     """Print the logs of all of a job's allocations.
@@ -139,7 +138,7 @@ class _Streams:
     def _poll(self, follows: bool) -> bool:
         """Start reading the logs of new tasks. Returns whether no more tasks can appear."""
         flags = self._call.parsed.flags
-        with self._call.trying("Error querying job allocations"):
+        with self._call.trying("Error: cannot list the job allocations"):
             is_over = not follows or _has_finished(self._call, self._job_id)
             found = self._call.read("AllocationListStub", path("job", self._job_id, "allocations"))
         for alloc in sorted(found, key=lambda one: one["CreateIndex"]):

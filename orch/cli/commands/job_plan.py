@@ -38,7 +38,6 @@ Json = Mapping[str, Any]
     switch("verbose", "Expand added and removed task groups in the diff."),
     switch("explain", "Explain the choice of nodes, and what would let unplaced allocations be placed."),
     takes=(1, 1),
-    arguments="one argument: <path>",
 )
 def plan(call: Call) -> int:
     """Preview what submitting a job file would change.
@@ -49,7 +48,7 @@ def plan(call: Call) -> int:
         found = read_job(call, call.args[0])
         reject_unsafe(call, found)
         request = {"Job": found.job, "Diff": call.on("diff"), "PolicyOverride": call.on("policy-override")}
-        with call.trying("Error during plan"), showing_places(call, found):
+        with call.trying("Error: cannot plan the job"), showing_places(call, found):
             where = path("job", found.job.get("ID") or "", "plan")
             asked = request | {"Explain": True} if call.on("explain") else request
             data = call.client.put(where, asked, **place_of(found.job)).data

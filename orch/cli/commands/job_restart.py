@@ -36,7 +36,6 @@ OVER: Final = ("complete", "failed", "lost")
     switch("yes", "Skip the confirmation prompts."),
     VERBOSE,
     takes=(1, 1),
-    arguments="one argument: <job>",
 )
 def restart(call: Call) -> None:
     """Restart a job's allocations in batches."""
@@ -50,17 +49,17 @@ def restart(call: Call) -> None:
     if job_id != call.args[0] and not call.on("yes"):
         confirm(call, f'Restart job "{job_id}"? [y/N]')
     problems: list[str] = []
-    with call.trying("Error querying job"):
+    with call.trying("Error: cannot get the job"):
         deployment = read_or_none(call, "Deployment", "job", job_id, "deployment", namespace=namespace)
         if deployment and deployment["Status"] == "running":
             problems.append(f'Deployment "{short(deployment["ID"], call.on("verbose"))}" is "running"')
         else:
             problems += _restart_all(call, job_id, namespace)
     if problems:
-        count = f"{len(problems)} error{'s' if len(problems) > 1 else ''} occurred while restarting job:"
+        count = f"The restart had {len(problems)} error{'s' if len(problems) > 1 else ''}:"
         raise Failure("\n" + call.bold(count) + "".join(f"\n* {one}" for one in problems))
-    _say(call, "Job restart finished")
-    call.say("\nJob restarted successfully!")
+    _say(call, "Finished the restart")
+    call.say("\nRestarted the job.")
 
 
 def _say(call: Call, text: str) -> None:
@@ -95,7 +94,7 @@ def _restart_all(call: Call, job_id: str, namespace: str) -> list[str]:
                 _note(call, f'{doing} allocation "{name}" for group "{alloc["TaskGroup"]}"')
                 _replace(call, alloc) if call.on("reschedule") else _restart_one(call, alloc)
             except OrchError as error:
-                problems.append(f'Error restarting allocation "{name}": {said(error)}')
+                problems.append(f'Error: cannot restart allocation "{name}": {said(error)}')
                 if call.text("on-error") == "fail" or not is_terminal(sys.stdin):
                     return problems
                 confirm(call, f"{problems[-1]}. Continue with the other allocations? [y/N]")
@@ -112,7 +111,7 @@ def _batch_size(call: Call, count: int) -> int:
 def _pause(call: Call) -> None:
     if call.text("batch-wait") == "ask":
         if not call.on("yes"):
-            confirm(call, "Proceed with the next batch? [y/N]")
+            confirm(call, "Restart the next batch? [y/N]")
         return
     time.sleep(duration_of(call, "batch-wait") / 10**9)
 
@@ -136,7 +135,7 @@ def _replace(call: Call, alloc: Json) -> None:
             return
         if found.get("NextAllocation"):
             was, current, index = short(current), found["NextAllocation"], 0
-            after = f'replaced by "{short(current)}", waiting for "{short(current)}" to start running'
+            after = f'replaced by "{short(current)}"; waiting until it runs'
             _note(call, f'Allocation "{was}" {after}')
         elif current != alloc["ID"] and found["ClientStatus"] in OVER:
             raise Failure(f"its replacement {short(current)} did not start: {found['ClientDescription']}")

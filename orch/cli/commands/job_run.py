@@ -31,7 +31,6 @@ from orch.model.errors import OrchError
     switch("wait", "Wait until the job finishes, and exit with the exit code of a failed task."),
     switch("logs", "Stream the tasks' logs until the job finishes. Implies -wait."),
     takes=(1, 1),
-    arguments="one argument: <path>",
 )
 def run(call: Call) -> int:
     """Submit a job file and follow its rollout.
@@ -65,9 +64,9 @@ def run(call: Call) -> int:
             _say_next_launch(call, found.job["Periodic"])
         if waits and has_no_eval:
             call.warn("Warning: -wait and -logs have no effect: registering this job starts no allocation.")
-        call.hint("View this job", page)
+        call.hint("This job in the web UI", page)
         return 0
-    call.hint("View this job", page, end="\n")
+    call.hint("This job in the web UI", page, end="\n")
     if "namespace" in place:
         call.client.namespace = place["namespace"]
     if regions.spans(found.job):
@@ -85,7 +84,7 @@ def run(call: Call) -> int:
 
 def _report_hold(call: Call, job_id: str, waits: bool) -> int:
     """Print why the job is held. Returns 1 if a dependency has failed already and -wait will not report that."""
-    with call.trying("Error querying job"):
+    with call.trying("Error: cannot get the job"):
         job = call.read("Job", path("job", job_id))
     if job["StatusDescription"] and job["Status"] != "dead":
         call.say(f'Job "{job_id}": {job["StatusDescription"]}')
@@ -118,8 +117,8 @@ def _register(call: Call, request: dict[str, Any], place: dict[str, str]) -> dic
         return answer
     except OrchError as error:
         if "Enforcing job modify index" in str(error):
-            raise Failure(f"{error}\nJob not updated") from error
-        raise Failure(f"Error submitting job: {said(error)}") from error
+            raise Failure(f"{error}\nThe job is unchanged.") from error
+        raise Failure(f"Error: cannot submit the job: {said(error)}") from error
 
 
 def _say_next_launch(call: Call, periodic: dict[str, Any]) -> None:

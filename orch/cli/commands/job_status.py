@@ -33,19 +33,18 @@ Json = Mapping[str, Any]
     TEMPLATE,
     VERBOSE,
     takes=(0, 1),
-    arguments="either no arguments or one: <job>",
 )
 def status(call: Call) -> None:
     """List jobs, or show one job in detail."""
     if call.args:
         _one(call, call.args[0])
         return
-    with call.trying("Error querying jobs"):
+    with call.trying("Error: cannot list the jobs"):
         jobs = call.read("JobListStub", "/v1/jobs")
         if call.prints_data(lambda: [_facts(call, job["ID"], job["Namespace"]) for job in jobs]):
             return
     call.say(job_list(with_outcomes(call, jobs), with_namespace=call.namespace == "*") if jobs else "No running jobs")
-    call.hint(f"View and manage {call.product} jobs", "jobs")
+    call.hint("All jobs in the web UI", "jobs")
 
 
 def _facts(call: Call, job_id: str, namespace: str) -> dict[str, Any]:
@@ -65,7 +64,7 @@ def _one(call: Call, prefix: str) -> None:
         regions.show_absent(call, found)
         return
     call.client.region = region or call.client.region
-    with call.trying("Error querying job"):
+    with call.trying("Error: cannot get the job"):
         if call.prints_data(lambda: [_facts(call, job_id, namespace)]):
             return
         job: Json = call.read("Job", path("job", job_id), namespace=namespace)
@@ -82,7 +81,7 @@ def _one(call: Call, prefix: str) -> None:
                 regions.show_rollout(call, job_id, namespace)
     from urllib.parse import quote
 
-    call.hint("View job details and metrics", f"jobs/{quote(job_id, safe='')}@{namespace}")
+    call.hint("This job in the web UI", f"jobs/{quote(job_id, safe='')}@{namespace}")
 
 
 def _head(job: Json) -> list[tuple[str, object]]:

@@ -25,7 +25,6 @@ DETACH = switch("detach", "Print the evaluation ID and exit, instead of followin
     switch("yes", "Skip the confirmation prompt that appears when an argument is only a prefix of the job ID."),
     VERBOSE,
     takes=(1, 1000),
-    arguments="at least one argument: <job>",
 )
 def stop(call: Call) -> int:
     """Stop jobs and their allocations.
@@ -43,7 +42,7 @@ def stop(call: Call) -> int:
             "eval_priority": call.number("eval-priority"),
             "no_shutdown_delay": call.on("no-shutdown-delay"),
         }
-        with call.trying(f'Error deregistering job with id "{job_id}"'):
+        with call.trying(f'Error: cannot stop job "{job_id}"'):
             data = call.client.delete(path("job", job_id), namespace=namespace, **options).data
             answer = shaped("JobRegisterResponse", data)
         if answer["Warnings"]:
@@ -73,7 +72,7 @@ def confirm(call: Call, question: str, flag: str = "-yes") -> None:
         raise Failure("Cancelled")
 
 
-@command("[options] <job>...", DETACH, VERBOSE, takes=(1, 1000), arguments="at least one argument: <job>")
+@command("[options] <job>...", DETACH, VERBOSE, takes=(1, 1000))
 def start(call: Call) -> int:
     """Start stopped jobs again. A multi-region job starts in all of its regions."""
     code, home = 0, call.client.region
@@ -84,7 +83,7 @@ def start(call: Call) -> int:
             job = call.client.get(path("job", job_id), namespace=namespace).data
             call.client.region = home
             if not job["Stop"]:
-                raise Failure(f'Job "{job["Name"]}" has not been stopped')
+                raise Failure(f'Job "{job["Name"]}" is not stopped, so there is nothing to start')
             job["Stop"] = False
             answer = shaped("JobRegisterResponse", call.client.put("/v1/jobs", {"Job": job}, namespace=namespace).data)
         if regions.spans(job) and not call.on("detach"):

@@ -12,7 +12,7 @@ from orch.cli.wrong_file import JobFile, checked_here, located, told
 from orch.model.errors import SystemFailure
 
 
-@command("[options] <path>", *FLAGS, takes=(1, 1), arguments="one argument: <path>")
+@command("[options] <path>", *FLAGS, takes=(1, 1))
 def validate(call: Call) -> int:
     """Check a job file for errors.
 
@@ -20,7 +20,7 @@ def validate(call: Call) -> int:
     node pools and configuration.
     """
     found = read_job(call, call.args[0])
-    with call.trying("Error validating job"):
+    with call.trying("Error: cannot validate the job"):
         try:
             answer = _ask(call, found)
         except SystemFailure as error:

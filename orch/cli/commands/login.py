@@ -38,12 +38,12 @@ BROWSER_SECONDS: Final = 600.0
 )
 def login(call: Call) -> None:
     """Get an ACL token from an OIDC or JWT auth method."""
-    with call.trying("Error listing ACL auth methods"):
+    with call.trying("Error: cannot list the ACL auth methods"):
         methods = call.client.get("/v1/acl/auth-methods").data or []
     method = _chosen(methods, call.text("method"), call.text("type").upper())
     token = _by_browser(call, method["Name"]) if method["Type"] == "OIDC" else _by_token(call, method["Name"])
     if not call.prints_data(token):
-        call.say(f"Successfully logged in via {method['Type']} and {method['Name']}\n\n{token_text(token)}")
+        call.say(f"Logged in with the {method['Type']} auth method {method['Name']}\n\n{token_text(token)}")
 
 
 def _chosen(methods: list[Mapping[str, Any]], name: str, kind: str) -> Mapping[str, Any]:
@@ -67,7 +67,7 @@ def _by_token(call: Call, method: str) -> Any:
     if not secret:
         raise Failure("A JWT auth method needs -login-token=<jwt>, or -login-token=- for standard input")
     secret = read_source("-").decode().strip() if secret == "-" else secret
-    with call.trying("Error performing login"):
+    with call.trying("Error: cannot log in"):
         return call.client.post("/v1/acl/login", {"AuthMethodName": method, "LoginToken": secret}).data
 
 
@@ -82,7 +82,7 @@ def _by_browser(call: Call, method: str) -> Any:
         "ClientNonce": secrets.token_urlsafe(24),
     }
     with _listening(address) as server:
-        with call.trying("Error requesting the OIDC login URL"):
+        with call.trying("Error: cannot request the OIDC login URL"):
             place = call.client.post("/v1/acl/oidc/auth-url", begun).data["AuthURL"]
         call.warn(f"Log in with your browser. If it does not open by itself, go to:\n\n{place}\n")
         threading.Thread(target=webbrowser.open, args=(place,), daemon=True).start()  # may block until it closes
@@ -91,7 +91,7 @@ def _by_browser(call: Call, method: str) -> Any:
         reason = " ".join(back.get(name, "")[:200] for name in ("error", "error_description")).strip()
         raise Failure(f"The identity provider did not log you in: {reason or 'it gave no reason'}")
     answer = {"State": back["state"], "Code": back["code"], "Iss": back.get("iss", "")}
-    with call.trying("Error performing login"):
+    with call.trying("Error: cannot log in"):
         return call.client.post("/v1/acl/oidc/complete-auth", {**begun, **answer}).data
 
 

@@ -36,7 +36,6 @@ PROGRESS_EVERY: Final = 100
     option("from-tls-server-name", "Name expected in the source's certificate.", value="name"),
     JSON,
     takes=(0, 10_000),
-    arguments="job IDs",
 )
 def migrate(call: Call) -> int:
     """Report which jobs of a Nomad cluster orch can run, and copy them.
@@ -92,7 +91,7 @@ def _check_target(call: Call, source: Source) -> None:
     hint = "give the address of the orch cluster with -address"
     if call.client.address == _source_client(call).address or source.keys() & signing_keys(call.client):
         raise Failure(f"The target {call.client.address} is the source cluster: {hint}")
-    with call.trying("Error querying the target cluster"):
+    with call.trying("Error: cannot get the target cluster"):
         try:
             description = call.client.get("/v1/openapi.json").data
         except NotFound:
@@ -117,7 +116,7 @@ def _apply(call: Call, inventory: Inventory, assessments: Mapping[str, Assessmen
         if kind == "job" and assessments[name_of(one)].blockers:
             outcomes.append(Outcome(kind, name_of(one), FAILED, "orch cannot run the job"))
         else:
-            with call.trying(f"Error copying {kind} {name_of(one)} (repeat the command to continue)"):
+            with call.trying(f"Error: cannot copy {kind} {name_of(one)} (repeat the command to continue)"):
                 outcomes.append(target.copy(kind, one))
         _progress(call, "Copying objects", number, len(objects))
     return outcomes

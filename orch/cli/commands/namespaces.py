@@ -15,7 +15,6 @@ from orch.cli.lookup import path
 from orch.cli.quota_usage import show_quota
 from orch.cli.render import as_json, pairs, table
 
-ONE = "one argument: <namespace>"
 Json = Mapping[str, Any]
 SCHEMA: Schema = {
     **dict.fromkeys(("name", "description", "quota"), str),
@@ -36,9 +35,9 @@ def write_example(call: Call, where: str, text: str, what: str, *, quiet: bool =
     except FileExistsError:
         raise Failure(f"File {where!r} already exists: choose another name") from None
     except OSError as error:
-        raise Failure(f"Failed to write {where!r}: {error.strerror}") from None
+        raise Failure(f"Error: cannot write {where!r}: {error.strerror}") from None
     if not quiet:
-        call.say(f"Example {what} written to {where}")
+        call.say(f"Wrote a starter {what} to {where}")
 
 
 def _read(call: Call, **params: str) -> list[Json]:
@@ -56,25 +55,25 @@ def _table(namespaces: list[Json]) -> str:
 @command("[options]", JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the cluster's namespaces."""
-    with call.trying("Error retrieving namespaces"):
+    with call.trying("Error: cannot list the namespaces"):
         found = _read(call)
     if not call.prints_data(found):
         call.say(_table(found))
 
 
 def _find(call: Call, prefix: str) -> Json:
-    with call.trying("Error retrieving namespaces"):
+    with call.trying("Error: cannot list the namespaces"):
         found = _read(call, prefix=prefix)
     exact = [one for one in found if one["Name"] == prefix]
     if not found:
-        raise Failure(f'Error retrieving namespaces: Namespace "{prefix}" matched no namespaces')
+        raise Failure(f'No namespace starts with "{prefix}": see `{call.program} namespace list`')
     if not exact and len(found) > 1:
-        raise Failure(f"Prefix matched multiple namespaces\n\n{_table(found)}")
+        raise Failure(f"Several namespaces have this prefix; type more of the name\n\n{_table(found)}")
     only: Json = (exact or found)[0]
     return only
 
 
-@command("[options] <namespace>", JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <namespace>", JSON, TEMPLATE, takes=(1, 1))
 def status(call: Call) -> None:
     """Show a namespace's capabilities and metadata."""
     one = _find(call, call.args[0])
@@ -99,7 +98,7 @@ def status(call: Call) -> None:
         show_quota(call, one["Quota"])
 
 
-@command("[options] <namespace>", TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <namespace>", TEMPLATE, takes=(1, 1))
 def inspect(call: Call) -> None:
     """Print a namespace as JSON."""
     one = _find(call, call.args[0])
@@ -114,7 +113,6 @@ def inspect(call: Call) -> None:
     option("weight", "Fair-share weight: a namespace with weight 2 gets twice the share. Default: 1.", value="number"),
     switch("json", "Read the file as JSON."),
     takes=(1, 1),
-    arguments="one argument: <input>",
 )
 def apply(call: Call) -> None:
     """Write a namespace from a name or a file.
@@ -125,19 +123,19 @@ def apply(call: Call) -> None:
     if wanted == "-" or wanted.endswith((".hcl", ".json")) or Path(wanted).is_file():
         request = _of_file(call, read_block(wanted, "namespace", is_json=call.on("json")))
     else:
-        with call.trying("Error reading namespace"):
+        with call.trying("Error: cannot read the namespace"):
             found = call.read("Namespace", "/v1/namespaces", prefix=wanted)
         request = dict(next((one for one in found if one["Name"] == wanted), {"Name": wanted}))
     if not request.get("Name"):
-        raise Failure("Error applying namespace: the file does not set `name`")
+        raise Failure("Error: cannot apply the namespace: the file does not set `name`")
     for flag, field in (("description", "Description"), ("quota", "Quota")):
         if call.has(flag):
             request[field] = call.text(flag)
     if call.has("weight"):
         request["FairShareWeight"] = _weight(call)
-    with call.trying("Error applying namespace"):
+    with call.trying("Error: cannot apply the namespace"):
         call.client.put("/v1/namespace", request)
-    call.say(f'Successfully applied namespace "{request["Name"]}"!')
+    call.say(f'Applied namespace "{request["Name"]}"')
 
 
 def _weight(call: Call) -> float:
@@ -173,9 +171,9 @@ def _of_file(call: Call, data: Json) -> dict[str, Any]:
     return request
 
 
-@command("[options] <namespace>", takes=(1, 1), arguments=ONE)
+@command("[options] <namespace>", takes=(1, 1))
 def delete(call: Call) -> None:
     """Remove a namespace that has no jobs."""
-    with call.trying("Error deleting namespace"):
+    with call.trying("Error: cannot delete the namespace"):
         call.client.delete(path("namespace", call.args[0]))
-    call.say(f'Successfully deleted namespace "{call.args[0]}"!')
+    call.say(f'Deleted namespace "{call.args[0]}"')

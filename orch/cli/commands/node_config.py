@@ -27,20 +27,20 @@ def meta_apply(call: Call) -> None:
     for one in call.args:
         name, equals, value = one.partition("=")
         if not equals:
-            raise Failure(f'Error parsing meta "{one}": expected key=value')
+            raise Failure(f'Write the metadata "{one}" as key=value')
         changes[name] = value
     changes.update((name, None) for names in call.texts("unset") for name in names.split(",") if name)
     if not changes:
         raise Failure("At least one of -unset or a key=value pair must be given")
     node_id = _node(call)
-    with call.trying("Error applying dynamic node metadata"):
+    with call.trying("Error: cannot change the node's metadata"):
         call.client.post("/v1/client/metadata", {"NodeID": node_id, "Meta": changes}, node_id=node_id or None)
 
 
 @command("[options]", NODE, JSON, TEMPLATE)
 def meta_read(call: Call) -> None:
     """Print a node's effective, dynamic and static metadata."""
-    with call.trying("Error reading dynamic node metadata"):
+    with call.trying("Error: cannot get the node's metadata"):
         found = call.client.get("/v1/client/metadata", node_id=_node(call) or None).data
     if call.prints_data(found):
         return
@@ -56,7 +56,6 @@ def meta_read(call: Call) -> None:
     switch("servers", "Print the server addresses."),
     ignored("update-servers", "nodes discover their servers through Ray."),
     takes=(0, 1000),
-    arguments="the addresses of servers, with -update-servers",
 )
 def config(call: Call) -> None:
     """List the servers that nodes connect to."""
@@ -64,7 +63,7 @@ def config(call: Call) -> None:
         raise Failure("orch does not support `node config -update-servers`: nodes discover their servers through Ray")
     if not call.on("servers") or call.args:
         raise call.usage_error("Use -servers, without arguments, to list the servers")
-    with call.trying("Error querying server list"):
+    with call.trying("Error: cannot get the server list"):
         call.say("\n".join(call.client.get("/v1/agent/servers").data))
 
 
@@ -83,17 +82,17 @@ def introduce(call: Call) -> None:
     request one.
     """
     wanted = {"NodeName": call.text("node-name"), "NodePool": call.text("node-pool"), "TTL": call.text("ttl") or 0}
-    with call.trying("Error generating introduction token"):
+    with call.trying("Error: cannot create the introduction token"):
         made = call.client.post("/v1/acl/identity/client-introduction-token", wanted).data
     if not call.prints_data(made):
-        call.say(f"Successfully generated client introduction token:\n\n{made['JWT']}")
+        call.say(f"Created the introduction token:\n\n{made['JWT']}")
 
 
-@command("[options] <node>", JSON, TEMPLATE, takes=(0, 1), arguments="one argument: <node>")
+@command("[options] <node>", JSON, TEMPLATE, takes=(0, 1))
 def identity(call: Call) -> None:
     """Print the claims of a node's identity."""
     node_id = find_node(call, call.args[0]) if call.args else own_node(call)
-    with call.trying("Error querying node identity"):
+    with call.trying("Error: cannot get the node identity"):
         claims = call.client.get("/v1/client/identity", node_id=node_id).data["Claims"]
     if not call.prints_data(claims):
         call.say(pairs(list(claims.items())))

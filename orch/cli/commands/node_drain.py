@@ -35,18 +35,17 @@ def _node(call: Call, problem: str) -> str:
     option("description", "With -disable, the reason to record on the node.", value="text"),
     SELF,
     takes=(0, 1),
-    arguments="one argument: <node>",
 )
 def eligibility(call: Call) -> None:
     """Allow or forbid new allocations on a node."""
     if call.on("enable") == call.on("disable"):
-        raise call.usage_error("Either the '-enable' or '-disable' flag must be set")
+        raise call.usage_error("Pass one of -enable and -disable")
     if call.text("description") and not call.on("disable"):
         raise Failure("-description applies only to -disable")
-    node_id = _node(call, "Error updating scheduling eligibility")
+    node_id = _node(call, "Error: cannot change the node's eligibility")
     word = "eligible" if call.on("enable") else "ineligible"
     request = {"NodeID": node_id, "Eligibility": word, "Description": call.text("description")}
-    with call.trying("Error updating scheduling eligibility"):
+    with call.trying("Error: cannot change the node's eligibility"):
         call.client.put(path("node", node_id, "eligibility"), request)
     call.say(f'Node "{node_id}" scheduling eligibility set: {word} for scheduling')
 
@@ -67,7 +66,6 @@ def eligibility(call: Call) -> None:
     switch("yes", "Skip the confirmation prompt."),
     SELF,
     takes=(0, 1),
-    arguments="one argument: <node>",
 )
 def drain(call: Call) -> None:
     """Migrate all allocations off a node.
@@ -78,12 +76,12 @@ def drain(call: Call) -> None:
     if call.on("monitor") and (enable or disable):
         raise call.usage_error("-monitor only follows a drain: omit -enable and -disable")
     if enable == disable and not call.on("monitor"):
-        wrong = "Either the '-enable' or '-disable' flag must be set, unless using '-monitor'"
+        wrong = "Pass one of -enable, -disable and -monitor"
         raise call.usage_error(f"{wrong}")
     deadline = _deadline(call)
-    node_id = _node(call, "Error toggling drain mode")
+    node_id = _node(call, "Error: cannot change the node's drain")
     if call.on("monitor"):
-        call.say(f'{moment(time.time_ns())}: Monitoring node "{node_id}": Ctrl-C to detach monitoring')
+        call.say(f'{moment(time.time_ns())}: Monitoring node "{node_id}"; Ctrl-C leaves the drain running')
         _watch(call, node_id)
         return
     if not call.on("yes") and not call.on("self") and len(call.args[0]) < ID_LENGTH:
@@ -140,7 +138,7 @@ def _update(call: Call, node_id: str, spec: Json | None) -> None:
         meta["message" if spec else "cancel_message"] = call.text("m")
     keeps = call.on("keep-ineligible")
     request = {"NodeID": node_id, "DrainSpec": spec, "MarkEligible": not keeps, "Meta": meta}
-    with call.trying("Error updating drain specification"):
+    with call.trying("Error: cannot change the node's drain"):
         call.client.put(path("node", node_id, "drain"), request)
 
 
@@ -148,7 +146,7 @@ def _watch(call: Call, node_id: str) -> None:
     """Print allocation changes until the drain is complete."""
     index = 0
     told: dict[str, tuple[str, str]] = {}
-    with call.trying("Error monitoring the drain"):
+    with call.trying("Error: cannot monitor the drain"):
         while True:
             node = call.read("Node", path("node", node_id))
             allocs, meta = call.client.get(path("node", node_id, "allocations"), index=index or None, wait="1s")

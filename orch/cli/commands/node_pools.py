@@ -15,7 +15,6 @@ from orch.cli.paging import FILTER, PAGES, read_page, tell_next
 from orch.cli.render import go_duration, pairs, table
 from orch.cli.tables import job_list, node_list
 
-ONE = "one argument: <node-pool>"
 Json = Mapping[str, Any]
 SCHEMA: Final[Schema] = {
     **dict.fromkeys(("name", "description", "node_identity_ttl"), str),
@@ -42,13 +41,13 @@ JSON_EXAMPLE: Final = """{
 
 def _find(call: Call, prefix: str) -> Json:
     """The node pool with this name, or the only node pool with this name prefix."""
-    with call.trying("Error retrieving node pool"):
+    with call.trying("Error: cannot get the node pool"):
         found = call.read("NodePool", "/v1/node/pools", prefix=prefix)
     exact = [pool for pool in found if pool["Name"] == prefix]
     if not found:
-        raise Failure(f'Error retrieving node pool: No node pool with prefix "{prefix}" found')
+        raise Failure(f'No node pool starts with "{prefix}": see `{call.program} node pool list`')
     if not exact and len(found) > 1:
-        raise Failure(f"Prefix matched multiple node pools\n\n{_table(found)}")
+        raise Failure(f"Several node pools have this prefix; type more of the name\n\n{_table(found)}")
     pool: Json = (exact or found)[0]
     return pool
 
@@ -60,14 +59,14 @@ def _table(pools: list[Json]) -> str:
 @command("[options]", FILTER, *PAGES, JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the cluster's node pools."""
-    with call.trying("Error querying node pools"):
+    with call.trying("Error: cannot list the node pools"):
         found, token = read_page(call, "NodePool", "/v1/node/pools")
     if not call.prints_data(found):
         call.say(_table(found) if found else "No node pools")
         tell_next(call, token)
 
 
-@command("[options] <node-pool>", JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <node-pool>", JSON, TEMPLATE, takes=(1, 1))
 def info(call: Call) -> None:
     """Show a node pool's settings."""
     pool = _find(call, call.args[0])
@@ -87,11 +86,11 @@ def info(call: Call) -> None:
     call.say(pairs((name, value) for name, value in facts if value not in (None, "")))
 
 
-@command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, takes=(1, 1))
 def jobs(call: Call) -> None:
     """List the jobs that use a node pool."""
     pool = _find(call, call.args[0])
-    with call.trying("Error querying jobs in node pool"):
+    with call.trying("Error: cannot list the node pool's jobs"):
         where = path("node", "pool", pool["Name"], "jobs")
         found, token = read_page(call, "JobListStub", where)
     if not call.prints_data(found):
@@ -99,11 +98,11 @@ def jobs(call: Call) -> None:
         tell_next(call, token)
 
 
-@command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, VERBOSE, takes=(1, 1), arguments=ONE)
+@command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, VERBOSE, takes=(1, 1))
 def nodes(call: Call) -> None:
     """List the nodes that belong to a node pool."""
     pool = _find(call, call.args[0])
-    with call.trying("Error querying nodes in node pool"):
+    with call.trying("Error: cannot list the node pool's nodes"):
         where = path("node", "pool", pool["Name"], "nodes")
         found, token = read_page(call, "NodeListStub", where)
     if not call.prints_data(found):
@@ -115,7 +114,6 @@ def nodes(call: Call) -> None:
     "[options] <input>",
     switch("json", "Read the file as JSON."),
     takes=(1, 1),
-    arguments="one argument: <input>",
 )
 def apply(call: Call) -> None:
     """Write a node pool from a file.
@@ -137,9 +135,9 @@ def apply(call: Call) -> None:
         request["NodeIdentityTTL"] = ttl
     if not request["Name"]:
         raise Failure('Error applying node pool: the file has no `node_pool "NAME"` block')
-    with call.trying("Error applying node pool"):
+    with call.trying("Error: cannot apply the node pool"):
         call.client.put("/v1/node/pools", request)
-    call.say(f'Successfully applied node pool "{request["Name"]}"!')
+    call.say(f'Applied node pool "{request["Name"]}"')
 
 
 def _scheduler(pool: Json) -> Json | None:
@@ -153,12 +151,12 @@ def _scheduler(pool: Json) -> Json | None:
     }
 
 
-@command("[options] <node-pool>", takes=(1, 1), arguments=ONE)
+@command("[options] <node-pool>", takes=(1, 1))
 def delete(call: Call) -> None:
     """Remove a node pool that no job or node uses."""
-    with call.trying("Error deleting node pool"):
+    with call.trying("Error: cannot delete the node pool"):
         call.client.delete(path("node", "pool", call.args[0]))
-    call.say(f'Successfully deleted node pool "{call.args[0]}"!')
+    call.say(f'Deleted node pool "{call.args[0]}"')
 
 
 @command(
@@ -166,7 +164,6 @@ def delete(call: Call) -> None:
     option("out", "Format of the file: hcl or json.", "hcl", "format"),
     switch("quiet", "Do not print the name of the written file."),
     takes=(0, 1),
-    arguments="no arguments or one: <path>",
     is_remote=False,
 )
 def init(call: Call) -> None:

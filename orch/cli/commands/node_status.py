@@ -34,14 +34,13 @@ Json = Mapping[str, Any]
     TEMPLATE,
     VERBOSE,
     takes=(0, 1),
-    arguments="either no arguments or one: <node>",
 )
 def status(call: Call) -> None:
     """List nodes, or show one node in detail."""
     if call.args or call.on("self"):
         _one(call)
         return
-    with call.trying("Error querying node status"):
+    with call.trying("Error: cannot list the nodes"):
         data, meta = call.client.get("/v1/nodes", os=call.on("os") or None, **asked_page(call))
         found = in_order("NodeListStub", shaped("NodeListStub", data))
         if call.prints_data(found):
@@ -55,7 +54,7 @@ def status(call: Call) -> None:
     else:
         call.say("No nodes registered")
     tell_next(call, meta.next_token)
-    call.hint(f"View and manage {call.product} clients", "clients")
+    call.hint("All nodes in the web UI", "clients")
 
 
 def _running(call: Call, node_id: str) -> int:
@@ -64,7 +63,7 @@ def _running(call: Call, node_id: str) -> int:
 
 
 def _one(call: Call) -> None:
-    with call.trying("Error querying node info"):
+    with call.trying("Error: cannot get the node"):
         node_id = own_node(call) if call.on("self") else find_node(call, call.args[0], noun="prefix")
         node: Json = call.read("Node", path("node", node_id))
         if call.prints_data(node):
@@ -83,7 +82,7 @@ def _one(call: Call) -> None:
         call.say(pairs(sorted((node["Attributes"] or {}).items())))
         call.title("Meta")
         call.say(pairs(sorted((node["Meta"] or {}).items())))
-    call.hint("View client details and metrics", f"clients/{node_id}")
+    call.hint("This node in the web UI", f"clients/{node_id}")
 
 
 def own_node(call: Call) -> str:

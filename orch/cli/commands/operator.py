@@ -37,7 +37,7 @@ _IGNORED: Final = {
 )
 def peers(call: Call) -> None:
     """List the Raft peers and their roles."""
-    with call.trying("Error retrieving raft configuration"):
+    with call.trying("Error: cannot get the Raft configuration"):
         found = call.client.get("/v1/operator/raft/configuration", stale=call.text("stale") or None).data
     rows: list[tuple[object, ...]] = [("Node", "ID", "Address", "State", "Voter", "RaftProtocol")]
     for one in found["Servers"]:
@@ -74,7 +74,7 @@ def add_peer(call: Call) -> None:
     """
     if not call.text("host"):
         raise Failure("-host is required: the host to start the server on")
-    with call.trying("Error adding peer"):
+    with call.trying("Error: cannot add the peer"):
         added = call.client.put(PEER, host=call.text("host"), non_voting=call.on("non-voting") or None).data
     call.say(f"Server {added['ID']} is starting on host {added['Host']}")
 
@@ -82,7 +82,7 @@ def add_peer(call: Call) -> None:
 @command("[options]", option("peer-id", "Raft ID of the server, as `operator raft list-peers` shows it.", value="id"))
 def promote_peer(call: Call) -> None:
     """Make a non-voter a voter immediately."""
-    with call.trying("Error promoting peer"):
+    with call.trying("Error: cannot promote the peer"):
         call.client.put("/v1/operator/raft/promote", id=call.text("peer-id"))
     call.say(f"Server {call.text('peer-id')} is now a voter")
 
@@ -96,24 +96,24 @@ def remove_peer(call: Call) -> None:
     if not (call.text("peer-id") or call.text("peer-address")):
         raise Failure("-peer-id or -peer-address is required")
     ((kind, value),) = _who(call).items()
-    with call.trying("Error removing peer"):
+    with call.trying("Error: cannot remove the peer"):
         call.client.delete(PEER, **{kind: value})
-    call.say(f'Removed peer with {kind} "{value}"')
+    call.say(f'Removed the peer whose {kind} is "{value}"')
 
 
 @command("[options]", *_WHO)
 def transfer(call: Call) -> None:
     """Make another server the leader."""
     ((kind, value),) = _who(call).items()
-    with call.trying("Error transferring leadership to peer"):
+    with call.trying("Error: cannot transfer leadership"):
         call.client.put("/v1/operator/raft/transfer-leadership", **{kind: value})
-    call.say(f'Transferred leadership to peer with {kind} "{value}"')
+    call.say(f'The peer whose {kind} is "{value}" now leads the cluster')
 
 
 @command("[options]")
 def autopilot_get(call: Call) -> None:
     """Print the autopilot settings."""
-    with call.trying("Error querying Autopilot configuration"):
+    with call.trying("Error: cannot get the Autopilot configuration"):
         config = call.client.get(AUTOPILOT).data
     fields = ("CleanupDeadServers", "LastContactThreshold", "MaxTrailingLogs", "MinQuorum", "ServerStabilizationTime")
     for field in (*fields, *_IGNORED.values()):
@@ -131,23 +131,23 @@ def autopilot_set(call: Call) -> None:
 
     Settings that no flag names keep their value.
     """
-    with call.trying("Error querying Autopilot configuration"):
+    with call.trying("Error: cannot get the Autopilot configuration"):
         config = dict(call.client.get(AUTOPILOT).data)
     for flag, field, kind, _ in _SETTINGS:
         if text := call.text(flag):
             config[field] = boolean(flag, text) if kind is bool else integer(flag, text) if kind is int else text
     config |= {field: boolean(flag, call.text(flag)) for flag, field in _IGNORED.items() if call.text(flag)}
-    with call.trying("Error setting Autopilot configuration"):
+    with call.trying("Error: cannot change the Autopilot configuration"):
         is_set = call.client.put(AUTOPILOT, config, cas=config.get("ModifyIndex")).data
     if is_set is False:
         raise Failure("Not updated: another client changed the autopilot configuration; run the command again")
-    call.say("Configuration updated!")
+    call.say("Updated the autopilot configuration")
 
 
 @command("[options]", JSON)
 def autopilot_health(call: Call) -> None:
     """Show server health and failure tolerance."""
-    with call.trying("Error querying Autopilot configuration"):
+    with call.trying("Error: cannot get the Autopilot configuration"):
         found = call.client.get("/v1/operator/autopilot/health").data
     if call.on("json"):
         call.say(as_json(found))
@@ -192,12 +192,12 @@ def _key_table(call: Call, keys: Iterable[Json]) -> str:
     return table(rows)
 
 
-@command("[options] <key id>", takes=(1, 1), arguments="one argument: <key id>")
+@command("[options] <key id>", takes=(1, 1))
 def remove_key(call: Call) -> None:
     """Delete a root key that is no longer in use."""
     with call.trying("Keyring request failed"):
         call.client.delete(f"/v1/operator/keyring/key/{call.args[0]}")
-    call.say(f"Removed encryption key {call.args[0]}")
+    call.say(f"Removed root key {call.args[0]}")
 
 
 @command(

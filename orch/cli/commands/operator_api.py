@@ -21,7 +21,6 @@ from orch.cli.render import as_json
     switch("dryrun", "Print an equivalent curl command instead of sending the request."),
     switch("verbose", "Print the request and response headers to standard error."),
     takes=(1, 1),
-    arguments="exactly 1 argument: a path or URL",
 )
 def api(call: Call) -> None:
     """Send a request to the HTTP API.
@@ -40,7 +39,7 @@ def api(call: Call) -> None:
     try:
         _ask(call, connection, method, target, body, headers)
     except (OSError, HTTPException) as error:
-        raise Failure(f"Error performing request: {call.client.broken(error)}") from None
+        raise Failure(f"Error: the request failed: {call.client.broken(error)}") from None
     finally:
         connection.close()
 
@@ -107,7 +106,7 @@ def _as_curl(call: Call, method: str, target: str, *, has_body: bool) -> str:
 )
 def metrics(call: Call) -> None:
     """Print the agent's metrics."""
-    with call.trying("Error getting metrics"):
+    with call.trying("Error: cannot get the metrics"):
         found = call.client.get("/v1/metrics", format=call.text("format") or None).data
     if call.text("t") and call.prints_data(found):
         return

@@ -45,7 +45,7 @@ _LABELS: Final = {"at work": "in progress", "plans": "queued plans"}
 
 def _look(call: Call) -> tuple[dict[str, Any], list[NodeLoad]]:
     """Query the cluster once."""
-    with call.trying("Error querying the cluster"):
+    with call.trying("Error: cannot get the cluster"):
         jobs = call.read("JobListStub", "/v1/jobs", namespace="*")
         nodes = call.client.get("/v1/nodes", resources=True).data
         listed = call.client.get("/v1/allocations", namespace="*", resources=True).data

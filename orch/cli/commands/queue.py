@@ -23,7 +23,7 @@ def list_queue(call: Call) -> None:
 
     Positions count the jobs of all namespaces. Use -namespace '*' to list all namespaces that the token may read.
     """
-    with call.trying("Error querying the queue"):
+    with call.trying("Error: cannot get the queue"):
         data, meta = call.client.get("/v1/queue", job=call.text("job") or None, **asked_page(call))
     entries = shaped("QueuedJob", data)
     if call.prints_data(entries):

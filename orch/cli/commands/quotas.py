@@ -14,13 +14,13 @@ from orch.cli.quota_usage import read_usages, show_limits
 from orch.cli.render import as_json, pairs, table
 
 Json = Mapping[str, Any]
-ONE: Final = "one argument: <quota>"
 EXAMPLE: Final = """name        = "team"
 description = "Combined limit for one team's jobs"
 
-# One block for each region.
 limit {
-  region = "global"
+  # Without a region, the limit is for the region where you apply this file.
+  # To limit several regions, write one limit block for each.
+  # region = "eu"
 
   # With true, jobs may exceed the limits on idle capacity, and can then be preempted.
   borrow = false
@@ -39,7 +39,7 @@ limit {
 JSON_EXAMPLE: Final = {
     "Name": "team",
     "Description": "Combined limit for one team's jobs",
-    "Limits": [{"Region": "global", "RegionLimit": {"CPU": 4000, "MemoryMB": 8192}}],
+    "Limits": [{"RegionLimit": {"CPU": 4000, "MemoryMB": 8192}}],
 }
 
 
@@ -47,7 +47,6 @@ JSON_EXAMPLE: Final = {
     "[options] [<path>]",
     switch("json", "Write the file as JSON instead of HCL."),
     takes=(0, 1),
-    arguments="no arguments or one: <path>",
     is_remote=False,
 )
 def init(call: Call) -> None:
@@ -56,7 +55,7 @@ def init(call: Call) -> None:
     write_example(call, call.args[0] if call.args else f"spec.{form}", text, "quota specification")
 
 
-@command("[options] <input>", switch("json", "Read the file as JSON."), takes=(1, 1), arguments="one argument: <input>")
+@command("[options] <input>", switch("json", "Read the file as JSON."), takes=(1, 1))
 def apply(call: Call) -> None:
     """Create or update a quota from a file.
 
@@ -68,15 +67,15 @@ def apply(call: Call) -> None:
 
     where = call.args[0]
     data = read_block(where, "quota", is_json=call.on("json"))
-    with call.trying(f"Error reading {where}"):
+    with call.trying(f"Error: cannot read {where}"):
         quota = read_quota(data["Spec"] if "Spec" in data and "Usages" in data else data)  # from `quota inspect`
     request = to_json(quota)
     for limit, sent in zip(quota.limits, request.get("Limits", ()), strict=True):  # `to_json` omits zeros
         devices = [{"Name": device.name, "Count": device.count} for device in limit.region_limit.devices]
         sent["RegionLimit"] = sent.get("RegionLimit", {}) | {"Devices": devices}
-    with call.trying("Error applying quota specification"):
+    with call.trying("Error: cannot apply the quota"):
         call.client.put("/v1/quota", request)
-    call.say(f'Successfully applied quota specification "{quota.name}"!')
+    call.say(f'Applied quota "{quota.name}"')
 
 
 def _table(quotas: list[Json]) -> str:
@@ -86,7 +85,7 @@ def _table(quotas: list[Json]) -> str:
 @command("[options]", JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the quotas."""
-    with call.trying("Error retrieving quotas"):
+    with call.trying("Error: cannot list the quotas"):
         found = call.client.get("/v1/quotas").data
     if not call.prints_data(found):
         call.say(_table(found) if found else "No quotas found")
@@ -94,18 +93,18 @@ def list_all(call: Call) -> None:
 
 def _find(call: Call) -> Json:
     prefix = call.args[0]
-    with call.trying("Error retrieving quota"):
+    with call.trying("Error: cannot get the quota"):
         found = call.client.get("/v1/quotas", prefix=prefix).data
     exact = [one for one in found if one["Name"] == prefix]
     if not found:
-        raise Failure(f'Error retrieving quota: Quota "{prefix}" matched no quotas')
+        raise Failure(f'No quota starts with "{prefix}": see `{call.program} quota list`')
     if not exact and len(found) > 1:
-        raise Failure(f"Prefix matched multiple quotas\n\n{_table(found)}")
+        raise Failure(f"Several quotas have this prefix; type more of the name\n\n{_table(found)}")
     only: Json = (exact or found)[0]
     return only
 
 
-@command("[options] <quota>", JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <quota>", JSON, TEMPLATE, takes=(1, 1))
 def status(call: Call) -> int:
     """Show a quota's limits and usage in each region."""
     quota = _find(call)
@@ -120,7 +119,7 @@ def status(call: Call) -> int:
     return 1 if errors else 0
 
 
-@command("[options] <quota>", JSON, TEMPLATE, takes=(1, 1), arguments=ONE)
+@command("[options] <quota>", JSON, TEMPLATE, takes=(1, 1))
 def inspect(call: Call) -> None:
     """Print a quota and its usage as JSON.
 
@@ -132,12 +131,12 @@ def inspect(call: Call) -> None:
         call.say(as_json({"Spec": quota, "Usages": usages, "UsageLookupErrors": errors}))
 
 
-@command("[options] <quota>", takes=(1, 1), arguments=ONE)
+@command("[options] <quota>", takes=(1, 1))
 def delete(call: Call) -> None:
     """Delete a quota that no namespace uses."""
-    with call.trying("Error deleting quota"):
+    with call.trying("Error: cannot delete the quota"):
         call.client.delete(path("quota", call.args[0]))
-    call.say(f'Successfully deleted quota "{call.args[0]}"!')
+    call.say(f'Deleted quota "{call.args[0]}"')
 
 
 @command(
@@ -154,7 +153,7 @@ def usage(call: Call) -> None:
     every namespace that the token may read.
     """
     namespace = call.text("namespace") if call.has("namespace") else "*"
-    with call.trying("Error retrieving usage"):
+    with call.trying("Error: cannot get the usage"):
         report = call.client.get("/v1/usage", since=call.text("since"), namespace=namespace).data
     if not report["Namespaces"] and namespace != "*":
         raise Failure(f'Error retrieving usage: namespace "{namespace}" does not exist, or the token may not read it')

@@ -36,7 +36,7 @@ def _table(policies: Sequence[Json], *, verbose: bool) -> str:
 )
 def list_all(call: Call) -> None:
     """List the scaling policies of jobs."""
-    with call.trying("Error listing scaling policies"):
+    with call.trying("Error: cannot list the scaling policies"):
         asked = {"job": call.text("job") or None, "type": call.text("type") or None}
         found = call.client.get("/v1/scaling/policies", **asked).data
     if call.prints_data(found):
@@ -44,16 +44,18 @@ def list_all(call: Call) -> None:
     call.say(_table(found, verbose=call.on("verbose")) if found else "No policies found")
 
 
-@command("[options] <policy_id>", JSON, TEMPLATE, VERBOSE, takes=(1, 1), arguments="one argument: <policy_id>")
+@command("[options] <policy_id>", JSON, TEMPLATE, VERBOSE, takes=(1, 1))
 def info(call: Call) -> None:
     """Show one scaling policy."""
     verbose, begin = call.on("verbose"), even(call.args[0])
-    with call.trying("Error querying scaling policy"):
+    with call.trying("Error: cannot get the scaling policy"):
         found = call.client.get("/v1/scaling/policies", prefix=begin).data
         if not found:
             raise Failure(f'Error querying scaling policy: no scaling policies with prefix or ID "{begin}" found')
         if len(found) > 1:
-            raise Failure(f"Prefix matched multiple scaling policies\n\n{_table(found, verbose=verbose)}")
+            raise Failure(
+                f"Several scaling policies have this prefix; type more of the ID\n\n{_table(found, verbose=verbose)}"
+            )
         policy = call.client.get(path("scaling", "policy", found[0]["ID"])).data
     if call.prints_data(policy):
         return

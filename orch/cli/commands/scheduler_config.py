@@ -29,7 +29,7 @@ SWITCHES: Final = {
 @command("[options]", JSON, TEMPLATE)
 def show(call: Call) -> None:
     """Print the scheduler settings."""
-    with call.trying("Error querying scheduler configuration"):
+    with call.trying("Error: cannot get the scheduler configuration"):
         config = _read(call)
     meta = {"LastIndex": 0, "LastContact": 0, "KnownLeader": True, "RequestTime": 0, "NextToken": ""}
     if call.prints_data({"SchedulerConfig": config, **meta}):
@@ -75,7 +75,7 @@ def change(call: Call) -> None:
     """
     if integer(NODE_LIMIT, call.text(NODE_LIMIT) or "0"):
         raise Failure(f"orch does not support -{NODE_LIMIT}: the scheduler considers every node")
-    with call.trying("Error querying for scheduler configuration"):
+    with call.trying("Error: cannot get the scheduler configuration"):
         config = _read(call)
     if call.text("scheduler-algorithm"):
         config["SchedulerAlgorithm"] = call.text("scheduler-algorithm")
@@ -85,8 +85,8 @@ def change(call: Call) -> None:
         if call.text(flag):
             place = config["PreemptionConfig"] if field in config["PreemptionConfig"] else config
             place[field] = boolean(flag, call.text(flag))
-    with call.trying("Error setting scheduler configuration"):
+    with call.trying("Error: cannot change the scheduler configuration"):
         answer = call.client.put(WHERE, config, cas=call.text("check-index") or None).data
     if call.text("check-index") and not answer["Updated"]:
         raise Failure("Not updated: the modify index of the scheduler configuration differs from -check-index")
-    call.say("Scheduler configuration updated!")
+    call.say("Updated the scheduler configuration")

@@ -39,7 +39,6 @@ STOPPED: Final = 130
     *_JOB_FLAGS,
     *FLAGS,
     takes=(1, 10_000),
-    arguments="one argument: <path>",
 )
 def run(call: Call) -> int:
     """Run a job file, as `job run` does, or a Python script.
@@ -56,7 +55,7 @@ def run(call: Call) -> int:
     if is_script:
         return _run_script(call)
     if len(call.args) > 1:
-        raise call.usage_error("This command takes one argument: <path>")
+        raise call.usage_error("Pass one job file")
     return job_run.run.run(call) or 0
 
 

@@ -21,7 +21,7 @@ JOIN_SECONDS: Final = 120.0
 )
 def members(call: Call) -> None:
     """List the servers of all regions and show the leaders."""
-    with call.trying("Error querying servers"):
+    with call.trying("Error: cannot list the servers"):
         found = call.client.get("/v1/agent/members").data
     servers = sorted(found["Members"] or (), key=lambda one: (one["Tags"].get("region", ""), one["Name"]))
     leader = _leader(call, found["ServerRegion"])
@@ -36,7 +36,7 @@ def members(call: Call) -> None:
         call.say("No servers known")
         return
     call.say(_table(servers, with_details=call.on("detailed") or call.on("verbose")))
-    call.hint(f"View and manage {call.product} servers", "servers")
+    call.hint("All servers in the web UI", "servers")
 
 
 def _leader(call: Call, region: str) -> str:
@@ -44,7 +44,7 @@ def _leader(call: Call, region: str) -> str:
     try:
         return str(call.client.get("/v1/status/leader", region=region).data or "")
     except OrchError as error:
-        call.warn(f"Error determining leaders: {said(error)}")
+        call.warn(f"Error: cannot find the leaders: {said(error)}")
         return ""
 
 
@@ -65,7 +65,6 @@ def _table(servers: list[Json], *, with_details: bool) -> str:
     "[options] <address>...",
     option("peer-token", "Management token of the other region. Default: the token of this request.", value="token"),
     takes=(1, 1000),
-    arguments="at least one argument: <address>",
 )
 def join(call: Call) -> None:
     """Federate this region with other regions.
@@ -76,23 +75,22 @@ def join(call: Call) -> None:
     call.client.timeout = max(call.client.timeout, JOIN_SECONDS)
     problems = []
     for address in call.args:
-        with call.trying("Error joining"):
+        with call.trying("Error: cannot join"):
             body = {"PeerToken": call.text("peer-token")} if call.has("peer-token") else None
             result = call.client.put("/v1/agent/join", body, address=address).data
         for warning in (result.get("warning") or "").splitlines():
             call.warn(f"Warning: {warning}")
         problems += [result["error"]] if result["error"] else []
     if len(problems) < len(call.args):
-        call.say(f"Joined {len(call.args) - len(problems)} servers successfully")
+        call.say(f"Joined {len(call.args) - len(problems)} servers")
     if problems:
-        raise Failure("\n".join(f"Error joining: {problem}" for problem in problems))
+        raise Failure("\n".join(f"Error: {problem}" for problem in problems))
 
 
 @command(
     "[options] <node>",
     switch("prune", "Remove the server from the member list immediately. This is the default."),
     takes=(1, 1),
-    arguments="one argument: <node>",
 )
 def force_leave(call: Call) -> None:
     """Remove a failed server, or another region.
@@ -101,7 +99,7 @@ def force_leave(call: Call) -> None:
     alive. The name of another region removes that region from the federation, whether or not the region is reachable.
     """
     name = call.args[0]
-    with call.trying(f"Error force-leaving server {name}"):
+    with call.trying(f"Error: cannot remove server {name}"):
         listed = call.client.get("/v1/agent/members").data
         known, own = listed["Members"] or (), listed["ServerRegion"]
         found = [one for one in known if one["Name"] in (name, f"{name}.{own}")]
@@ -120,7 +118,7 @@ def force_leave(call: Call) -> None:
 @command("[options]", JSON, TEMPLATE)
 def federation(call: Call) -> None:
     """Show the connections to other regions and the state of replication."""
-    with call.trying("Error querying the federation"):
+    with call.trying("Error: cannot get the federation"):
         found = call.client.get("/v1/operator/federation").data
     if call.prints_data(found):
         return
@@ -149,21 +147,21 @@ def collect(call: Call) -> None:
 
     Removes dead jobs, terminal evaluations, allocations and deployments, and down nodes.
     """
-    with call.trying("Error running system garbage-collection"):
+    with call.trying("Error: cannot start garbage collection"):
         call.client.put("/v1/system/gc")
 
 
 @command("[options]")
 def summaries(call: Call) -> None:
     """Recompute the allocation counts of every job."""
-    with call.trying("Error running system summary reconciliation"):
+    with call.trying("Error: cannot rebuild the job summaries"):
         call.client.put("/v1/system/reconcile/summaries")
 
 
 @command("[options]", JSON, TEMPLATE)
 def agent_info(call: Call) -> None:
     """Print the agent's internal statistics."""
-    with call.trying("Error querying agent info"):
+    with call.trying("Error: cannot get the agent's status"):
         found = call.client.get("/v1/agent/self").data
     if call.prints_data(found):
         return
@@ -214,5 +212,5 @@ def _print_log(call: Call, where: str, asked: Mapping[str, Any]) -> None:
             call.stdout.write(text)
             call.stdout.flush()
     except OrchError as error:
-        more = f"==> For additional help try '{call.program} {call.name} -help'"
-        raise Failure(f"==> Error starting monitor: {said(error)}\n{more}") from error
+        more = f"==> Run `{call.program} {call.name} -help` for details."
+        raise Failure(f"==> Error: cannot follow the log: {said(error)}\n{more}") from error

@@ -32,7 +32,7 @@ def _tags(service: Json) -> str:
 @command("[options]", FILTER, JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the services in the catalog."""
-    with call.trying("Error listing service registrations"):
+    with call.trying("Error: cannot list the service registrations"):
         groups = call.client.get("/v1/services", filter=call.text("filter") or None).data
     if not groups:
         call.say("No service registrations found")
@@ -49,19 +49,20 @@ def list_all(call: Call) -> None:
     TEMPLATE,
     VERBOSE,
     takes=(1, 1),
-    arguments="one argument: <service_name>",
 )
 def info(call: Call) -> None:
     """List a service's instances and addresses."""
     prefix = call.args[0]
-    with call.trying("Error listing service registrations"):
+    with call.trying("Error: cannot list the service registrations"):
         groups = call.client.get("/v1/services", prefix=prefix).data or []
         names = [(group["Namespace"], one["ServiceName"]) for group in groups for one in group["Services"]]
         exact = [one for one in names if one[1] == prefix]
         if not names:
-            raise Failure(f'No service registrations with prefix "{prefix}" found')
+            raise Failure(f'No service starts with "{prefix}": see `{call.program} service list`')
         if len(names) > 1 and len(exact) != 1:
-            raise Failure(f"Prefix matched multiple services\n\n{_table(groups, with_namespace=True)}")
+            raise Failure(
+                f"Several services have this prefix; type more of the name\n\n{_table(groups, with_namespace=True)}"
+            )
         namespace, name = (exact or names)[0]
         data, meta = call.client.get(path("service", name), namespace=namespace, **asked_page(call))
     found = sorted(shaped("ServiceRegistration", data), key=lambda one: one["JobID"])
@@ -95,13 +96,12 @@ def _details(found: Sequence[Json]) -> str:
 @command(
     "[options] <service_name> <service_id>",
     takes=(2, 2),
-    arguments="two arguments: <service_name> and <service_id>",
 )
 def delete(call: Call) -> None:
     """Remove one instance from the service catalog.
 
     Use this for a registration left behind by a lost node.
     """
-    with call.trying("Error deleting service registration"):
+    with call.trying("Error: cannot delete the service registration"):
         call.client.delete(path("service", *call.args))
-    call.say("Successfully deleted service registration")
+    call.say("Deleted the service registration")

@@ -32,7 +32,6 @@ SHOWN: Final = 60
     switch("verbose", "Print the whole trace instead of its last lines."),
     option("svg", "Also draw the trace of a replayed seed into this SVG file.", "", "path"),
     takes=(0, 100),
-    arguments="any words; only lines of the story with one of them are shown",
     is_remote=False,
 )
 def sim(call: Call) -> int:

@@ -19,15 +19,12 @@ from orch.platform import disk
 if TYPE_CHECKING:
     from orch.state.backup import SavedState
 
-ONE = "one argument: <file>"
-
 
 @command(
     "[options] <file>",
     option("stale", "If true, any server may respond, so that the command works without a leader.", value="bool"),
     switch("redact", "Omit the root keys, which decrypt variables and sign workload identities."),
     takes=(0, 1),
-    arguments=ONE,
 )
 def save(call: Call) -> None:
     """Back up the cluster state to a file.
@@ -37,12 +34,12 @@ def save(call: Call) -> None:
     name = call.args[0] if call.args else time.strftime("%Y%m%d%H%M%S-nomad-snapshot.tgz")
     part = Path(f"{name}.part")
     try:
-        with call.trying("Error fetching snapshot"), _create_private(part) as file:
+        with call.trying("Error: cannot get the snapshot"), _create_private(part) as file:
             for data in call.client.read("/v1/operator/snapshot", stale=call.text("stale") or None):
                 file.write(data)
         part.replace(name)
     except OSError as error:
-        raise Failure(f"Error creating snapshot file: {name}: {error.strerror}") from None
+        raise Failure(f"Error: cannot create the snapshot file: {name}: {error.strerror}") from None
     finally:
         part.unlink(missing_ok=True)
     if call.on("redact"):
@@ -50,14 +47,14 @@ def save(call: Call) -> None:
     call.say(f"State file written to {name}")
 
 
-@command("[options] <file>", takes=(1, 1), arguments=ONE, is_remote=False)
+@command("[options] <file>", takes=(1, 1), is_remote=False)
 def redact(call: Call) -> None:
     """Strip the root keys from a snapshot file.
 
     The file is changed in place. Variables cannot be decrypted after a restore from a redacted snapshot.
     """
     _redact(call.args[0])
-    call.say("Snapshot redacted")
+    call.say("Redacted the snapshot")
 
 
 def _create_private(path: Path) -> BinaryIO:
@@ -78,7 +75,7 @@ def _redact(name: str) -> None:
             shutil.copyfileobj(backup.file, file)
         part.replace(name)
     except OSError as error:
-        raise Failure(f"Error writing snapshot file: {name}: {error.strerror}") from None
+        raise Failure(f"Error: cannot write the snapshot file: {name}: {error.strerror}") from None
     finally:
         part.unlink(missing_ok=True)
 
@@ -87,7 +84,6 @@ def _redact(name: str) -> None:
     "[options] <file>",
     option("filter", "Print only the rows that match this filter expression.", value="expression"),
     takes=(1, 1),
-    arguments=ONE,
     is_remote=False,
 )
 def state(call: Call) -> None:
@@ -105,14 +101,14 @@ def _fits(row: Any, expression: str) -> bool:
     try:
         wanted = compile_filter(expression)
     except BadRequest as error:
-        raise Failure(f"Error reading -filter: {error}") from None
+        raise Failure(f"Error: cannot read -filter: {error}") from None
     try:
         return wanted.matches(row)
     except BadRequest:
         return False
 
 
-@command("[options] <file>", JSON, takes=(1, 1), arguments=ONE, is_remote=False)
+@command("[options] <file>", JSON, takes=(1, 1), is_remote=False)
 def inspect(call: Call) -> None:
     """Verify a snapshot file and count its contents."""
     saved, tables = _read(call.args[0])
@@ -129,7 +125,6 @@ def inspect(call: Call) -> None:
     "[options] <file>",
     switch("dry-run", "Verify the file and list the allocations that would stop, without restoring."),
     takes=(1, 1),
-    arguments=ONE,
 )
 def restore(call: Call) -> None:
     """Replace the cluster state with a snapshot.
@@ -138,7 +133,7 @@ def restore(call: Call) -> None:
     allocations stop. The restore is atomic, and a damaged file changes nothing.
     """
     _, tables = _read(call.args[0])
-    with call.trying("Error restoring snapshot"):
+    with call.trying("Error: cannot restore the snapshot"):
         running = call.client.get("/v1/allocations", namespace="*").data or ()
         known = {alloc.id for alloc in tables.get("allocs", ())}
         for one in running:
@@ -146,7 +141,7 @@ def restore(call: Call) -> None:
                 call.warn(f"{one['Name']} ({one['ID'][:8]}) is not in the snapshot and will stop")
         if not call.on("dry-run"):
             call.client.put("/v1/operator/snapshot", Path(call.args[0]).read_bytes())
-            call.say("Snapshot Restored")
+            call.say("Restored the snapshot")
 
 
 def _read(name: str) -> tuple[SavedState, Mapping[str, list[Any]]]:
@@ -159,9 +154,9 @@ def _read(name: str) -> tuple[SavedState, Mapping[str, list[Any]]]:
             saved = unpack_snapshot(file)
         return saved, read_pieces(saved.parts)[1]
     except FileNotFoundError:
-        raise Failure(f"Error opening snapshot file: open {name}: no such file or directory") from None
+        raise Failure(f"Error: the snapshot {name} does not exist") from None
     except OSError as error:
-        raise Failure(f"Error opening snapshot file: {name}: {(error.strerror or '').lower()}") from None
+        raise Failure(f"Error: cannot open the snapshot {name}: {(error.strerror or '').lower()}") from None
     except OrchError as error:
-        reason = str(error).removeprefix("failed to restore from snapshot: ")
-        raise Failure(f"Error reading snapshot file: {name}: {reason}") from None
+        reason = str(error).removeprefix("cannot restore the snapshot: ")
+        raise Failure(f"Error: cannot read the snapshot file: {name}: {reason}") from None

@@ -31,7 +31,6 @@ KINDS: Final = {
     TEMPLATE,
     VERBOSE,
     takes=(0, 1),
-    arguments="either no arguments or one: <identifier>",
 )
 def status(call: Call) -> int | None:
     """List jobs, or look up any object by ID prefix.
@@ -45,15 +44,15 @@ def status(call: Call) -> int | None:
     wanted = call.args[0]
     if is_name(wanted):
         return _show(call, "alloc status", (wanted,))
-    with call.trying("Error querying search with id: " + repr(wanted)):
+    with call.trying("Error: cannot search for " + repr(wanted)):
         found = call.client.post("/v1/search", {"Prefix": wanted, "Context": "all"}).data
     matches = {kind: ids for kind, ids in (found["Matches"] or {}).items() if ids and kind in KINDS}
     exact = [kind for kind, ids in matches.items() if wanted in ids]
     if not matches:
-        raise Failure(f'Unable to resolve ID: "{wanted}"')
+        raise Failure(f'Nothing has an ID that starts with "{wanted}"')
     if len(exact) != 1 and len(matches) > 1:
         listed = "\n".join(f"{kind}: {', '.join(ids)}" for kind, ids in sorted(matches.items()))
-        raise Failure(f'Multiple matches found for id "{wanted}"\n\n{listed}')
+        raise Failure(f'Several IDs start with "{wanted}"; type more of the ID\n\n{listed}')
     return _show(call, KINDS[(exact or list(matches))[0]], (wanted,))
 
 

@@ -81,9 +81,9 @@ def _read(name: str, what: str) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(Path(name).read_bytes())
     except OSError as error:
-        raise Failure(f"Error reading {what}: {name}: {(error.strerror or '').lower()}") from None
+        raise Failure(f"Error: cannot read {what}: {name}: {(error.strerror or '').lower()}") from None
     except ValueError:
-        raise Failure(f"Error reading {what}: {name} is not a PEM certificate") from None
+        raise Failure(f"Error: cannot read {what}: {name} is not a PEM certificate") from None
 
 
 @command(
@@ -191,9 +191,9 @@ def _signing_key(name: str) -> Any:
     try:
         return load_pem_private_key(Path(name).read_bytes(), None)
     except OSError as error:
-        raise Failure(f"Error reading CA key: {name}: {(error.strerror or '').lower()}") from None
+        raise Failure(f"Error: cannot read the CA key {name}: {(error.strerror or '').lower()}") from None
     except (ValueError, TypeError):
-        raise Failure(f"Error reading CA key: {name} is not an unencrypted PEM key") from None
+        raise Failure(f"Error: the CA key {name} is not an unencrypted PEM key") from None
 
 
 def _info(call: Call, what: str) -> None:
@@ -207,13 +207,13 @@ def _info(call: Call, what: str) -> None:
     call.say(pairs(facts))
 
 
-@command("<CA file>", takes=(1, 1), arguments="one argument: <CA file>", is_remote=False)
+@command("<CA file>", takes=(1, 1), is_remote=False)
 def ca_info(call: Call) -> None:
     """Print a CA certificate's subject and expiry."""
     _info(call, "CA")
 
 
-@command("<certificate file>", takes=(1, 1), arguments="one argument: <certificate file>", is_remote=False)
+@command("<certificate file>", takes=(1, 1), is_remote=False)
 def cert_info(call: Call) -> None:
     """Print a certificate's subject and expiry."""
     _info(call, "certificate")

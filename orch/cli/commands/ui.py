@@ -14,7 +14,6 @@ from orch.cli.lookup import find_alloc, is_name
     switch("authenticate", "Sign the browser in with a one-time token derived from the current ACL token."),
     switch("show-url", "Print the URL instead of opening a browser."),
     takes=(0, 1),
-    arguments="no arguments or one: <identifier>",
 )
 def ui(call: Call) -> None:
     """Open the web UI in a browser.
@@ -25,7 +24,7 @@ def ui(call: Call) -> None:
     if call.args:
         address += f"/ui/{_page(call, call.args[0])}"
     if call.on("authenticate"):
-        with call.trying("Error creating a one-time token"):
+        with call.trying("Error: cannot create a one-time token"):
             secret = call.client.post("/v1/acl/token/onetime").data["OneTimeToken"]["OneTimeSecretID"]
         address += f"?ott={secret}"
     if call.on("show-url"):
@@ -42,7 +41,7 @@ def _page(call: Call, wanted: str) -> str:
     """The UI path of the only object with this ID prefix, or of the allocation with this name."""
     if is_name(wanted):
         return f"allocations/{find_alloc(call, wanted)['ID']}"
-    with call.trying(f"Error querying search with id: {wanted!r}"):
+    with call.trying(f"Error: cannot search for {wanted!r}"):
         found = call.client.post("/v1/search", {"Prefix": wanted, "Context": "all"}).data["Matches"] or {}
     pages = {"jobs": "jobs", "nodes": "clients", "allocs": "allocations", "evals": "evaluations?currentEval="}
     hits = [(kind, id) for kind, ids in found.items() if kind in pages for id in ids or ()]

@@ -27,7 +27,6 @@ SECOND: Final = 1_000_000_000
     switch("shell", "Run the command through /bin/sh, or cmd.exe on Windows."),
     switch("verbose", "Report acquiring, renewing and releasing the lock on standard error."),
     takes=(2, 1000),
-    arguments="a path and a command",
 )
 def lock(call: Call) -> int:
     """Run a program while holding a distributed lock.
@@ -42,7 +41,7 @@ def lock(call: Call) -> int:
         child = subprocess.Popen(" ".join(program) if call.on("shell") else program, shell=call.on("shell"))
     except OSError as error:
         _release(call, where, held)
-        raise Failure(f"Error running {program[0]}: {error.strerror}") from None
+        raise Failure(f"Error: cannot run {program[0]}: {error.strerror}") from None
     over = threading.Event()
     renewing = threading.Thread(target=_renew, args=(call, where, held, over, child), daemon=True)
     renewing.start()
@@ -73,7 +72,7 @@ def _acquire(call: Call, where: str) -> dict[str, Any]:
             if left:
                 time.sleep(pause)
         except OrchError as error:
-            raise Failure(f"Error acquiring the lock: {said(error)}") from error
+            raise Failure(f"Error: cannot acquire the lock: {said(error)}") from error
     raise Failure("The lock is held by another client: try again later, or raise -max-retry")
 
 

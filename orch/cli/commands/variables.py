@@ -101,7 +101,7 @@ def _print(call: Call, variable: Json) -> None:
 
 
 def _hint(call: Call, variable: Json) -> None:
-    call.hint("View variable details", f"variables/var/{variable['Path']}@{variable['Namespace']}")
+    call.hint("This variable in the web UI", f"variables/var/{variable['Path']}@{variable['Namespace']}")
 
 
 @command(
@@ -110,7 +110,6 @@ def _hint(call: Call, variable: Json) -> None:
     TEMPLATE,
     option("item", "Print only the value of this item, without a trailing newline.", value="name"),
     takes=(1, 1),
-    arguments="one argument: <path>",
 )
 def get(call: Call) -> None:
     """Print a variable's items."""
@@ -119,10 +118,10 @@ def get(call: Call) -> None:
     except NotFound:
         raise Failure("Variable not found") from None
     except OrchError as error:
-        raise Failure(f"Error retrieving variable: {said(error)}") from error
+        raise Failure(f"Error: cannot get the variable: {said(error)}") from error
     if call.text("item"):
         if call.text("item") not in variable["Items"]:
-            raise Failure(f'Variable does not contain "{call.text("item")}" item')
+            raise Failure(f'The variable has no item "{call.text("item")}"')
         call.stdout.write_exact(variable["Items"][call.text("item")])
         return
     _print(call, variable)
@@ -138,7 +137,6 @@ def get(call: Call) -> None:
     switch("force", "Overwrite the variable regardless of its modify index."),
     switch("verbose", "Report the path, item count and check index on standard error."),
     takes=(1, 10000),
-    arguments="at least one argument: <path>, - or @<file>",
 )
 def put(call: Call) -> None:
     """Write a variable.
@@ -176,7 +174,7 @@ def put(call: Call) -> None:
     except Conflict as error:
         raise Failure(_conflict(call, error, index)) from error
     except OrchError as error:
-        raise Failure(f"Error creating variable: {said(error)}") from error
+        raise Failure(f"Error: cannot write the variable: {said(error)}") from error
     _print(call, stored)
     _hint(call, stored)
 
@@ -185,7 +183,7 @@ def _file_value(where: str) -> str:
     try:
         return read_source(where).decode()
     except UnicodeDecodeError:
-        raise Failure(f"Error reading {where}: an item must be UTF-8 text; encode binary data as base64") from None
+        raise Failure(f"Error: cannot read {where}: an item must be UTF-8 text; encode binary data as base64") from None
 
 
 def _specification(call: Call, where: str) -> dict[str, Any]:
@@ -204,7 +202,7 @@ def _conflict(call: Call, error: OrchError, index: str) -> str:
     try:
         stored = json.loads(str(error))
     except ValueError:
-        return f"Error creating variable: {said(error)}"
+        return f"Error: cannot write the variable: {said(error)}"
     when, now = moment(stored.get("ModifyTime")), stored.get("ModifyIndex") or 0
     return (
         f"\n{call.bold('Check-and-Set conflict')}\n\n"
@@ -217,7 +215,6 @@ def _conflict(call: Call, error: OrchError, index: str) -> str:
     "[options] <path>",
     option("check-index", "Delete only if the variable's modify index equals this value.", value="n"),
     takes=(1, 1),
-    arguments="one argument: <path>",
 )
 def purge(call: Call) -> None:
     """Delete a variable permanently."""
@@ -226,8 +223,8 @@ def purge(call: Call) -> None:
     except Conflict as error:
         raise Failure(_conflict(call, error, call.text("check-index"))) from error
     except OrchError as error:
-        raise Failure(f"Error purging variable: {said(error)}") from error
-    call.say(f'Successfully purged variable "{call.args[0]}"!')
+        raise Failure(f"Error: cannot purge the variable: {said(error)}") from error
+    call.say(f'Purged variable "{call.args[0]}"')
 
 
 @command(
@@ -241,11 +238,10 @@ def purge(call: Call) -> None:
     FILTER,
     *PAGES,
     takes=(0, 1),
-    arguments="flags and either zero or one argument: <prefix>",
 )
 def list_all(call: Call) -> None:
     """List variable paths, optionally under a prefix."""
-    with call.trying("Error retrieving vars"):
+    with call.trying("Error: cannot list the variables"):
         found, meta = call.client.get("/v1/vars", prefix=call.args[0] if call.args else None, **asked_page(call))
     form = _format(call, ("table", "json", "terse", "go-template"))
     if form == "json":
@@ -269,7 +265,6 @@ def list_all(call: Call) -> None:
     option("out", "Format of the file: hcl or json.", "hcl", "format"),
     switch("quiet", "Do not print the name of the written file."),
     takes=(0, 1),
-    arguments="no arguments or one: <filename>",
     is_remote=False,
 )
 def init(call: Call) -> None:

@@ -31,12 +31,12 @@ SNAPSHOTS: Final = "/v1/volumes/snapshot"
 def claims(call: Call) -> None:
     """List the claims on sticky host volumes."""
     asked = {"job_id": call.text("job"), "task_group": call.text("group"), "volume_name": call.text("volume-name")}
-    with call.trying("Error querying task group host volume claims"):
+    with call.trying("Error: cannot list the volume claims"):
         found = call.client.get("/v1/volumes/claims", **{name: value or None for name, value in asked.items()}).data
     if call.prints_data(found):
         return
     if not found:
-        call.say("No task group host volume claims found")
+        call.say("No volume claims found")
         return
     is_full = call.on("verbose")
     rows: list[tuple[object, ...]] = [("ID", "Namespace", "Job ID", "Volume ID", "Volume Name")]
@@ -46,23 +46,23 @@ def claims(call: Call) -> None:
     call.say(table(rows))
 
 
-@command("[options] <id>", switch("y", "Skip the confirmation prompt."), takes=(1, 1), arguments="one argument: <id>")
+@command("[options] <id>", switch("y", "Skip the confirmation prompt."), takes=(1, 1))
 def delete_claim(call: Call) -> None:
     """Release a task group's claim on a sticky volume.
 
     The group's next allocation may then use another volume.
     """
-    with call.trying("Error querying task group host volume claims"):
+    with call.trying("Error: cannot list the volume claims"):
         found = call.client.get("/v1/volumes/claims", namespace=call.namespace or "*").data or ()
     begun = [one["ID"] for one in found if one["ID"].startswith(call.args[0])]
     if len(begun) > 1:
-        raise Failure(f"Prefix matched multiple claims: {', '.join(begun)}")
+        raise Failure(f"Several claims have this prefix: {', '.join(begun)}")
     claim = begun[0] if begun else call.args[0]
     if not call.on("y"):
         confirm(call, f'Delete claim "{claim}"? [y/N]', "-y")
-    with call.trying("Error deleting claim"):
+    with call.trying("Error: cannot delete the claim"):
         call.client.delete(path("volumes", "claim", claim))
-    call.say(f'Task group host volume claim "{claim}" successfully deleted!')
+    call.say(f'Deleted volume claim "{claim}"')
 
 
 # --- snapshots -------------------------------------------------------------------------------------------------------
@@ -83,17 +83,16 @@ def _show(call: Call, found: list[Json]) -> None:
     SECRET,
     VERBOSE,
     takes=(2, 2),
-    arguments="two arguments: <vol id> <snapshot name>",
 )
 def create_snapshot(call: Call) -> None:
     """Take a snapshot of a CSI volume."""
     try:
         volume = find_volume(call, call.args[0], "csi")
     except Failure as error:
-        raise Failure(f"Error snapshotting volume: {error}") from error
+        raise Failure(f"Error: cannot snapshot the volume: {error}") from error
     wanted = {"ID": "", "Name": call.args[1], "SourceVolumeID": volume["ID"], "PluginID": volume["PluginID"],
               "Parameters": pairs_of(call, "parameter"), "Secrets": pairs_of(call, "secret")}  # fmt: skip
-    with call.trying("Error snapshotting volume"):
+    with call.trying("Error: cannot snapshot the volume"):
         made = call.client.put(SNAPSHOTS, {"Snapshots": [wanted]}, namespace=volume["Namespace"]).data
     _show(call, made["Snapshots"])
 
@@ -102,15 +101,14 @@ def create_snapshot(call: Call) -> None:
     "[options] <plugin id> <snapshot id>",
     SECRET,
     takes=(2, 2),
-    arguments="two arguments: <plugin id> <snapshot id>",
 )
 def delete_snapshot(call: Call) -> None:
     """Destroy a snapshot of a CSI volume."""
     plugin, snapshot = call.args
     call.client.plugin_secrets = pairs_of(call, "secret")
-    with call.trying("Error deleting snapshot"):
+    with call.trying("Error: cannot delete the snapshot"):
         call.client.delete(SNAPSHOTS, plugin_id=plugin, snapshot_id=snapshot)
-    call.say(f'Successfully deleted snapshot "{snapshot}"!')
+    call.say(f'Deleted snapshot "{snapshot}"')
 
 
 @command(
@@ -124,16 +122,16 @@ def delete_snapshot(call: Call) -> None:
 def list_snapshots(call: Call) -> None:
     """List the snapshots that a CSI plugin holds."""
     wanted = call.text("plugin")
-    with call.trying("Error querying CSI plugins"):
+    with call.trying("Error: cannot list the CSI plugins"):
         known = [one["ID"] for one in call.client.get("/v1/plugins", type="csi").data or ()]
     begun = [one for one in known if one.startswith(wanted)]
     if not begun:
         raise Failure(f'No CSI plugin matches "{wanted}"')
     if len(begun) > 1 and wanted not in begun:
-        raise Failure(f"Prefix matched multiple plugins: {', '.join(begun)}")
+        raise Failure(f"Several plugins have this prefix: {', '.join(begun)}")
     plugin = wanted if wanted in begun else begun[0]
     call.client.plugin_secrets = pairs_of(call, "secret")
-    with call.trying("Error querying CSI external snapshots"):
+    with call.trying("Error: cannot list the CSI snapshots"):
         pages = {"per_page": call.number("per-page"), "next_token": call.text("page-token") or None}
         found = call.client.get(SNAPSHOTS, plugin_id=plugin, **pages).data
     _show(call, found["Snapshots"])

@@ -28,7 +28,6 @@ TYPE = option("type", "Restrict the command to this type of storage: host or csi
     TEMPLATE,
     VERBOSE,
     takes=(0, 1),
-    arguments="either no arguments or one: <id>",
 )
 def status(call: Call) -> None:
     """List volumes, or show one volume in detail."""
@@ -54,9 +53,9 @@ def find_volume(call: Call, prefix: str, kind: str) -> Json:
         raise Failure(said(error)) from error
     exact = [one for one in found if prefix in (one["ID"], one["Name"])]
     if not found:
-        raise Failure(f'no volumes with prefix or ID "{prefix}" found')
+        raise Failure(f'No volume starts with "{prefix}"')
     if len(found) > 1 and len(exact) != 1:
-        raise Failure(f"prefix matched multiple volumes\n\n{_table(found, kind, verbose=True)}")
+        raise Failure(f"Several volumes have this prefix; type more of the ID\n\n{_table(found, kind, verbose=True)}")
     only: Json = (exact or found)[0]
     return only
 
@@ -67,10 +66,10 @@ def _one(call: Call, prefix: str, kinds: tuple[str, ...]) -> None:
         try:
             volume = find_volume(call, prefix, kind)
         except Failure as error:
-            problems.append(f"Error listing {'host' if kind == 'host' else 'CSI'} volumes: {error}")
+            problems.append(f"Error: cannot list {'host' if kind == 'host' else 'CSI'} volumes: {error}")
             continue
         where = path("volume", kind, volume["ID"])
-        with call.trying("Error querying volume"):
+        with call.trying("Error: cannot get the volume"):
             found = call.client.get(where, namespace=volume["Namespace"]).data
         if not call.prints_data(found):
             _show(call, found, kind)
@@ -113,7 +112,7 @@ def _health(one: Json) -> list[tuple[str, object]]:
 
 def _list(call: Call, kind: str) -> None:
     asked = {"plugin_id": call.text("plugin_id"), "node_id": call.text("node"), "node_pool": call.text("node-pool")}
-    with call.trying("Error querying volumes"):
+    with call.trying("Error: cannot list the volumes"):
         found = call.client.get("/v1/volumes", type=kind, **{k: v for k, v in asked.items() if v}).data
     if call.prints_data(found or []):
         return
@@ -145,17 +144,16 @@ def _table(volumes: Sequence[Json], kind: str, *, verbose: bool) -> str:
     TEMPLATE,
     VERBOSE,
     takes=(0, 1),
-    arguments="either no arguments or one: <plugin>",
 )
 def plugins(call: Call) -> None:
     """List CSI plugins, or show one plugin's health."""
     if call.text("type") not in ("", "csi"):
-        raise Failure(f"Unsupported plugin type: {call.text('type')}")
+        raise Failure(f'-type takes csi, not "{call.text("type")}"')
     prefix = call.args[0] if call.args else None
-    with call.trying("Error querying plugins"):
+    with call.trying("Error: cannot get the plugins"):
         found = call.client.get("/v1/plugins", type="csi", prefix=prefix).data or []
     if prefix and not found:
-        raise Failure(f'Error listing plugins: no plugins with prefix or ID "{prefix}" found')
+        raise Failure(f'No plugin starts with "{prefix}": see `{call.program} plugin status`')
     exact = [one for one in found if one["ID"] == prefix] or found
     if prefix and len(exact) == 1:
         _plugin(call, exact[0]["ID"])
@@ -174,7 +172,7 @@ def plugins(call: Call) -> None:
 
 
 def _plugin(call: Call, plugin_id: str) -> None:
-    with call.trying("Error querying plugin"):
+    with call.trying("Error: cannot get the plugin"):
         one = call.client.get(path("plugin", "csi", plugin_id)).data
     if call.prints_data(one):
         return

@@ -17,7 +17,6 @@ from orch.cli.lookup import path
 from orch.cli.render import moment, short
 
 Json = Mapping[str, Any]
-ONE = "one argument: <vol id>"
 KNOWN = option("id", "Update the existing host volume with this ID prefix.", value="id")
 DETACH = switch("detach", "Exit without waiting for a host volume to become ready.")
 SECRET = option("secret", "Secret to pass to the CSI plugin. Repeatable.", (), "key=value")
@@ -42,7 +41,7 @@ def _put_csi(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
     if call.text("id"):
         raise Failure("-id applies only to host volumes: set `id` in the file of a CSI volume")
     where = path("volume", "csi", volume.get("ID") or "-", *(("create",) if verb == "create" else ()))
-    with call.trying(f"Error {verb[:-1] if verb.endswith('e') else verb}ing volume"):
+    with call.trying(f"Error: cannot {verb} the volume"):
         answer = call.client.put(where, {"Volumes": [volume]}, namespace=volume.get("Namespace")).data
     for made in answer["Volumes"]:
         call.say(f"{done} external volume {made['ExternalID']} with ID {made['ID']}")
@@ -52,7 +51,7 @@ def _put_host(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
     if call.text("id"):
         volume["ID"] = find_volume(call, call.text("id"), "host")["ID"]
     request = {"Volume": volume, "PolicyOverride": call.on("policy-override")}
-    with call.trying(f"Error {verb[:-1] if verb.endswith('e') else verb}ing volume"):
+    with call.trying(f"Error: cannot {verb} the volume"):
         answer = call.client.put(f"/v1/volume/host/{verb}", request).data
     volume = answer["Volume"]
     if answer.get("Warnings"):
@@ -65,7 +64,7 @@ def _put_host(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
 def _until_ready(call: Call, volume: Json) -> None:
     call.say(f'==> {moment(time.time_ns())}: Monitoring volume "{short(volume["ID"], call.on("verbose"))}"...')
     index = 0
-    with call.trying("Error querying volume"):
+    with call.trying("Error: cannot get the volume"):
         while True:
             where = path("volume", "host", volume["ID"])
             found, meta = call.client.get(where, index=index or None, wait="2s", namespace=volume["Namespace"])
@@ -75,7 +74,7 @@ def _until_ready(call: Call, volume: Json) -> None:
             index = meta.index
 
 
-@command("[options] <input>", DETACH, POLICY_OVERRIDE, KNOWN, VERBOSE, takes=(1, 1), arguments="one argument: <input>")
+@command("[options] <input>", DETACH, POLICY_OVERRIDE, KNOWN, VERBOSE, takes=(1, 1))
 def create(call: Call) -> None:
     """Provision a volume from a file.
 
@@ -85,7 +84,7 @@ def create(call: Call) -> None:
     _put(call, "create", "Created")
 
 
-@command("[options] <input>", POLICY_OVERRIDE, KNOWN, takes=(1, 1), arguments="one argument: <input>")
+@command("[options] <input>", POLICY_OVERRIDE, KNOWN, takes=(1, 1))
 def register(call: Call) -> None:
     """Register existing storage as a volume.
 
@@ -100,16 +99,15 @@ def register(call: Call) -> None:
     switch("force", "Delete a host volume even if its node is gone."),
     SECRET,
     takes=(1, 1),
-    arguments=ONE,
 )
 def delete(call: Call) -> None:
     """Destroy a volume and its data."""
     kind, volume = _one_of_both(call)
     call.client.plugin_secrets = pairs_of(call, "secret")
-    with call.trying("Error deleting volume"):
+    with call.trying("Error: cannot delete the volume"):
         where = path("volume", kind, volume["ID"], "delete")
         call.client.delete(where, namespace=volume["Namespace"], force=call.on("force") or None)
-    call.say(f'Successfully deleted volume "{volume["ID"]}"!')
+    call.say(f'Deleted volume "{volume["ID"]}"')
 
 
 def _one_of_both(call: Call) -> tuple[str, Json]:
@@ -120,7 +118,7 @@ def _one_of_both(call: Call) -> tuple[str, Json]:
         try:
             found.append((kind, find_volume(call, call.args[0], kind)))
         except Failure as error:
-            problem = problem or f"Could not find existing {kind} volume to delete: {error}"
+            problem = problem or f"Error: cannot delete the {kind} volume: {error}"
     if len(found) > 1:
         raise Failure(f'"{call.args[0]}" matches a host volume and a CSI volume: choose with -type')
     if not found:
@@ -132,20 +130,19 @@ def _one_of_both(call: Call) -> tuple[str, Json]:
     "[options] <id>",
     switch("force", "Deregister the volume even if allocations have claimed it."),
     takes=(1, 1),
-    arguments="one argument: <id>",
 )
 def deregister(call: Call) -> None:
     """Unregister a CSI volume and keep its data."""
-    with call.trying("Error deregistering volume"):
+    with call.trying("Error: cannot deregister the volume"):
         call.client.delete(path("volume", "csi", call.args[0]), force=call.on("force") or None)
-    call.say(f'Successfully deregistered volume "{call.args[0]}"!')
+    call.say(f'Deregistered volume "{call.args[0]}"')
 
 
-@command("[options] <vol id> <node id>", takes=(2, 2), arguments="two arguments: <vol id> <node id>")
+@command("[options] <vol id> <node id>", takes=(2, 2))
 def detach(call: Call) -> None:
     """Unpublish a CSI volume from a node."""
     volume, node = call.args
-    with call.trying("Error detaching volume"):
+    with call.trying("Error: cannot detach the volume"):
         call.client.delete(path("volume", "csi", volume, "detach"), node=node)
 
 
@@ -154,7 +151,6 @@ def detach(call: Call) -> None:
     option("type", "Type of the volume: host or csi.", "host", "type"),
     switch("json", "Write the file as JSON instead of HCL."),
     takes=(0, 1),
-    arguments="no arguments or one: <path>",
     is_remote=False,
 )
 def init(call: Call) -> None:

@@ -74,7 +74,7 @@ class Source:
         except OrchError as error:
             if isinstance(error, Failure):
                 raise
-            raise Failure(f"Error reading the source cluster: {said(error)}") from error
+            raise Failure(f"Error: cannot read the source cluster: {said(error)}") from error
         return Inventory(objects, {name: count for name, count in counts.items() if count}, self._warnings)
 
     def _check_access(self) -> None:

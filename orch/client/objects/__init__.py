@@ -1,13 +1,13 @@
-"""The objects of the API as Nomad's clients see them, typed: what requests are answered with.
+"""The types of the API's responses.
 
-Servers leave out fields that are empty, and send some that clients do not know. `shaped` makes up for both, so whoever
-gets an object from `client.py` may rely on each field. Types are plain dicts at run time:
+Servers leave out fields that are empty, and send some that clients do not know. `shaped` corrects both, so a caller
+of the client can rely on each field. Types are plain dicts at run time:
 
     job: objects.Job = client.job("web")
     job["Status"]
 
 Lists and maps may be null where Go has nil. Durations and times that are numbers are in nanoseconds; times that are
-texts are in RFC 3339. The OpenAPI document (`openapi.py`) is made from these types.
+strings are in RFC 3339. The OpenAPI document (`openapi.py`) is made from these types.
 """
 
 from __future__ import annotations

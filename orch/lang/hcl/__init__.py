@@ -18,7 +18,7 @@ Without a file reader, the file functions are disabled.
 
 **Guarantees.**
 
-- Error summaries, details and positions are HCL's own, so its documentation applies. One run reports all errors of a
+- An error has the position that HCL gives it, and a message in orch's own words. One run reports all errors of a
   file; a value that cannot be computed is `UNKNOWN` and causes no further error.
 - Names that a scope does not define (`${attr.x}`, `${node.x}`, `${NOMAD_x}`, `${meta.x}`, `${env["X"]}`) stay as text
   for the node to interpolate.

@@ -31,7 +31,7 @@ def whole(value: Value, *, argument: int | None = None, prefix: str = "") -> int
     if raw == 0:
         return 0
     if not isinstance(raw, int) or not _LOWEST <= raw <= _HIGHEST:
-        message = f"{prefix}value must be a whole number, between {_LOWEST} and {_HIGHEST}"
+        message = f"{prefix}expected an integer from {_LOWEST} to {_HIGHEST}"
         raise FunctionError(message, argument)
     return raw
 

@@ -7,44 +7,44 @@ from typing import Final
 from orch.lang.hcl import tokens as t
 from orch.lang.hcl.diagnostics import Diagnostics, Range
 
-INVALID: Final = "Invalid character"
-SPLIT_STRING: Final = "Invalid multi-line string"
-_BITWISE: Final = "Bitwise operators are not supported."
+INVALID: Final = "Stray character"
+SPLIT_STRING: Final = "Line break in a string"
+_BITWISE: Final = "Job files have no bitwise operators."
 
 _MESSAGES: Final[dict[str, tuple[str, str, str, int]]] = {
     # kind: (group that is counted together, summary, detail, maximum reports)
-    "&": ("bitwise", "Unsupported operator", f'{_BITWISE} Did you mean boolean AND ("&&")?', 4),
-    "|": ("bitwise", "Unsupported operator", f'{_BITWISE} Did you mean boolean OR ("||")?', 4),
-    "~": ("bitwise", "Unsupported operator", f'{_BITWISE} Did you mean boolean NOT ("!")?', 4),
-    "^": ("bitwise", "Unsupported operator", _BITWISE, 4),
+    "&": ("bitwise", "Unknown operator", f"{_BITWISE} For a logical and, write &&.", 4),
+    "|": ("bitwise", "Unknown operator", f"{_BITWISE} For a logical or, write ||.", 4),
+    "~": ("bitwise", "Unknown operator", f"{_BITWISE} To negate a condition, write !.", 4),
+    "^": ("bitwise", "Unknown operator", _BITWISE, 4),
     ";": (
         ";",
         INVALID,
-        'The ";" character is not valid. Use newlines to separate arguments and blocks, and commas to separate items '
-        "in collection values.",
+        ("Remove the semicolon. Put each attribute or block on its own line, and commas between the items of a list."),
         1,
     ),
     t.BAD_UTF8: (
         "UTF-8",
-        "Invalid character encoding",
-        "All input files must be UTF-8 encoded. Ensure that UTF-8 encoding is selected in your editor.",
+        "Not UTF-8",
+        "These bytes are not UTF-8. Save the file as UTF-8.",
         1,
     ),
     t.QUOTED_NEWLINE: (
         "newline",
         SPLIT_STRING,
-        "Quoted strings may not be split over multiple lines. To produce a multi-line string, either use the \\n "
-        'escape to represent a newline character or use the "heredoc" multi-line template syntax.',
+        (
+            "This string does not end on its line. Add the closing quote, write \\n for a line break, or use a heredoc "
+            "(<<EOT)."
+        ),
         1_000,
     ),
 }
 _QUOTES: Final = {
-    "`": 'The "`" character is not valid. To create a multi-line string, use the "heredoc" syntax, like "<<EOT".',
-    "'": 'Single quotes are not valid. Use double quotes (") to enclose strings.',
+    "`": "Backticks do not make a string. Use double quotes, or a heredoc (<<EOT) for several lines.",
+    "'": "Replace the single quotes with double quotes.",
 }
 _CURLY: Final = (
-    '"Curly quotes" are not valid here. These can sometimes be inadvertently introduced when sharing code via '
-    'documents or discussion forums. It might help to replace the character with a "straight quote".'
+    'This is a typographic quote, probably pasted from a document. Replace it with a plain double quote (").'
 )
 _BAD_KINDS: Final = frozenset({*_MESSAGES, *_QUOTES, t.INVALID})
 _MAXINVALID: Final = 1_000
@@ -72,5 +72,9 @@ def report_bad_tokens(tokens: t.Tokens, *, into: Diagnostics) -> None:
         elif told.setdefault(kind, 0) < _MAXINVALID:
             told[kind] += 1
             into.error(
-                INVALID, _CURLY if where.text in "“”" else "This character is not used within the language.", where
+                INVALID,
+                _CURLY
+                if where.text in "“”"
+                else "This character has no meaning outside a string or comment. Remove it, or put it in quotes.",
+                where,
             )

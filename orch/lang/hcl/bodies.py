@@ -38,8 +38,8 @@ def read_body(
             spec = read_body(block.body, _dynamic_schema(rule), into=into)
             blocks += expand_block(block, spec, rule, scope, body.iterators or {}, into=into)
         elif not partial:
-            detail = f'Blocks of type "{block.labels[0]}" are not expected here.'
-            into.error("Unsupported block type", detail, block.label_ranges[0])
+            detail = f'Unknown block "{block.labels[0]}" at this place.'
+            into.error("Unknown block", detail, block.label_ranges[0])
     return replace(content, blocks=tuple(blocks))
 
 
@@ -55,7 +55,11 @@ def expand_dynamic(body: Body, scope: Scope, *, into: Diagnostics) -> Body:
         if block.type != DYNAMIC_BLOCK.type:
             blocks.append(_inherit(block, body.iterators))
         elif len(block.labels) != 1:
-            into.error("Missing name for dynamic", "All dynamic blocks must have 1 labels (type).", block.open_range)
+            into.error(
+                "Dynamic block without a label",
+                'A dynamic block needs the type of its blocks as a label, as in dynamic "port".',
+                block.open_range,
+            )
         else:
             labels = ("label",) * _count_labels(block.body)
             rule = BlockRule(block.labels[0], labels)
@@ -71,7 +75,11 @@ def just_attributes(body: Body, *, into: Diagnostics) -> Mapping[str, Attribute]
         return json_attributes(body, into=into)
     if body.blocks:
         first = body.blocks[0]
-        into.error(f'Unexpected "{first.type}" block', "Blocks are not allowed here.", first.type_range)
+        into.error(
+            f'Misplaced "{first.type}" block',
+            "Only attributes can be set here. Write name = value instead of a block.",
+            first.type_range,
+        )
     return {one.name: _bind(one, body.iterators) for one in body.attributes}
 
 
@@ -97,8 +105,8 @@ def _read_static(body: Body, schema: BodySchema, *, into: Diagnostics, partial: 
         if rule.name in given:
             attributes[rule.name] = _bind(given.pop(rule.name), body.iterators)
         elif rule.required:
-            detail = f'The argument "{rule.name}" is required, but no definition was found.'
-            into.error("Missing required argument", detail, body.missing_range)
+            detail = f'Add the required attribute "{rule.name}".'
+            into.error("Attribute not set", detail, body.missing_range)
     rules = {rule.type: rule for rule in schema.blocks}
     blocks: list[Block] = []
     for block in body.blocks:
@@ -132,13 +140,13 @@ def _labels_fit(block: Block, rule: BlockRule, *, into: Diagnostics) -> bool:
         return True
     names, head = ", ".join(rule.labels), block.type_range.to(block.open_range)
     if given < wanted:
-        detail = f"All {block.type} blocks must have {wanted} labels ({names})."
-        into.error(f"Missing {rule.labels[given]} for {block.type}", detail, block.open_range, head)
+        detail = f"Too few labels: a {block.type} block takes {wanted} ({names})."
+        into.error(f"No {rule.labels[given]} label on {block.type}", detail, block.open_range, head)
     else:
-        detail = f"Only {wanted} labels ({names}) are expected for {block.type} blocks."
+        detail = f"Too many labels: a {block.type} block takes {wanted} ({names})."
         if wanted == 0:
-            detail = f"No labels are expected for {block.type} blocks."
-        into.error(f"Extraneous label for {block.type}", detail, block.label_ranges[wanted], head)
+            detail = f"A {block.type} block takes no label. Remove the label."
+        into.error(f"Surplus label on {block.type}", detail, block.label_ranges[wanted], head)
     return False
 
 
@@ -146,9 +154,9 @@ def _reject_attribute(attribute: Attribute, schema: BodySchema, used: Iterable[s
     name, taken = attribute.name, set(used)
     hint = did_you_mean(name, (rule.name for rule in schema.attributes if rule.name not in taken))
     if not hint and any(rule.type == name for rule in schema.blocks):
-        hint = f' Did you mean to define a block of type "{name}"?'
-    detail = f'An argument named "{name}" is not expected here.{hint}'
-    into.error("Unsupported argument", detail, attribute.name_range)
+        hint = f' "{name}" is a block: write it without the equals sign.'
+    detail = f'Unknown attribute "{name}" at this place.{hint}'
+    into.error("Unknown attribute", detail, attribute.name_range)
 
 
 def _reject_block(block: Block, schema: BodySchema, *, into: Diagnostics) -> None:
@@ -156,6 +164,6 @@ def _reject_block(block: Block, schema: BodySchema, *, into: Diagnostics) -> Non
     near = near_miss(name, (rule.type for rule in schema.blocks))
     hint = f' Did you mean "{near}"?' if near else ""
     if not hint and any(rule.name == name for rule in schema.attributes):
-        hint = f' Did you mean to define argument "{name}"? If so, use the equals sign to assign it a value.'
-    detail = f'Blocks of type "{name}" are not expected here.{hint}'
-    into.error("Unsupported block type", detail, block.type_range)
+        hint = f' "{name}" is an attribute: write {name} = value.'
+    detail = f'Unknown block "{name}" at this place.{hint}'
+    into.error("Unknown block", detail, block.type_range)

@@ -55,15 +55,14 @@ def count_fits(call: Call, function: Function, starts: Sequence[Range], *, into:
     """Whether the call has the right number of arguments. `starts` are the arguments' start ranges."""
     wanted, given = len(function.parameters), len(starts)
     if given < wanted:
-        # two spaces after "expects at least" are HCL's own
-        expects = "expects at least " if function.rest is not None else "expects"
+        expects = "takes at least" if function.rest is not None else "takes"
         missing = quote(function.parameters[given].name)
-        detail = f"Function {quote(call.name)} {expects} {wanted} argument(s). Missing value for {missing}."
-        into.error("Not enough function arguments", detail, call.close_range, call.range)
+        detail = f"The call lacks {missing}: {quote(call.name)} {expects} {wanted} argument(s)."
+        into.error("Too few arguments", detail, call.close_range, call.range)
         return False
     if given > wanted and function.rest is None:
-        detail = f"Function {quote(call.name)} expects only {wanted} argument(s)."
-        into.error("Too many function arguments", detail, starts[wanted], call.range)
+        detail = f"Remove the surplus arguments: {quote(call.name)} takes {wanted}."
+        into.error("Surplus arguments", detail, starts[wanted], call.range)
         return False
     return True
 
@@ -93,7 +92,7 @@ def run_function(
     for position, value in enumerate(fit):
         parameter = function.parameter(position)
         if value.is_null and parameter is not None and not parameter.allows_null:
-            _blame(call, parameter, "argument must not be null", starts[position], into=into)
+            _blame(call, parameter, "null is not accepted", starts[position], into=into)
             return UNKNOWN
     return guarded(call, function, starts, lambda: function.run(host, *fit), into=into)
 
@@ -108,8 +107,8 @@ def guarded(
         position = error.argument
         parameter = function.parameter(position) if position is not None else None
         if parameter is None or position is None:
-            detail = f"Call to function {quote(call.name)} failed: {error}."
-            into.error("Error in function call", detail, call.name_range.to(call.open_range), call.range)
+            detail = f"The function {quote(call.name)} failed: {error}."
+            into.error("Function failed", detail, call.name_range.to(call.open_range), call.range)
         else:
             where = starts[position] if position < len(starts) else call.range
             _blame(call, parameter, str(error), where, into=into)
@@ -118,5 +117,5 @@ def guarded(
 
 
 def _blame(call: Call, parameter: Parameter, reason: str, where: Range, *, into: Diagnostics) -> None:
-    detail = f"Invalid value for {quote(parameter.name)} parameter: {reason}."
-    into.error("Invalid function argument", detail, where, call.range)
+    detail = f"The argument {quote(parameter.name)} is wrong: {reason}."
+    into.error("Wrong argument", detail, where, call.range)

@@ -30,33 +30,30 @@ def _difference(yes: Type, no: Type) -> str:
         elif yes.kind is Kind.TUPLE:
             inner = _tuple_difference(yes.items, no.items)
         elif yes.is_collection and yes.of.kind is no.of.kind and yes.of.kind in (Kind.OBJECT, Kind.TUPLE):
-            inner = f"Mismatched {yes.kind.value} element types: {_difference(yes.of, no.of)}"
+            inner = f"The {yes.kind.value} elements differ: {_difference(yes.of, no.of)}"
         if inner:
             return inner
     if yes.name() == no.name():
-        return (
-            "At least one deeply-nested attribute or element is not compatible across both the 'true' and the 'false' "
-            "value"
-        )
-    return f"The 'true' value is {yes.name()}, but the 'false' value is {no.name()}"
+        return "The branches differ in a nested attribute or element"
+    return f"The first branch is {yes.name()} and the second branch is {no.name()}"
 
 
 def _object_difference(yes: dict[str, Type], no: dict[str, Type]) -> str:
     for name, one in yes.items():
         if name not in no:
-            return f"The 'true' value includes object attribute {quote(name)}, which is absent in the 'false' value"
+            return f"Only the first branch has the attribute {quote(name)}"
         if one != no[name]:
-            return f"Type mismatch for object attribute {quote(name)}: {_difference(one, no[name])}"
+            return f"The attribute {quote(name)} differs: {_difference(one, no[name])}"
     for name in no:
         if name not in yes:
-            return f"The 'false' value includes object attribute {quote(name)}, which is absent in the 'true' value"
+            return f"Only the second branch has the attribute {quote(name)}"
     return ""
 
 
 def _tuple_difference(yes: tuple[Type, ...], no: tuple[Type, ...]) -> str:
     if len(yes) != len(no):
-        return f"The 'true' tuple has length {len(yes)}, but the 'false' tuple has length {len(no)}"
+        return f"The first branch has {len(yes)} elements and the second branch has {len(no)}"
     for position, (one, other) in enumerate(zip(yes, no, strict=True)):
         if one != other:
-            return f"Type mismatch for tuple element {position}: {_difference(one, other)}"
+            return f"Element {position} differs: {_difference(one, other)}"
     return ""

@@ -71,7 +71,7 @@ def _convert_primitive(value: Value, wanted: Type) -> Value:
     if wanted == NUMBER:
         number = parse_number(raw)
         if number is None:
-            raise ConversionError("a number is required")
+            raise ConversionError("expected a number")
         return Value(NUMBER, number)
     if raw in ("true", "1"):
         return TRUE
@@ -79,8 +79,8 @@ def _convert_primitive(value: Value, wanted: Type) -> Value:
         return FALSE
     lower = raw.lower()
     if lower in ("true", "false"):
-        raise ConversionError(f'a bool is required; to convert from string, use lowercase "{lower}"')
-    raise ConversionError("a bool is required")
+        raise ConversionError(f'expected a bool: write "{lower}" in lower case')
+    raise ConversionError("expected a bool")
 
 
 def _to_sequence(value: Value, wanted: Type) -> Value:
@@ -91,7 +91,7 @@ def _to_sequence(value: Value, wanted: Type) -> Value:
         element = _common(DYNAMIC, tuple(one.type for one in items), value) if items else element
         items = [_convert(one, element) for one in items]
     elif any(one.type != element for one in items):
-        raise ConversionError(f"element types must all match for conversion to {wanted.kind.value}")
+        raise ConversionError(f"the elements of a {wanted.kind.value} need one common type")
     if wanted.kind is Kind.SET:
         return Value(set_of(element), set_items(items))
     return Value(list_of(element), tuple(items))
@@ -111,7 +111,7 @@ def _to_object(value: Value, wanted: Type) -> Value:
     held: Mapping[str, Value] = value.raw
     for name, _ in wanted.attributes:
         if name not in held:
-            raise ConversionError(f'map has no element for required attribute "{name}"')
+            raise ConversionError(f'the map lacks the key "{name}"')
     return object_value({name: _convert(held[name], to) for name, to in wanted.attributes})
 
 
@@ -125,7 +125,7 @@ def _common(element: Type, types: tuple[Type, ...], value: Value) -> Type:
         return types[0]
     common = unify(types, unsafe=True)
     if common is None:
-        raise ConversionError("cannot find a common base type for all elements")
+        raise ConversionError("the elements have no common type")
     return common
 
 

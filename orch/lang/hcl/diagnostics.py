@@ -64,8 +64,7 @@ class Diagnostic(msgspec.Struct, frozen=True, gc=False):
 
     def __str__(self) -> str:
         where = self.subject or self.context
-        place = str(where) if where is not None else "<nil>"  # Nomad's wording, which scripts match on
-        return f"{place}: {self.summary}; {self.detail}"
+        return f"{self.summary}; {self.detail}" if where is None else f"{where}: {self.summary}; {self.detail}"
 
 
 @final

@@ -66,17 +66,16 @@ def _iterator_name(spec: Content, rule: BlockRule, *, into: Diagnostics) -> str 
         _reject_iterator(given.expression.range, into=into)
         return None
     if reference.steps:
-        detail = "Dynamic iterator must be a single variable name."
-        into.error("Invalid dynamic iterator name", detail, reference.range)
+        detail = "Set iterator to one bare name, as in iterator = item."
+        into.error("Wrong iterator", detail, reference.range)
         return None
     return reference.root.name
 
 
 def _reject_iterator(where: Range, *, into: Diagnostics) -> None:
-    detail = "A single static variable reference is required: only attribute access and indexing with constant keys. "
     into.error(
-        "Invalid expression",
-        detail + "No calculations, function calls, template expressions, etc are allowed here.",
+        "Wrong expression",
+        "The iterator must be a name, without quotes, operators or calls.",
         where,
     )
 
@@ -95,15 +94,15 @@ def _unbound(expression: Expression) -> Expression:
 def _elements(spec: Content, scope: Scope, *, into: Diagnostics) -> list[tuple[Value, Value]] | None:
     expression = spec.attributes["for_each"].expression
     value = evaluate(expression, scope, into=into)
-    summary = "Invalid dynamic for_each value"
+    summary = "Wrong for_each"
     if not value.is_known:
         return None
     pairs = iterate(value)
     if value.type is not DYNAMIC and pairs is None and not (value.is_null and _is_iterable(value)):
-        detail = f"Cannot use a {value.type.name()} value in for_each. An iterable collection is required."
+        detail = f"for_each takes a list, set or map, not {value.type.name()}."
         into.error(summary, detail, expression.range)
     elif pairs is None:
-        into.error(summary, "Cannot use a null value in for_each.", expression.range)
+        into.error(summary, "for_each is null. For no blocks, use an empty list.", expression.range)
     return pairs
 
 
@@ -117,46 +116,44 @@ def _labels(spec: Content, rule: BlockRule, *, into: Diagnostics) -> tuple[Expre
         return ()
     expression = _unbound(given.expression)
     if not isinstance(expression, Tuple):
-        detail = "A static list expression is required."
-        into.error("Invalid expression", detail, start_range(expression))
+        detail = 'Write a list in brackets here, such as ["name"].'
+        into.error("Wrong expression", detail, start_range(expression))
         return None
     wanted = len(rule.labels)
-    detail = f'Blocks of type "{rule.type}" require {wanted} label(s).'
+    detail = f'Each "{rule.type}" block takes {wanted} label(s). Give labels that many elements.'
     if len(expression.items) > wanted:
-        into.error("Extraneous dynamic block label", detail, expression.items[wanted].range)
+        into.error("Too many dynamic labels", detail, expression.items[wanted].range)
         return None
     if len(expression.items) < wanted:
-        into.error("Insufficient dynamic block labels", detail, expression.range)
+        into.error("Too few dynamic labels", detail, expression.range)
         return None
     return expression.items
 
 
 def _content(spec: Content, *, into: Diagnostics) -> Block | None:
     if not spec.blocks:
-        detail = (
-            'A dynamic block must have a nested block of type "content" to describe the body of each generated block.'
-        )
-        into.error("Missing dynamic content block", detail, spec.missing_range)
+        detail = "Add a content block to this dynamic block. It is repeated for each element of for_each."
+        into.error("No content block", detail, spec.missing_range)
         return None
     if len(spec.blocks) > 1:
-        detail = "Only one nested content block is allowed for each dynamic block."
-        into.error("Extraneous dynamic content block", detail, spec.blocks[1].range)
+        detail = "This dynamic block already has a content block. Merge the two."
+        into.error("Second content block", detail, spec.blocks[1].range)
         return None
     return spec.blocks[0]
 
 
 def _label_strings(labels: tuple[Expression, ...], scope: Scope, *, into: Diagnostics) -> tuple[str, ...] | None:
     texts: list[str] = []
-    summary = "Invalid dynamic block label"
+    summary = "Wrong dynamic label"
     for label in labels:
         value = evaluate(label, scope, into=into)
         try:
             value = convert(value, STRING)
         except ConversionError as error:
-            into.error(summary, f"Cannot use this value as a dynamic block label: {error}.", label.range)
+            into.error(summary, f"A block's label must be a string: {error}.", label.range)
             return None
         if value.is_null:
-            into.error(summary, "Cannot use a null value as a dynamic block label.", label.range)
+            into.error(summary, "A block's label must be a string, but this label is null.", label.range)
         if value.is_null or not value.is_known:
             return None
         texts.append(value.raw)

@@ -79,10 +79,12 @@ def _reference(node: n.Reference, scope: Scope, *, into: Diagnostics) -> Value:
             _doubt_word(node, into=into)
         return string(runtime_text(node.range))
     if not scope.has_names:
-        into.error("Variables not allowed", "Variables may not be used here.", node.root.range)
+        into.error(
+            "Variable in a constant", "This value cannot depend on variables. Write a constant.", node.root.range
+        )
     else:
-        detail = f"There is no variable named {quote(node.root.name)}.{scope.suggest(node.root.name)}"
-        into.error("Unknown variable", detail, node.root.range)
+        detail = f"The name {quote(node.root.name)} is not defined.{scope.suggest(node.root.name)}"
+        into.error("Undefined name", detail, node.root.range)
     return UNKNOWN
 
 
@@ -151,13 +153,13 @@ def _operate(node: n.Binary, left: Value, right: Value, *, failed: bool, into: D
         try:
             sides.append(convert(value, wanted))
         except ConversionError as error:
-            detail = f"Unsuitable value for {side} operand: {error}."
-            into.error("Invalid operand", detail, expression.range, node.range)
+            detail = f"The {side} side of the operator is wrong: {error}."
+            into.error("Wrong operand", detail, expression.range, node.range)
     if not failed and len(sides) == 2 and sides[0].is_wholly_known and sides[1].is_wholly_known:
         try:
             return apply(node.operator, *sides)
         except OperationError as error:
-            into.error("Operation failed", f"Error during operation: {error}.", node.range)
+            into.error("Undefined result", f"This calculation has no result: {error}.", node.range)
     return unknown_of(NUMBER if node.operator in "+-*/%" else BOOL)
 
 
@@ -171,10 +173,10 @@ def _unary(node: n.Unary, scope: Scope, *, into: Diagnostics) -> Value:
         if operand.is_known and not aside.has_errors:
             return apply_unary(node.operator, operand)
     except ConversionError as error:
-        detail = f"Unsuitable value for unary operand: {error}."
-        into.error("Invalid operand", detail, node.operand.range, node.range)
+        detail = f"The value after the operator is wrong: {error}."
+        into.error("Wrong operand", detail, node.operand.range, node.range)
     except OperationError as error:
-        into.error("Operation failed", f"Error during operation: {error}.", node.range)
+        into.error("Undefined result", f"This calculation has no result: {error}.", node.range)
     return unknown_of(wanted)
 
 
@@ -184,30 +186,30 @@ def _conditional(node: n.Conditional, scope: Scope, *, into: Diagnostics) -> Val
     results = _value(node.yes, scope, into=ledgers[0]), _value(node.no, scope, into=ledgers[1])
     common, mismatch = choose_type(results[0], results[1])
     if mismatch:
-        detail = f"The true and false result expressions must have consistent types. {mismatch}."
+        detail = f"Give both branches of this conditional the same type. {mismatch}."
         where = node.yes.range.to(node.no.range)
-        into.error("Inconsistent conditional result types", detail, where, node.range)
+        into.error("Branches differ in type", detail, where, node.range)
         return UNKNOWN
     condition = _value(node.condition, scope, into=into)
     if condition.is_null:
-        detail = "The condition value is null. Conditions must either be true or false."
-        into.error("Null condition", detail, node.condition.range, node.range)
+        detail = 'The condition before "?" is null. Make it true or false.'
+        into.error("Condition without a value", detail, node.condition.range, node.range)
         return unknown_of(common)
     if not condition.is_known:
         return unknown_of(common)
     try:
         chosen = 0 if convert(condition, BOOL).raw else 1
     except ConversionError:
-        detail = "The condition expression must be of type bool."
-        into.error("Incorrect condition type", detail, node.condition.range, node.range)
+        detail = 'The condition before "?" is not true or false. Use a comparison.'
+        into.error("Condition is not a bool", detail, node.condition.range, node.range)
         return unknown_of(common)
     into.add(*ledgers[chosen].freeze())
     try:
         return convert(results[chosen], common)
     except ConversionError as error:
         which, where = ("true", node.yes.range) if chosen == 0 else ("false", node.no.range)
-        detail = f"The {which} result value has the wrong type: {error}."
-        into.error("Inconsistent conditional result types", detail, where, node.range)
+        detail = f"The {which} branch cannot be converted: {error}."
+        into.error("Branches differ in type", detail, where, node.range)
         return unknown_of(common)
 
 
@@ -267,12 +269,12 @@ def _expansion(node: n.Call, value: Value, *, into: Diagnostics) -> tuple[Value,
     """The values that `last...` expands to."""
     problem = ""
     if value.is_null:
-        problem = "must not be null"
+        problem = "is null"
     elif value.type.kind not in (Kind.TUPLE, Kind.LIST, Kind.SET, Kind.DYNAMIC):
-        problem = "must be of a tuple, list, or set type"
+        problem = "has another type"
     if problem:
-        detail = f"The expanding argument (indicated by ...) {problem}."
-        into.error("Invalid expanding argument value", detail, node.arguments[-1].range, node.range)
+        detail = f'Only a list, set or tuple can be expanded with "...", but this value {problem}.'
+        into.error("Wrong expanded argument", detail, node.arguments[-1].range, node.range)
         return None
     return value.raw if value.is_known else None
 
@@ -298,13 +300,13 @@ def _object(node: n.Object, scope: Scope, *, into: Diagnostics) -> Value:
         key = _value(key_node, scope, into=into)
         value = _value(value_node, scope, into=into)
         if key.is_null:
-            into.error("Null value as key", "Can't use a null value as a key.", value_node.range)
+            into.error("Null key", "This key is null. Use a string.", value_node.range)
             known = False
             continue
         try:
             key = convert(key, STRING)
         except ConversionError as error:
-            into.error("Incorrect key type", f"Can't use this value as a key: {error}.", key_node.range)
+            into.error("Wrong key", f"A key must be a string: {error}.", key_node.range)
             known = False
             continue
         if key.is_known:
@@ -321,11 +323,8 @@ def _object_key(node: n.ObjectKey, scope: Scope, *, into: Diagnostics) -> Value:
         if isinstance(key, n.Reference):
             if not key.steps:
                 return string(key.root.name)
-            detail = (
-                "If this expression is intended to be a reference, wrap it in parentheses. If it's instead intended as "
-                "a literal name containing periods, wrap it in quotes to create a string literal."
-            )
-            into.error("Ambiguous attribute key", detail, key.range)
+            detail = 'A key with dots is ambiguous. Write "a.b" for that text, or (a.b) for the value of the reference.'
+            into.error("Key with dots", detail, key.range)
             return UNKNOWN
         if type(key) is n.Literal and key.value.type != NUMBER:
             return string(key.range.text)
@@ -368,14 +367,14 @@ def _as_text(value: Value, where: Range, context: Range, *, into: Diagnostics) -
     """A value as a string inside a template; empty after an error."""
     problem = ""
     if value.is_null:
-        problem = "The expression result is null. Cannot include a null value in a string template."
+        problem = "This value is null and cannot be part of a string. Give it a default, for example with coalesce()."
     elif value.is_known:
         try:
             return str(convert(value, STRING).raw)
         except ConversionError as error:
-            problem = f"Cannot include the given value in a string template: {error}."
+            problem = f"This value cannot be part of a string: {error}."
     if problem:
-        into.error("Invalid template interpolation value", problem, where, context)
+        into.error("Wrong interpolation", problem, where, context)
     return ""
 
 
@@ -417,18 +416,18 @@ def _json_object(node: n.JsonObject, scope: Scope, *, into: Diagnostics) -> Valu
     for key_node, value_node in node.items:
         key = _value(key_node, scope, into=into)
         value = _value(value_node, scope, into=into)
-        problem = "Cannot use null value as an object key." if key.is_null else ""
+        problem = "This key is null. Use a string." if key.is_null else ""
         try:
             key = convert(key, STRING)
         except ConversionError as error:
-            problem = f"Cannot use this expression as an object key: {error}."
+            problem = f"A key must be a string: {error}."
         if problem:
-            into.error("Invalid object key expression", problem, key_node.range)
+            into.error("Wrong key", problem, key_node.range)
         elif not key.is_known:
             known = False
         elif key.raw in attributes:
-            detail = f"An attribute named {quote(key.raw)} was already defined at {places[key.raw]}."
-            into.error("Duplicate object attribute", detail, key_node.range)
+            detail = f"The key {quote(key.raw)} is also set at {places[key.raw]}. Remove one of them."
+            into.error("Repeated key", detail, key_node.range)
         else:
             attributes[key.raw], places[key.raw] = value, key_node.range
     return object_value(attributes) if known else UNKNOWN
@@ -464,7 +463,7 @@ _EVALUATORS: Final[dict[type[n.Expression], Callable[..., Value]]] = {
 def _find_function(call: n.Call, scope: Scope, *, into: Diagnostics) -> Function | None:
     """The function that a call names. An unknown function is reported."""
     if not scope.allows_calls:
-        into.error("Function calls not allowed", "Functions may not be called here.", call.range)
+        into.error("Function in a constant", "This value cannot call functions. Write a constant.", call.range)
         return None
     from orch.lang.hcl.functions import FUNCTIONS  # imported lazily: most files call no function
 
@@ -473,8 +472,8 @@ def _find_function(call: n.Call, scope: Scope, *, into: Diagnostics) -> Function
         return found
     space, separator, _ = call.name.rpartition("::")
     if separator:
-        detail = f"There are no functions in namespace {quote(space + separator)}."
+        detail = f"Functions have no prefix such as {quote(space + separator)}. Remove the prefix."
     else:
-        detail = f"There is no function named {quote(call.name)}.{did_you_mean(call.name, sorted(FUNCTIONS))}"
-    into.error("Call to unknown function", detail, call.name_range, call.range)
+        detail = f"The function {quote(call.name)} does not exist.{did_you_mean(call.name, sorted(FUNCTIONS))}"
+    into.error("Undefined function", detail, call.name_range, call.range)
     return None

@@ -10,7 +10,7 @@ from orch.lang.hcl.suggest import did_you_mean
 from orch.lang.hcl.text import quote
 from orch.lang.hcl.tree import Attribute, Block, Body, Bound, Expression, JsonObject, JsonText, Literal, Tuple
 
-_WRONG_TYPE = "Incorrect JSON value type"
+_WRONG_TYPE = "Wrong JSON type"
 _COMMENT = "//"
 """In a body, a property of this name is a comment."""
 
@@ -31,22 +31,22 @@ def read_json_body(body: Body, schema: BodySchema, *, into: Diagnostics, partial
             if earlier is None:
                 attributes[name.text] = _attribute(name, value, body)
             else:
-                detail = f"The argument {quote(name.text)} was already set at {earlier.range}."
-                into.error("Duplicate argument", detail, name.range, name.range.to(value.range))
+                detail = f"The attribute {quote(name.text)} is also set at {earlier.range}. Remove one of them."
+                into.error("Repeated attribute", detail, name.range, name.range.to(value.range))
         elif name.text in rules:
             blocks += _blocks(value, rules[name.text], name.range, rules[name.text].labels, (), body, into=into)
         elif name.text != _COMMENT:
             others.append((name, value))
     for rule in schema.attributes:
         if rule.required and rule.name not in attributes:
-            detail = f"The argument {quote(rule.name)} is required, but no definition was found."
-            into.error("Missing required argument", detail, body.missing_range)
+            detail = f'Add the required attribute "{rule.name}".'
+            into.error("Attribute not set", detail, body.missing_range)
     if not partial:
         known = [rule.name for rule in schema.attributes if rule.name not in attributes]
         known += [rule.type for rule in schema.blocks]
         for name, value in others:
-            detail = f"No argument or block type is named {quote(name.text)}.{did_you_mean(name.text, known)}"
-            into.error("Extraneous JSON object property", detail, name.range, name.range.to(value.range))
+            detail = f"Unknown attribute or block {quote(name.text)} at this place.{did_you_mean(name.text, known)}"
+            into.error("Unknown JSON key", detail, name.range, name.range.to(value.range))
     return Content(attributes, tuple(blocks), body.missing_range)
 
 
@@ -54,15 +54,17 @@ def json_attributes(body: Body, *, into: Diagnostics) -> Mapping[str, Attribute]
     """Every property as an attribute."""
     if not isinstance(body.json, JsonObject):
         where = body.json.range if body.json is not None else body.range
-        into.error(_WRONG_TYPE, "A JSON object is required here, setting the arguments for this block.", where)
+        into.error(_WRONG_TYPE, "Write this block's attributes as a JSON object.", where)
         return {}
     attributes: dict[str, Attribute] = {}
     for name, value in body.json.items:
         if name.text == _COMMENT:
             continue
         if name.text in attributes:
-            detail = f"The argument {quote(name.text)} was already set at {attributes[name.text].range}."
-            into.error("Duplicate attribute definition", detail, name.range)
+            detail = (
+                f"The attribute {quote(name.text)} is also set at {attributes[name.text].range}. Remove one of them."
+            )
+            into.error("Repeated attribute", detail, name.range)
         else:
             attributes[name.text] = _attribute(name, value, body)
     return attributes
@@ -75,7 +77,7 @@ def _attribute(name: JsonText, value: Expression, body: Body) -> Attribute:
 
 def _properties(value: Expression, label: str, *, into: Diagnostics) -> Iterator[Item]:
     """The properties of an object, or of all objects in an array. `label` names them if they are not a body."""
-    purpose = f"to specify {label} labels for this block" if label else "to define arguments and child blocks"
+    purpose = f"with the block's {label} as the key" if label else "with the block's attributes and nested blocks"
     if isinstance(value, JsonObject):
         yield from value.items
     elif isinstance(value, Tuple):
@@ -83,9 +85,9 @@ def _properties(value: Expression, label: str, *, into: Diagnostics) -> Iterator
             if isinstance(one, JsonObject):
                 yield from one.items
             else:
-                into.error(_WRONG_TYPE, f"A JSON object is required here, {purpose}.", _start(one))
+                into.error(_WRONG_TYPE, f"Write an object here, {purpose}.", _start(one))
     elif not _is_null(value):
-        detail = f"Either a JSON object or JSON array of objects is required here, {purpose}."
+        detail = f"Write an object, or an array of objects, {purpose}."
         into.error(_WRONG_TYPE, detail, _start(value))
 
 
@@ -103,21 +105,15 @@ def _blocks(
     if labels_left:
         found = list(_properties(value, labels_left[0], into=into))
         if not found:
-            detail = (
-                f"At least one object property is required, whose name represents the {rule.type} block's "
-                f"{labels_left[0]}."
-            )
-            into.error("Missing block label", detail, _start(value))
+            detail = f"This object is empty. Add a key that is the {labels_left[0]} of the {rule.type} block."
+            into.error("Block without a label", detail, _start(value))
         for name, inner in found:
             yield from _blocks(inner, rule, type_range, labels_left[1:], (*labels, name), body, into=into)
         return
     if _is_null(value):
         return
     if not isinstance(value, (JsonObject, Tuple)):
-        detail = (
-            "Either a JSON object or a JSON array is required, representing the contents of one or more "
-            f"{quote(rule.type)} blocks."
-        )
+        detail = f"Write a {quote(rule.type)} block as an object, and several such blocks as an array."
         into.error(_WRONG_TYPE, detail, _start(value))
         return
     opening = value.open_range

@@ -58,8 +58,8 @@ def evaluate_splat(node: n.Splat, scope: Scope, value_of: Evaluator, *, into: Di
     if source.is_null:
         if not is_sequence:
             return EMPTY_TUPLE
-        detail = "Splat expressions (with the * symbol) cannot be applied to null sequences."
-        into.error("Splat of null value", detail, node.subject.range, node.subject.range.to(node.marker))
+        detail = "The value before * is null. Use a list, which may be empty."
+        into.error("Null before *", detail, node.subject.range, node.subject.range.to(node.marker))
         return UNKNOWN
     if not source.is_wholly_known:
         return UNKNOWN
@@ -122,12 +122,12 @@ def _pairs(node: n.For, collection: Value, *, into: Diagnostics) -> list[tuple[V
     """The keys and elements that the loop iterates over."""
     where = node.collection.range
     if collection.is_null:
-        detail = "A null value cannot be used as the collection in a 'for' expression."
-        into.error("Iteration over null value", detail, where, node.range)
+        detail = 'The value after "in" is null. Use a list or map, which may be empty.'
+        into.error("Loop over null", detail, where, node.range)
     elif collection.type.is_primitive:
         name = collection.type.name()
-        detail = f"A value of type {name} cannot be used as the collection in a 'for' expression."
-        into.error("Iteration over non-iterable value", detail, where, node.range)
+        detail = f'The value after "in" must be a list, set or map, not {name}.'
+        into.error("Loop over a single value", detail, where, node.range)
     return iterate(collection)
 
 
@@ -141,13 +141,15 @@ def _condition_makes_sense(node: n.For, scope: Scope, value_of: Evaluator, *, in
     into.add(*aside.freeze())
     where = node.condition.range
     if value.is_null:
-        into.error("Condition is null", "The value of the 'if' clause must not be null.", where, node.range)
+        into.error(
+            "Condition without a value", 'The condition after "if" is null. Make it true or false.', where, node.range
+        )
         return False
     try:
         convert(value, BOOL)
     except ConversionError as error:
-        detail = f"The 'if' clause value is invalid: {error}."
-        into.error("Invalid 'for' condition", detail, where, node.range)
+        detail = f'The condition after "if" is wrong: {error}.'
+        into.error("Wrong loop condition", detail, where, node.range)
         return False
     return not aside.has_errors
 
@@ -163,15 +165,15 @@ class _LoopExpression(NamedTuple):
 
 _CONDITION: Final = _LoopExpression(
     BOOL,
-    "Invalid 'for' condition",
-    "The value of the 'if' clause must not be null.",
-    "The 'if' clause value is invalid",
+    "Wrong loop condition",
+    'The condition after "if" is null. Make it true or false.',
+    'The condition after "if" is wrong',
 )
 _KEY: Final = _LoopExpression(
     STRING,
-    "Invalid object key",
-    "Key expression in 'for' expression must not produce a null value.",
-    "The key expression produced an invalid result",
+    "Wrong key",
+    'The key before "=>" is null. Use a string.',
+    'The key before "=>" is wrong',
 )
 
 
@@ -201,7 +203,7 @@ def _ask(
 def _report_duplicate(node: n.For, name: str, *, into: Diagnostics) -> None:
     assert node.key is not None, "only objects have keys"
     detail = (
-        f"Two different items produced the key {quote(name)} in this 'for' expression. If duplicates are expected, use "
-        "the ellipsis (...) after the value expression to enable grouping by key."
+        f'This loop gives the key {quote(name)} twice. Make the keys unique, or put "..." after the value to '
+        "collect a list for each key."
     )
-    into.error("Duplicate object key", detail, node.key.range, node.range)
+    into.error("Repeated key", detail, node.key.range, node.range)

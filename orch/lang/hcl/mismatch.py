@@ -10,17 +10,17 @@ _SEQUENCES = (Kind.LIST, Kind.SET)
 
 
 def mismatch(given: Type, wanted: Type) -> str:
-    """A phrase such as `string required, but have tuple`."""
+    """A phrase such as `expected string, got tuple`."""
     if given.kind is Kind.OBJECT and wanted.kind is Kind.OBJECT:
         return _objects(given, wanted)
     if wanted.is_collection and not given.is_primitive and given.kind is not Kind.DYNAMIC:
         literal = Kind.OBJECT if wanted.kind is Kind.MAP else Kind.TUPLE
         if given.kind is literal and wanted.of.kind is Kind.DYNAMIC:
-            return f"all {wanted.kind.value} elements must have the same type"
+            return f"the elements of a {wanted.kind.value} need one common type"
         return _collections(given, wanted) if given.is_collection else _literals(given, wanted, literal)
     if _is_plain(given, wanted):
-        return f"{wanted.name()} required, but have {given.name()}"
-    return f"{wanted.name(constraint=True)} required"
+        return f"expected {wanted.name()}, got {given.name()}"
+    return f"expected {wanted.name(constraint=True)}"
 
 
 def _is_plain(given: Type, wanted: Type) -> bool:
@@ -36,31 +36,29 @@ def _objects(given: Type, wanted: Type) -> str:
     have = dict(given.attributes)
     missing = [quote(name) for name, _ in wanted.attributes if name not in have]
     if len(missing) == 1:
-        return f"attribute {missing[0]} is required"
-    if len(missing) == 2:
-        return f"attributes {missing[0]} and {missing[1]} are required"
+        return f"the object lacks {missing[0]}"
     if missing:
-        return f"attributes {', '.join(missing[:-1])}, and {missing[-1]} are required"
+        return f"the object lacks {', '.join(missing[:-1])} and {missing[-1]}"
     for unsafe in (True, False):
         for name, to in wanted.attributes:
             if have[name] != to and not is_convertible(have[name], to, unsafe=unsafe):
                 return f"attribute {quote(name)}: {mismatch(have[name], to)}"
-    return "incorrect object attributes"
+    return "the object has the wrong attributes"
 
 
 def _literals(given: Type, wanted: Type, literal: Kind) -> str:
     """A tuple or object that cannot become a collection: name the first element that does not fit."""
     if given.kind is not literal:
-        return f"{wanted.name(constraint=True)} required"
+        return f"expected {wanted.name(constraint=True)}"
     parts = [(quote(name), one) for name, one in given.attributes] or [(str(i), t) for i, t in enumerate(given.items)]
     for label, one in parts:
         if one != wanted.of and not is_convertible(one, wanted.of, unsafe=True):
             return f"element {label}: {mismatch(one, wanted.of)}"
-    return f"all elements must be {wanted.of.name(constraint=True)}"
+    return f"expected {wanted.of.name(constraint=True)} for every element"
 
 
 def _collections(given: Type, wanted: Type) -> str:
     fits = given.kind is Kind.MAP if wanted.kind is Kind.MAP else given.kind in _SEQUENCES
     if not fits:
-        return f"{wanted.name(constraint=True)} required"
-    return f"incorrect {wanted.kind.value} element type: {mismatch(given.of, wanted.of)}"
+        return f"expected {wanted.name(constraint=True)}"
+    return f"in the elements of the {wanted.kind.value}: {mismatch(given.of, wanted.of)}"

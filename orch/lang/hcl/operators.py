@@ -27,14 +27,14 @@ def add(left: Number, right: Number) -> Number:
     if a is None or b is None:
         result = float(left if a is None else right)
         if a is None and b is None and left != right:
-            raise OperationError("can't compute sum of opposing infinities")
+            raise OperationError("infinities of opposite signs are added")
         return result
     return rounded(a + b)
 
 
 def subtract(left: Number, right: Number) -> Number:
     if left == right and _exact(left) is None:
-        raise OperationError("can't subtract infinity from itself")
+        raise OperationError("infinity is subtracted from infinity")
     return add(left, negate(right))
 
 
@@ -46,7 +46,7 @@ def multiply(left: Number, right: Number) -> Number:
     a, b = _exact(left), _exact(right)
     if a is None or b is None:
         if left == 0 or right == 0:
-            raise OperationError("can't multiply zero by infinity")
+            raise OperationError("infinity is multiplied by zero")
         return math.inf if (left > 0) == (right > 0) else -math.inf
     return _signed_zero(left, right) if a == 0 or b == 0 else rounded(a * b)
 
@@ -62,7 +62,7 @@ def _is_negative(value: Number) -> bool:
 def divide(left: Number, right: Number) -> Number:
     a, b = _exact(left), _exact(right)
     if (a is None and b is None) or (a == 0 and b == 0):
-        raise OperationError("can't divide zero by zero or infinity by infinity")
+        raise OperationError("zero is divided by zero, or infinity by infinity")
     if b is None or a == 0:
         return _signed_zero(left, right)
     if a is None or b == 0:
@@ -76,7 +76,7 @@ def modulo(left: Number, right: Number) -> Number:
     if b == 0:
         return left
     if a is None or b is None:
-        raise OperationError("can't use modulo with zero and infinity")
+        raise OperationError("the remainder involves zero and infinity")
     return rounded(a - b * math.trunc(Fraction(a) / b))
 
 
@@ -110,7 +110,7 @@ def apply(operator: str, left: Value, right: Value) -> Value:
     if operator in ("==", "!="):
         return boolean(is_equal(left, right) == (operator == "=="))
     if left.is_null or right.is_null:
-        raise OperationError("argument must not be null")
+        raise OperationError("null is not accepted")
     if operator in _ARITHMETIC:
         return Value(NUMBER, _ARITHMETIC[operator](left.raw, right.raw))
     if operator in _COMPARISONS:
@@ -121,7 +121,7 @@ def apply(operator: str, left: Value, right: Value) -> Value:
 def apply_unary(operator: str, operand: Value) -> Value:
     """`-x` or `!x`. Raises: OperationError."""
     if operand.is_null:
-        raise OperationError("argument must not be null")
+        raise OperationError("null is not accepted")
     return Value(NUMBER, negate(operand.raw)) if operator == "-" else boolean(not operand.raw)
 
 

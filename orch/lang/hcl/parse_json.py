@@ -30,16 +30,16 @@ _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _END, _PUNCTUATION, _STRING, _NUMERIC, _WORD, _INVALID = 0, 1, 2, 3, 4, 5
 _WORDS: Final = {"true": TRUE, "false": FALSE, "null": NULL}
 
-_START: Final = "A JSON value must start with a brace, a bracket, a number, a string, or a keyword."
+_START: Final = "Write an object, array, string, number, true, false or null here."
 _NO_START: Final[dict[str, Problem]] = {
-    "}": ("Missing JSON value", _START),
-    "]": ("Missing array element value", _START),
+    "}": ("No JSON value", _START),
+    "]": ("No JSON value", _START),
 }
 _ROOT: Final = (
-    "Root value must be object",
-    "The root value in a JSON-based configuration must be either a JSON object or a JSON array of objects.",
+    "Wrong top-level JSON value",
+    "The file must contain a JSON object, or an array of objects.",
 )
-_COMMA: Final = "Missing attribute seperator comma"  # HCL's own spelling
+_COMMA: Final = "No comma"
 
 
 def parse_json_body(source: Source, *, into: Diagnostics) -> Body:
@@ -52,7 +52,7 @@ def parse_json_body(source: Source, *, into: Diagnostics) -> Body:
         into.error(*beyond(error), Range(source, error.offset, error.offset + 1))
         return Body(whole)
     if not parser.errors and parser.kind != _END:
-        parser.fail(("Extraneous data after value", "Extra characters appear after the JSON value."), parser.here)
+        parser.fail(("Text after the JSON value", "The JSON value has ended. Remove the text after it."), parser.here)
     if not isinstance(root, (JsonObject, Tuple)):
         parser.fail(_ROOT, root.range)
     if parser.errors:
@@ -114,15 +114,15 @@ class _JsonParser:
             value = parse_number(self.text) if _NUMBER.fullmatch(self.text) else None
             self.read()
             if value is None:
-                self.fail(("Invalid JSON number", "There is a syntax error in the given JSON number."), where)
+                self.fail(("Malformed JSON number", "This is not a JSON number. Write it like 12, -0.5 or 1e3."), where)
                 return Unparsable(where)
             return Literal(where, number(value))
         if self.kind == _WORD:
             return self._word()
         if self.kind == _END:
-            self.fail(("Missing value", "The JSON data ends prematurely."), where)
+            self.fail(("No JSON value", "The file ends where a JSON value should follow."), where)
         else:
-            self.fail(_NO_START.get(self.text, ("Invalid start of value", _START)), where)
+            self.fail(_NO_START.get(self.text, ("Not a JSON value", _START)), where)
         return Unparsable(where)
 
     def _string(self) -> JsonText | None:
@@ -134,7 +134,10 @@ class _JsonParser:
             valid = _CUT_ESCAPE.match(text, end_of_run(_VALID_TEXT, text, 1))
             end = where.first + (valid.end() if valid is not None else 0) + 1
             fault = Range(self.source, min(end, where.last), min(end, where.last) + 1)
-            self.fail(("Invalid JSON string", "There is a syntax error in the given JSON string."), fault)
+            self.fail(
+                ("Malformed JSON string", "This is not a JSON string. Check its closing quote and its backslashes."),
+                fault,
+            )
             return None
         return JsonText(where, value.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
 
@@ -143,10 +146,13 @@ class _JsonParser:
         where = self.read()
         if word in _WORDS:
             return Literal(where, _WORDS[word])
-        detail = f"{quote(word)} is not a valid JSON keyword.{did_you_mean(word, ('false', 'true', 'null'))}"
+        detail = (
+            f"JSON has no word {quote(word)}, and a string needs double "
+            f"quotes.{did_you_mean(word, ('false', 'true', 'null'))}"
+        )
         if word in ("undefined", "NaN", "Infinity"):
-            detail = f"The JavaScript identifier {quote(word)} cannot be used in JSON."
-        self.fail(("Invalid JSON keyword", detail), where)
+            detail = f"JSON has no {quote(word)}. Use null, a number or a string."
+        self.fail(("Unknown JSON word", detail), where)
         return Unparsable(where)
 
     def _object(self) -> Expression | None:
@@ -155,7 +161,7 @@ class _JsonParser:
         while self.text != "}" or self.kind != _PUNCTUATION:
             name = self.value()
             if not isinstance(name, JsonText):
-                problem = ("Invalid object property name", "A JSON object property name must be a string")
+                problem = ("Wrong JSON key", "Put the key in double quotes.")
                 self.fail(problem, name.open_range if isinstance(name, (JsonObject, Tuple)) else name.range)
                 return None
             if not self._colon():
@@ -164,8 +170,8 @@ class _JsonParser:
             if self.text == "," and self.kind == _PUNCTUATION:
                 comma = self.read()
                 if self.text == "}" and self.kind == _PUNCTUATION:
-                    detail = "JSON does not permit a trailing comma after the final property in an object."
-                    self.fail(("Trailing comma in object", detail), comma)
+                    detail = "Remove the comma before the closing brace."
+                    self.fail(("Surplus comma", detail), comma)
                     return None
             elif self.text != "}" or self.kind != _PUNCTUATION:
                 self._unclosed_object(opening)
@@ -182,25 +188,25 @@ class _JsonParser:
         where = self.read()
         self._recover("{", "}", text)
         if text in ("}", ","):
-            detail = "A JSON object attribute must have a value, introduced by a colon."
-            self.fail(("Missing object value", detail), where)
+            detail = 'This key has no value. Write "key": value.'
+            self.fail(("No JSON value", detail), where)
         else:
-            detail = "A colon must appear between an object property's name and its value."
+            detail = "Add a colon after the key."
             if text == "=":
-                detail = "JSON uses a colon as its name/value delimiter, not an equals sign."
-            self.fail(("Missing property value colon", detail), where)
+                detail = "Replace the equals sign with a colon."
+            self.fail(("No colon", detail), where)
         return False
 
     def _unclosed_object(self, opening: Range) -> None:
         if self.kind == _END:
-            self.fail(("Unclosed object", "No closing brace was found for this JSON object."), opening)
+            self.fail(("Object not closed", 'Add the "}" that closes this object.'), opening)
         elif self.text == "]" and self.kind == _PUNCTUATION:
             self.read()
-            detail = "A JSON object must be closed with a brace, not a bracket."
-            self.fail(("Mismatched braces", detail), self.here)
+            detail = 'Close this object with "}" instead of "]".'
+            self.fail(("Wrong closing character", detail), self.here)
         else:
             self._skip("{", "}")
-            self.fail((_COMMA, "A comma must appear between each property definition in an object."), self.here)
+            self.fail((_COMMA, "Add a comma before the next key."), self.here)
 
     def _array(self) -> Expression | None:
         opening = self.read()
@@ -210,8 +216,8 @@ class _JsonParser:
             if self.text == "," and self.kind == _PUNCTUATION:
                 comma = self.read()
                 if self.text == "]" and self.kind == _PUNCTUATION:
-                    detail = "JSON does not permit a trailing comma after the final value in an array."
-                    self.fail(("Trailing comma in array", detail), comma)
+                    detail = "Remove the comma before the closing bracket."
+                    self.fail(("Surplus comma", detail), comma)
                     return None
             elif self.text != "]" or self.kind != _PUNCTUATION:
                 self._unclosed_array(opening)
@@ -223,15 +229,15 @@ class _JsonParser:
         text, at_end = self.text if self.kind == _PUNCTUATION else "", self.kind == _END
         self._skip("[", "]")
         if at_end:
-            self.fail(("Unclosed object", "No closing bracket was found for this JSON array."), opening)
+            self.fail(("Object not closed", 'Add the "]" that closes this array.'), opening)
         elif text == ":":
-            detail = "A colon is not used to introduce values in a JSON array."
-            self.fail(("Invalid array value", detail), self.here)
+            detail = "An array has no keys. Replace the colon with a comma, or use an object."
+            self.fail(("Colon in an array", detail), self.here)
         elif text == "}":
-            detail = "A JSON array must be closed with a bracket, not a brace."
-            self.fail(("Mismatched brackets", detail), self.here)
+            detail = 'Close this array with "]" instead of "}".'
+            self.fail(("Wrong closing character", detail), self.here)
         else:
-            self.fail((_COMMA, "A comma must appear between each value in an array."), self.here)
+            self.fail((_COMMA, "Add a comma before the next element."), self.here)
 
     def _skip(self, opener: str, closer: str) -> None:
         text = self.text if self.kind == _PUNCTUATION else ""

@@ -110,7 +110,7 @@ class TemplateParser(Cursor):
         first = self.firsts[token]
 
         def complain(sentence: str, start: int, end: int) -> None:
-            self.fail(("Invalid escape sequence", sentence), Range(self.source, first + start, first + end))
+            self.fail(("Wrong escape", sentence), Range(self.source, first + start, first + end))
 
         return unescape_quoted(text, complain)
 
@@ -284,10 +284,10 @@ class _TreeBuilder:
             if piece.kind == "endif":
                 break
             if piece.kind == "endfor":
-                detail = f"Expecting an endif directive for the if started at {where}."
+                detail = f"The if at {where} is still open. Close it with %{{ endif }}."
                 return self._reject(e.unexpected_directive("endfor", detail), piece)
             if len(branches) == 2:
-                detail = f"Already in the else clause for the if started at {where}."
+                detail = f"The if at {where} already has an else."
                 return self._reject(e.unexpected_directive("else", detail), piece)
             branches.append([])
         yes = _body(branches[0], Range(where.source, where.last, where.last))
@@ -308,9 +308,9 @@ class _TreeBuilder:
             self._at += 1
             if piece.kind == "endfor":
                 break
-            detail = f"Expecting an endfor directive corresponding to the for directive at {where}."
+            detail = f"The for at {where} is still open. Close it with %{{ endfor }}."
             if piece.kind == "else":
-                detail = "An else clause is not expected for a for directive."
+                detail = "A for has no else. Close it with %{ endfor }."
             return self._reject(e.unexpected_directive(piece.kind, detail), piece)
         body = _body(content, Range(where.source, where.last, where.last))
         assert opening.expression is not None, "a for directive has its collection"

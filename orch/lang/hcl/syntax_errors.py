@@ -1,4 +1,4 @@
-"""The summary and detail of every syntax error, in HCL's own wording, which users search for."""
+"""The summary and detail of every syntax error. A detail must be clear without its summary."""
 
 from __future__ import annotations
 
@@ -8,255 +8,250 @@ from orch.lang.hcl.limits import MAX_NESTING, MAX_TOKENS, BeyondLimit, TooDeep
 
 Problem = tuple[str, str]
 
-_INVALID_BLOCK: Final = "Invalid block definition"
-_ONE_LINE_BLOCK: Final = "Invalid single-argument block definition"
-_INVALID_FOR: Final = "Invalid 'for' expression"
-_INVALID_FOR_DIRECTIVE: Final = "Invalid 'for' directive"
-_ITEM: Final = "Argument or block definition required"
-_UNBALANCED: Final = "The control directives within this template are unbalanced."
+_INVALID_BLOCK: Final = "Malformed block"
+_ONE_LINE_BLOCK: Final = "Malformed one-line block"
+_INVALID_FOR: Final = "Malformed for expression"
+_INVALID_FOR_DIRECTIVE: Final = "Malformed for directive"
+_ITEM: Final = "Not an attribute or block"
+_UNBALANCED: Final = "No open if or for matches this directive."
 
-QUOTED_NAME: Problem = ("Invalid argument name", "Argument names must not be quoted.")
+QUOTED_NAME: Problem = ("Quoted attribute name", "Remove the quotes around the attribute's name.")
 UNCLOSED_BLOCK: Problem = (
-    "Unclosed configuration block",
-    "There is no closing brace for this block before the end of the file. This may be caused by incorrect brace "
-    "nesting elsewhere in this file.",
+    "Block not closed",
+    'This block is never closed. Add a "}" at its end, or at the end of a block inside it.',
 )
-ITEM_REQUIRED: Problem = (_ITEM, "An argument or block definition is required here.")
+ITEM_REQUIRED: Problem = (_ITEM, "Expected an attribute (name = value) or a block (name { ... }).")
 ITEM_WITHOUT_VALUE: Problem = (
     _ITEM,
-    "An argument or block definition is required here. To set an argument, use the equals sign "
-    '"=" to introduce the argument value.',
+    'This name needs "= value" to be an attribute, or "{ ... }" to be a block.',
 )
-MISSING_NEWLINE: Problem = ("Missing newline after argument", "An argument definition must end with a newline.")
+MISSING_NEWLINE: Problem = ("Text after an attribute", "The value has ended. Start the next attribute on a new line.")
 COMMA_AFTER_ARGUMENT: Problem = (
-    "Unexpected comma after argument",
-    "Argument definitions must be separated by newlines, not commas. An argument definition must end with a newline.",
+    "Comma after an attribute",
+    "Remove the comma, and put each attribute on its own line.",
 )
 MISSING_NEWLINE_AFTER_BLOCK: Problem = (
-    "Missing newline after block definition",
-    "A block definition must end with a newline.",
+    "Text after a block",
+    "Start a new line after the block's closing brace.",
 )
 BLOCK_WITH_EQUALS: Problem = (
     _INVALID_BLOCK,
-    'The equals sign "=" indicates an argument definition, and must not be used when defining a block.',
+    'Remove the equals sign: a block\'s labels are followed by "{".',
 )
 BLOCK_WITH_NEWLINE: Problem = (
     _INVALID_BLOCK,
-    'A block definition must have block content delimited by "{" and "}", starting on the same line as the block '
-    "header.",
+    'Put the block\'s opening "{" on the line of its name.',
 )
 BLOCK_LABEL_OR_BRACE: Problem = (
     _INVALID_BLOCK,
-    'Either a quoted string block label or an opening brace ("{") is expected here.',
+    'Expected a label in double quotes, or the "{" that opens the block.',
 )
 ONE_LINE_COMMA: Problem = (
     _ONE_LINE_BLOCK,
-    "Single-line block syntax can include only one argument definition. To define multiple arguments, use the "
-    "multi-line block syntax with one argument definition per line.",
+    "A block on one line holds one attribute. Put each attribute on its own line.",
 )
 ONE_LINE_NEWLINE: Problem = (
     _ONE_LINE_BLOCK,
-    "An argument definition on the same line as its containing block creates a single-line block definition, which "
-    "must also be closed on the same line. Place the block's closing brace immediately after the argument definition.",
+    'Close the block on this line, or move the attribute to a new line after "{".',
 )
 ONE_LINE_OTHER: Problem = (
     _ONE_LINE_BLOCK,
-    "A single-line block definition must end with a closing brace immediately after its single argument definition.",
+    'Expected "}": a block on one line holds one attribute.',
 )
 MISSING_FALSE: Problem = (
-    "Missing false expression in conditional",
-    "The conditional operator (...?...:...) requires a false expression, delimited by a colon.",
+    "Incomplete conditional",
+    "Add the second branch: condition ? first : second.",
 )
-ATTRIBUTE_NAME: Problem = ("Invalid attribute name", "An attribute name is required after a dot.")
+ATTRIBUTE_NAME: Problem = ("No name after a dot", "Write an attribute's name after the dot.")
 NESTED_SPLAT: Problem = (
-    "Nested splat expression not allowed",
-    "A splat expression (*) cannot be used inside another attribute-only splat expression.",
+    "Nested .*",
+    "One .* cannot follow another. Use [*] instead.",
 )
 SPLAT_BRACKET: Problem = (
-    "Missing close bracket on splat index",
-    'The star for a full splat operator must be immediately followed by a closing bracket ("]").',
+    "Index not closed",
+    'Add "]" after "[*".',
 )
 INDEX_BRACKET: Problem = (
-    "Missing close bracket on index",
-    'The index operator must end with a closing bracket ("]").',
+    "Index not closed",
+    'Add "]" after the index.',
 )
 PARENTHESES: Problem = (
-    "Unbalanced parentheses",
-    "Expected a closing parenthesis to terminate the expression.",
+    "Parenthesis not closed",
+    'Add ")" after the expression.',
 )
 MISSING_EXPRESSION: Problem = (
-    "Missing expression",
-    "Expected the start of an expression, but found the end of the file.",
+    "No value",
+    "The file ends where a value should follow.",
 )
 INVALID_EXPRESSION: Problem = (
-    "Invalid expression",
-    "Expected the start of an expression, but found an invalid expression token.",
+    "Wrong expression",
+    "Expected a value here, such as a string, number, list or reference.",
 )
-NUMBER: Problem = ("Invalid number literal", "Failed to recognize the value of this number literal.")
+NUMBER: Problem = ("Malformed number", "This is not a number. Write it like 12, 0.5 or 1e3, or put it in quotes.")
 FUNCTION_NAME: Problem = (
-    "Missing function name",
-    "Function scope resolution symbol :: must be followed by a function name in this scope.",
+    "Incomplete function call",
+    'Write a function\'s name after "::".',
 )
 FUNCTION_PARENTHESIS: Problem = (
-    "Missing open parenthesis",
-    "Function selector must be followed by an open parenthesis to begin the function call.",
+    "Incomplete function call",
+    'Add "(" and the arguments after the function\'s name.',
 )
 AFTER_EXPANSION: Problem = (
-    "Missing closing parenthesis",
-    "An expanded function argument (with ...) must be immediately followed by closing parentheses.",
+    "Parenthesis not closed",
+    'Only the last argument can have "...". Add ")" after it.',
 )
 UNTERMINATED_CALL: Problem = (
-    "Unterminated function call",
-    "There is no closing parenthesis for this function call before the end of the file. This may be caused by "
-    "incorrect parenthesis nesting elsewhere in this file.",
+    "Parenthesis not closed",
+    'This call is never closed. Add a ")" at its end, or at the end of a call inside it.',
 )
 ARGUMENT_SEPARATOR: Problem = (
-    "Missing argument separator",
-    "A comma is required to separate each function argument from the next.",
+    "No separator",
+    'Add a comma before the next argument, or ")" after the last argument.',
 )
 UNTERMINATED_TUPLE: Problem = (
-    "Unterminated tuple constructor expression",
-    "There is no corresponding closing bracket before the end of the file. This may be caused by incorrect bracket "
-    "nesting elsewhere in this file.",
+    "List not closed",
+    'This list is never closed. Add a "]" at its end, or at the end of a list inside it.',
 )
 ITEM_SEPARATOR: Problem = (
-    "Missing item separator",
-    "Expected a comma to mark the beginning of the next item.",
+    "No separator",
+    'Add a comma before the next element, or "]" after the last element.',
 )
 ATTRIBUTE_VALUE: Problem = (
-    "Missing attribute value",
-    'Expected an attribute value, introduced by an equals sign ("=").',
+    "Key without a value",
+    "This key has no value. Write key = value.",
 )
 KEY_SEPARATOR: Problem = (
-    "Missing key/value separator",
-    'Expected an equals sign ("=") to mark the beginning of the attribute value.',
+    "No equals sign",
+    'Add "=" between the key and its value.',
 )
 KEY_SEPARATOR_DOTS: Problem = (
-    "Missing key/value separator",
-    'Expected an equals sign ("=") to mark the beginning of the attribute value. If you intended to given an attribute '
-    "name containing periods or spaces, write the name in quotes to create a string literal.",
+    "No equals sign",
+    'Add "=" between the key and its value. A key with dots or spaces needs double quotes.',
 )
 UNTERMINATED_OBJECT: Problem = (
-    "Unterminated object constructor expression",
-    "There is no corresponding closing brace before the end of the file. This may be caused by incorrect brace "
-    "nesting elsewhere in this file.",
+    "Object not closed",
+    'This object is never closed. Add a "}" at its end, or at the end of an object inside it.',
 )
 ATTRIBUTE_SEPARATOR: Problem = (
-    "Missing attribute separator",
-    "Expected a newline or comma to mark the beginning of the next attribute.",
+    "No separator",
+    "Put the next key on a new line, or add a comma before it.",
 )
-FOR_NAME: Problem = (_INVALID_FOR, "For expression requires variable name after 'for'.")
-FOR_VALUE_NAME: Problem = (_INVALID_FOR, "For expression requires value variable name after comma.")
-FOR_IN: Problem = (_INVALID_FOR, "For expression requires the 'in' keyword after its name declarations.")
-FOR_COLON: Problem = (_INVALID_FOR, "For expression requires a colon after the collection expression.")
-FOR_END: Problem = (_INVALID_FOR, "Extra characters after the end of the 'for' expression.")
-FOR_TUPLE_KEY: Problem = (_INVALID_FOR, "Key expression is not valid when building a tuple.")
-FOR_TUPLE_GROUP: Problem = (_INVALID_FOR, "Grouping ellipsis (...) cannot be used when building a tuple.")
-FOR_OBJECT_KEY: Problem = (_INVALID_FOR, "Key expression is required when building an object.")
-NOT_IN_STRING: Problem = ("Invalid string literal", "This item is not valid in a string literal.")
+FOR_NAME: Problem = (_INVALID_FOR, 'Write the loop variable\'s name after "for".')
+FOR_VALUE_NAME: Problem = (_INVALID_FOR, "Write the second loop variable's name after the comma.")
+FOR_IN: Problem = (_INVALID_FOR, 'Write "in" and a collection after the loop variables.')
+FOR_COLON: Problem = (_INVALID_FOR, 'Add ":" after the collection, as in [for x in list : x].')
+FOR_END: Problem = (_INVALID_FOR, "The loop has ended. Close it here.")
+FOR_TUPLE_KEY: Problem = (
+    _INVALID_FOR,
+    'A loop in brackets makes a list, which has no keys. Remove "key =>", or use braces.',
+)
+FOR_TUPLE_GROUP: Problem = (
+    _INVALID_FOR,
+    'A loop in brackets makes a list, which cannot be grouped. Remove "...", or use braces.',
+)
+FOR_OBJECT_KEY: Problem = (_INVALID_FOR, 'A loop in braces makes an object. Write "key => value" after the colon.')
+NOT_IN_STRING: Problem = ("Malformed string", "This string can contain only plain text.")
 UNTERMINATED_STRING: Problem = (
-    "Unterminated string literal",
-    "Unable to find the closing quote mark before the end of the file.",
+    "String not closed",
+    "Add the double quote that closes this string.",
 )
 EXTRA_AFTER_EXPRESSION: Problem = (
-    "Extra characters after expression",
-    "An expression was successfully parsed, but extra characters were found after it.",
+    "Text after the value",
+    "The value has ended. Remove the text after it.",
 )
 UNTERMINATED_TEMPLATE: Problem = (
-    "Unterminated template string",
-    "No closing marker was found for the string.",
+    "String not closed",
+    "This string is never closed. Add its closing quote, or the last line of its heredoc.",
 )
 UNCLOSED_INTERPOLATION: Problem = (
-    "Unclosed template interpolation sequence",
-    "There is no closing brace for this interpolation sequence before the end of the file. This might be caused by "
-    "incorrect nesting inside the given expression.",
+    "Interpolation not closed",
+    'The file ends inside this "${". Add its "}", and check the quotes and braces inside it.',
 )
 UNCLOSED_IN_QUOTES: Problem = (
-    "Unclosed template interpolation sequence",
-    "There is no closing brace for this interpolation sequence before the end of the quoted template. This might be "
-    "caused by incorrect nesting inside the given expression.",
+    "Interpolation not closed",
+    'The string ends inside this "${". Add its "}", and check the quotes and braces inside it.',
 )
 COLON_IN_INTERPOLATION: Problem = (
-    "Extra characters after interpolation expression",
-    "Template interpolation doesn't expect a colon at this location. Did you intend this to be a literal sequence to "
-    "be processed as part of another language? If so, you can escape it by starting with "
-    '"$${" instead of just "${".',
+    "Text inside an interpolation",
+    (
+        'A colon cannot follow the value in "${...}". If the text is meant for a shell, as in ${NAME:-default}, write '
+        '"$${" to pass it on unchanged.'
+    ),
 )
 EXTRA_IN_INTERPOLATION: Problem = (
-    "Extra characters after interpolation expression",
-    "Expected a closing brace to end the interpolation expression, but found extra characters.\n\nThis can happen when "
-    "you include interpolation syntax for another language, such as shell scripting, but forget to escape the "
-    "interpolation start token. If this is an embedded sequence for another language, escape it by starting with "
-    '"$${" instead of just "${".',
+    "Text inside an interpolation",
+    (
+        'Expected "}" after the value in "${...}". If the text is meant for a shell or another program, write "$${" '
+        "to pass it on unchanged."
+    ),
 )
 DIRECTIVE_WORD: Problem = (
-    "Invalid template directive",
-    'A template directive keyword ("if", "for", etc) is expected at the beginning of a %{ sequence.',
+    "Malformed directive",
+    'Write if, else, endif, for or endfor after "%{". For a literal "%{", write "%%{".',
 )
 DIRECTIVE_FOR_NAME: Problem = (
     _INVALID_FOR_DIRECTIVE,
-    "For directive requires variable name after 'for'.",
+    'Write the loop variable\'s name after "for".',
 )
 DIRECTIVE_FOR_VALUE: Problem = (
     _INVALID_FOR_DIRECTIVE,
-    "For directive requires value variable name after comma.",
+    "Write the second loop variable's name after the comma.",
 )
-DIRECTIVE_FOR_IN: Problem = (_INVALID_FOR_DIRECTIVE, "For directive requires 'in' keyword after names.")
+DIRECTIVE_FOR_IN: Problem = (_INVALID_FOR_DIRECTIVE, 'Write "in" and a collection after the loop variables.')
 
 
 def double_index(text: str, *, splat: bool = False) -> Problem:
     first, _, second = text.partition(".")
-    proper = "the proper index syntax with a full splat expression [*]" if splat else "the proper index syntax"
+    proper = "[*] and brackets" if splat else "brackets"
     return (
-        "Invalid legacy index syntax",
-        "When using the legacy index syntax, chaining two indexes together is not permitted. "
-        f"Use {proper} instead, like [{first}][{second}].",
+        "Two indexes with dots",
+        f"Two indexes after dots look like a decimal number. Use {proper}: [{first}][{second}].",
     )
 
 
 def second_argument_in_line(name: str) -> Problem:
     return (
-        "Argument definition required",
-        "A single-line block definition can contain only a single argument. If you meant to define argument "
-        f'"{name}", use an equals sign to assign it a value. To define a nested block, place it on a line of its own '
-        "within its parent block.",
+        "Not an attribute",
+        (
+            f"A block on one line holds one attribute and no blocks. Write {name} = value, or move the inner block to "
+            "its own line."
+        ),
     )
 
 
 def template_in_label(sign: str) -> Problem:
     return (
-        "Invalid string literal",
-        f'Template sequences are not allowed in this string. To include a literal "{sign}", double it (as '
-        f'"{sign}{sign}") to escape it.',
+        "Malformed string",
+        f'This string cannot be interpolated. For a literal "{sign}", write "{sign}{sign}".',
     )
 
 
 def attribute_redefined(name: str, earlier: object) -> Problem:
     return (
-        "Attribute redefined",
-        f'The argument "{name}" was already set at {earlier}. Each argument may be set only once.',
+        "Repeated attribute",
+        f'The attribute "{name}" is also set at {earlier}. Remove one of them.',
     )
 
 
 def unknown_directive(word: str, hint: str) -> Problem:
-    return "Invalid template control keyword", f'"{word}" is not a valid template control keyword.{hint}'
+    return "Unknown directive", f'The directive "{word}" does not exist.{hint}'
 
 
 def extra_in_directive(word: str) -> Problem:
     return (
-        f"Extra characters in {word} marker",
-        "Expected a closing brace to end the sequence, but found extra characters.",
+        f"Text inside the {word} directive",
+        'Add the "}" that closes this directive.',
     )
 
 
 def unexpected_directive(word: str, detail: str = _UNBALANCED) -> Problem:
-    return f"Unexpected {word} directive", detail
+    return f"Misplaced {word} directive", detail
 
 
 def unexpected_end(word: str, opened_at: object) -> Problem:
     return (
-        "Unexpected end of template",
-        f"The {word} directive at {opened_at} is missing its corresponding end{word} directive.",
+        "Directive not closed",
+        f"The {word} at {opened_at} is never closed. Add %{{ end{word} }}.",
     )
 
 

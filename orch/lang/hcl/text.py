@@ -53,16 +53,16 @@ def unescape_quoted(text: str, complain: Complain) -> str:
 def _other_escape(escape: str) -> tuple[str, str | None]:
     """An error message if the escape is invalid, and the escape's value (None: the escape itself)."""
     if not escape:
-        return "Backslash must be followed by an escape sequence selector character.", None
+        return "Nothing follows this backslash. For a literal backslash, write \\\\.", None
     if escape[0] == "u" and len(escape) != 5:
-        return "The \\u escape sequence must be followed by four hexadecimal digits.", None
+        return "Write four hex digits after \\u.", None
     if escape[0] == "U" and len(escape) != 9:
-        return "The \\U escape sequence must be followed by eight hexadecimal digits.", None
+        return "Write eight hex digits after \\U.", None
     if escape[0] not in "uU":
-        return f"The symbol {quote(escape)} is not a valid escape sequence selector.", escape
+        return f"A backslash cannot escape {quote(escape)}. For a literal backslash, write \\\\.", escape
     code = int(escape[1:], 16)
     if code > 0x10FFFF or 0xD800 <= code <= 0xDFFF:
-        return f"Cannot encode character U+{code:04x} in UTF-8.", None
+        return f"U+{code:04x} is not a Unicode character.", None
     return "", chr(code)
 
 

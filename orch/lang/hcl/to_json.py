@@ -42,9 +42,9 @@ def to_json(value: Value) -> Json:
     if isinstance(raw, dict):
         return {name: to_json(one) for name, one in raw.items()}
     if not value.is_known:
-        raise JsonError("value is not known")
+        raise JsonError("the value depends on an earlier error")
     if isinstance(raw, float) and math.isinf(raw):
-        raise JsonError("cannot serialize infinity as JSON")
+        raise JsonError("JSON cannot represent infinity")
     return to_decimal(raw)
 
 
@@ -79,7 +79,7 @@ def json_text(value: Value) -> str:
         return "{" + ",".join(f"{quote_json(name)}:{json_text(one)}" for name, one in raw.items()) + "}"
     if value.type == NUMBER and raw is not None:
         if isinstance(raw, float) and math.isinf(raw):
-            raise FunctionError("cannot serialize infinity as JSON")
+            raise FunctionError("JSON cannot represent infinity")
         return number_text(raw)
     return "null" if raw is None else "true" if raw else "false"
 

@@ -8,11 +8,8 @@ from orch.lang.hcl.text import quote
 from orch.lang.hcl.tree import GetAttribute, Step
 from orch.lang.hcl.types import NUMBER, STRING, UNKNOWN, Kind, Value, unknown_of
 
-_BAD_KEY = "The given key does not identify an element in this collection value"
-_SET = (
-    "Elements of a set are identified only by their value and don't have any separate index or key to select with, so "
-    "it's only possible to perform operations across all elements of the set."
-)
+_BAD_KEY = "This index selects nothing"
+_SET = "A set has no order and no keys, so it cannot be indexed. Loop over the set, or use a list."
 
 
 def take_steps(value: Value, steps: tuple[Step, ...], *, into: Diagnostics) -> Value:
@@ -33,66 +30,62 @@ def get_attribute(value: Value, name: str, where: Range, *, into: Diagnostics) -
             found: Value = raw[name]
             return found
         if type.kind is Kind.MAP:
-            detail = f"This map does not have an element with the key {quote(name)}."
-            into.error("Missing map element", detail, where)
+            detail = f"The map has no key {quote(name)}."
+            into.error("Key not in the map", detail, where)
         else:
-            detail = f"This object does not have an attribute named {quote(name)}."
-            into.error("Unsupported attribute", detail, where)
+            detail = f"The object has no attribute {quote(name)}."
+            into.error("No such attribute", detail, where)
         return UNKNOWN
     if value.is_null:
-        detail = "This value is null, so it does not have any attributes."
-        into.error("Attempt to get attribute from null value", detail, where)
+        detail = "The value before the dot is null."
+        into.error("Attribute of null", detail, where)
         return UNKNOWN
     if not value.is_known and type.kind in (Kind.MAP, Kind.OBJECT, Kind.DYNAMIC):
         inside = type.element or dict(type.attributes).get(name)
         return UNKNOWN if inside is None else unknown_of(inside)
-    into.error("Unsupported attribute", _no_attributes(value, name), where)
+    into.error("No such attribute", _no_attributes(value, name), where)
     return UNKNOWN
 
 
 def _no_attributes(value: Value, name: str) -> str:
     type = value.type
     if type.is_primitive:
-        return f"Can't access attributes on a primitive-typed value ({type.name()})."
+        return f"The value before the dot is a {type.name()}, which has no attributes."
     element = type.element
     if element is None or element.kind is not Kind.OBJECT:
-        return "This value does not have any attributes."
+        return "The value before the dot has no attributes."
     if type.kind is Kind.SET:
-        return (
-            "Can't access attributes on a set of objects. Did you mean to access an attribute across all elements of "
-            "the set?"
-        )
+        return "The value before the dot is a set of objects. Use [*] to read the attribute of each object."
     which = f"attribute {quote(name)}" if name in dict(element.attributes) else "an attribute"
     return (
-        f"Can't access attributes on a list of objects. Did you mean to access {which} for a specific element of the "
-        "list, or across all elements of the list?"
+        f"The value before the dot is a list of objects. To read {which}, select one object with [0], or all with [*]."
     )
 
 
 def get_index(value: Value, key: Value, where: Range, *, into: Diagnostics) -> Value:
     """`value[key]`"""
     if value.is_null:
-        detail = "This value is null, so it does not have any indices."
-        into.error("Attempt to index null value", detail, where)
+        detail = "The value before the index is null."
+        into.error("Index of null", detail, where)
         return UNKNOWN
     problem = ""
     kind = value.type.kind
     if key.is_null:
-        problem = "Can't use a null value as an indexing key."
+        problem = "The index is null. Use a number or a string."
     elif kind is Kind.DYNAMIC or key.type.kind is Kind.DYNAMIC:
         return UNKNOWN
     elif kind is Kind.SET:
         problem = _SET
     elif value.type.is_primitive:
-        problem = "This value does not have any indices."
+        problem = "Only a list, tuple, map or object can be indexed."
     if problem:
-        into.error("Invalid index", problem, where)
+        into.error("Wrong index", problem, where)
         return UNKNOWN
     is_sequence = kind in (Kind.LIST, Kind.TUPLE)
     try:
         wanted = convert(key, NUMBER if is_sequence else STRING)
     except ConversionError as error:
-        into.error("Invalid index", f"{_BAD_KEY}: {error}.", where)
+        into.error("Wrong index", f"{_BAD_KEY}: {error}.", where)
         return UNKNOWN
     if not wanted.is_known or not (value.is_known or kind is Kind.TUPLE):
         return unknown_of(value.type.element) if value.type.element is not None else UNKNOWN
@@ -100,10 +93,10 @@ def get_index(value: Value, key: Value, where: Range, *, into: Diagnostics) -> V
         problem = _bad_position(wanted.raw, len(value.raw if value.is_known else value.type.items))
     elif wanted.raw not in value.raw:
         by_number = kind is Kind.OBJECT and key.type == NUMBER
-        problem = " An object only supports looking up attributes by name, not by numeric index." if by_number else ""
+        problem = " Index an object with an attribute's name, not with a position." if by_number else ""
         problem = f"{_BAD_KEY}.{problem}"
     if problem:
-        into.error("Invalid index", problem, where)
+        into.error("Wrong index", problem, where)
         return UNKNOWN
     if not value.is_known:
         return unknown_of(value.type.items[int(wanted.raw)])
@@ -114,17 +107,13 @@ def get_index(value: Value, key: Value, where: Range, *, into: Diagnostics) -> V
 def _bad_position(position: object, length: int) -> str:
     """Why a number is not a valid index of a sequence; empty if it is valid."""
     if not isinstance(position, int):
-        return (
-            ""
-            if position == 0
-            else f"{_BAD_KEY}: indexing a sequence requires a whole number, but the given index has a fractional part."
-        )
+        return "" if position == 0 else f"{_BAD_KEY}: use an integer."
     if position < 0:
-        return f"{_BAD_KEY}: a negative number is not a valid index for a sequence."
+        return f"{_BAD_KEY}: indexes start at 0."
     if position < length:
         return ""
     if position > length:
         return f"{_BAD_KEY}."
     if length == 0:
-        return f"{_BAD_KEY}: the collection has no elements."
-    return f"{_BAD_KEY}: the given index is greater than or equal to the length of the collection."
+        return f"{_BAD_KEY}: the collection is empty."
+    return f"{_BAD_KEY}: the last index is {length - 1}."

@@ -11,19 +11,16 @@ from orch.lang.hcl.source import Source
 from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import BOOL, DYNAMIC, NUMBER, STRING, Kind, Type, tuple_of
 
-_SUMMARY: Final = "Invalid type specification"
+_SUMMARY: Final = "Wrong type"
 _PRIMITIVES: Final = {"bool": BOOL, "string": STRING, "number": NUMBER}
 _COLLECTIONS: Final = {"list": Kind.LIST, "set": Kind.SET, "map": Kind.MAP}
-_ELEMENT: Final = "The {} type constructor requires one argument specifying the element type."
+_ELEMENT: Final = "Give {} the type of its elements, such as (string)."
 _ONE_ARGUMENT: Final = {
     **{name: _ELEMENT.format(name) for name in _COLLECTIONS},
-    "object": "The object type constructor requires one argument specifying the attribute types and values as a map.",
-    "tuple": "The tuple type constructor requires one argument specifying the element types as a list.",
+    "object": "Give object the types of its attributes, as in object({ name = string }).",
+    "tuple": "Give tuple the types of its elements, as in tuple([string, number]).",
 }
-_NO_TYPE: Final = (
-    "A type specification is either a primitive type keyword (bool, number, string) or a complex type constructor "
-    "call, like list(string)."
-)
+_NO_TYPE: Final = "Write a type without quotes: string, number, bool, or a collection such as list(string)."
 
 
 def keyword(expression: n.Expression) -> str:
@@ -51,9 +48,11 @@ def read_type(expression: n.Expression, *, exact: bool, into: Diagnostics) -> Ty
     if name == "any" and not exact:
         return DYNAMIC
     if name:
-        detail = _ONE_ARGUMENT.get(name, f"The keyword {quote(name)} is not a valid type specification.")
+        detail = _ONE_ARGUMENT.get(
+            name, f"The type {quote(name)} does not exist. Use string, number, bool, list, set, map, object or tuple."
+        )
         if name == "any":
-            detail = 'The keyword "any" cannot be used in this type specification: an exact type is required.'
+            detail = 'Replace "any" with an exact type here.'
         into.error(_SUMMARY, detail, expression.range)
         return None
     if not isinstance(expression, n.Call):
@@ -67,8 +66,7 @@ def _constructed(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None
     arguments = call.open_range.to(call.close_range)
     name = call.name
     if name in _PRIMITIVES or name == "any":
-        kind = "Type constraint" if name == "any" else "Primitive type"
-        into.error(_SUMMARY, f"{kind} keyword {quote(name)} does not expect arguments.", arguments)
+        into.error(_SUMMARY, f"The type {quote(name)} takes no arguments. Remove the parentheses.", arguments)
         return None
     if name in _ONE_ARGUMENT and len(call.arguments) != 1:
         extra = call.arguments[1:]
@@ -83,17 +81,19 @@ def _constructed(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None
     if name == "tuple":
         return _tuple(call, exact=exact, into=into)
     if name == "optional":
-        detail = 'Keyword "optional" is valid only as a modifier for object type attributes.'
+        detail = "optional() can only wrap the type of an attribute in object({ ... })."
         into.error(_SUMMARY, detail, call.name_range)
     else:
-        into.error(_SUMMARY, f"Keyword {quote(name)} is not a valid type constructor.", call.range)
+        into.error(_SUMMARY, f"The type {quote(name)} does not exist. Use list, set, map, object or tuple.", call.range)
     return None
 
 
 def _tuple(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
     given = call.arguments[0]
     if not isinstance(given, n.Tuple):
-        into.error(_SUMMARY, "Tuple type constructor requires a list of element types.", given.range, call.range)
+        into.error(
+            _SUMMARY, "Put the element types in brackets, as in tuple([string, number]).", given.range, call.range
+        )
         return None
     items = [read_type(one, exact=exact, into=into) for one in given.items]
     known = [one for one in items if one is not None]
@@ -103,10 +103,7 @@ def _tuple(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
 def _object(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
     given = call.arguments[0]
     if not isinstance(given, n.Object):
-        detail = (
-            "Object type constructor requires a map whose keys are attribute names and whose values are the "
-            "corresponding attribute types."
-        )
+        detail = "Put the attribute types in braces, as in object({ name = string })."
         into.error(_SUMMARY, detail, given.range, call.range)
         return None
     attributes: dict[str, Type] = {}
@@ -114,8 +111,8 @@ def _object(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
     for key, value in given.items:
         name = keyword(key)
         if not name or name in attributes:
-            reason = "must be unique" if name else "must be attribute names"
-            into.error(_SUMMARY, f"Object constructor map keys {reason}.", key.range, call.range)
+            reason = "repeats an earlier key" if name else "is not a bare name"
+            into.error(_SUMMARY, f"This key of the object type {reason}.", key.range, call.range)
             complete = False
             continue
         if isinstance(value, n.Call) and value.name == "optional":
@@ -138,14 +135,14 @@ def _optional(call: n.Call, *, exact: bool, into: Diagnostics) -> n.Expression |
     """The type inside `optional(...)`. The modifier has no effect: `convert` still requires the attribute."""
     arguments: Range = call.open_range.to(call.close_range)
     if not call.arguments:
-        detail = "Optional attribute modifier requires the attribute type as its argument."
+        detail = "Give optional a type, as in optional(string)."
         into.error(_SUMMARY, detail, arguments, call.range)
         return None
     if exact:
-        detail = "Optional attribute modifier is only for type constraints, not for exact types."
+        detail = "optional() is not supported here. Use the attribute's type alone."
         into.error(_SUMMARY, detail, call.name_range, call.range)
     elif len(call.arguments) > 1:
-        detail = "Optional attribute modifier expects only one argument: the attribute type."
+        detail = "optional() takes a type and no default."
         into.error(_SUMMARY, detail, arguments, call.range)
         return None
     return call.arguments[0]

@@ -19,7 +19,7 @@ from orch.lang.hcl.tree import Block, Expression, GetAttribute, Reference
 from orch.lang.hcl.types import BOOL, STRING, Value, object_value
 
 _SCHEMA: Final = BodySchema.of({"condition": True, "error_message": True}, {})
-_RESULT: Final = "Invalid variable validation result"
+_RESULT: Final = "Wrong validation result"
 
 
 class Validation(msgspec.Struct, frozen=True):
@@ -48,14 +48,14 @@ def _read_message(expression: Expression, plain: Scope, *, into: Diagnostics) ->
     try:
         value = convert(value, STRING)
     except ConversionError as error:
-        into.error("Unsuitable value type", f"Unsuitable value: {error}", start_range(expression), expression.range)
+        into.error("Wrong value", f"Wrong value: {error}", start_range(expression), expression.range)
         return ""
     if not value.is_known or value.is_null:
         return ""
     text = str(value.raw)
     if not text.strip():
-        detail = "An empty or blank string is not a valid nor useful error message."
-        into.error("Invalid validation error message", detail, expression.range)
+        detail = "error_message is empty. Say what a valid value is."
+        into.error("Empty error_message", detail, expression.range)
     return text
 
 
@@ -65,11 +65,11 @@ def _check_references(name: str, condition: Expression, *, into: Diagnostics) ->
         if _is_variable(one, name):
             good += 1
             continue
-        detail = f'The condition for variable "{name}" can only refer to the variable itself, using var.{name}.'
-        into.error("Invalid reference in variable validation", detail, one.range)
+        detail = f'The validation of "{name}" cannot use other names. Use only var.{name}.'
+        into.error("Other name in a validation", detail, one.range)
     if not good:
-        detail = f'The condition for variable "{name}" must refer to var.{name} in order to test incoming values.'
-        into.error("Invalid variable validation condition", detail, condition.range)
+        detail = f'The validation of "{name}" does not test the variable. Use var.{name} in the condition.'
+        into.error("Constant validation", detail, condition.range)
 
 
 def _is_variable(reference: Reference, name: str) -> bool:
@@ -84,24 +84,24 @@ def check_value(
     scope = Scope({"var": object_value({name: value})}, keeps_unknown=False)
     for rule in rules:
         if rule.condition is None:
-            into.error("Invalid variable validation specification", "validation requires a condition.", rule.where)
+            into.error("Incomplete validation", "Add a condition to this validation block.", rule.where)
             continue
         for reason in _reasons(rule.condition, scope, into=into):
             if reason:
                 into.error(_RESULT, reason, rule.condition.range)
             else:
-                detail = f"{rule.message}\n\nThis was checked by the validation rule at {rule.where}."
-                into.error(f"Invalid value for {origin} variable", detail, given_at or rule.where)
+                detail = f"{rule.message} (validation at {rule.where})"
+                into.error(f"Value from {origin} fails validation", detail, given_at or rule.where)
 
 
 def _reasons(condition: Expression, scope: Scope, *, into: Diagnostics) -> Iterator[str]:
     """None if the condition is true, an empty string if it is false, or the reason why it is not a boolean."""
     result = evaluate(condition, scope, into=into)
     if result.is_null:
-        yield "Validation condition expression must return either true or false, not null."
+        yield "The validation's condition is null. Make it true or false."
     elif result.is_known:
         try:
             if not convert(result, BOOL).raw:
                 yield ""
         except ConversionError as error:
-            yield f"Invalid validation condition result value: {error}."
+            yield f"The validation's condition is wrong: {error}."

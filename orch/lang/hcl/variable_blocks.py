@@ -19,9 +19,7 @@ from orch.lang.hcl.types import STRING, Type, Value, unknown_of
 from orch.lang.hcl.validations import Validation, read_validation
 
 _SCHEMA: Final = BodySchema.of({"description": False, "default": False, "type": False}, {"validation": ()})
-_BAD_NAME: Final = (
-    "A name must start with a letter or underscore and may contain only letters, digits, underscores, and dashes."
-)
+_BAD_NAME: Final = 'Use only letters, digits, "_" and "-" in the name, and start with a letter or "_".'
 
 
 class Declaration(msgspec.Struct, frozen=True):
@@ -37,7 +35,7 @@ def read_variable(block: Block, plain: Scope, *, into: Diagnostics) -> Declarati
     """Decode a block; None if its errors prevent a declaration."""
     content = read_body(block.body, _SCHEMA, into=into)
     if not block.labels[0].replace("-", "_").isidentifier() or block.labels[0][0] == "-":
-        into.error("Invalid variable name", _BAD_NAME, block.label_ranges[0])
+        into.error("Wrong variable name", _BAD_NAME, block.label_ranges[0])
     if (description := content.attributes.get("description")) is not None:
         read_text(description, plain, into=into)
     type: Type | None = None
@@ -63,8 +61,8 @@ def _fit_default(value: Value, type: Type | None, default: Attribute, *, into: D
     try:
         return convert(value, type), type
     except ConversionError as error:
-        detail = f"This default value is not compatible with the variable's type constraint: {error}."
-        into.error("Invalid default value for variable", detail, default.expression.range)
+        detail = f"The default does not have the variable's type: {error}."
+        into.error("Wrong default", detail, default.expression.range)
         return unknown_of(type), type
 
 
@@ -74,12 +72,12 @@ def read_text(attribute: Attribute, scope: Scope, *, into: Diagnostics) -> str |
     value = evaluate(expression, scope, into=into)
     try:
         value = convert(value, STRING)
-        reason = "" if value.is_known and not value.is_null else "value must be known"
+        reason = "" if value.is_known and not value.is_null else "the value depends on an earlier error"
         if value.is_null:
-            reason = "must not be null"
+            reason = "is null"
     except ConversionError as error:
         reason = str(error)
     if reason:
-        into.error("Unsuitable value type", f"Unsuitable value: {reason}", start_range(expression), expression.range)
+        into.error("Wrong value", f"Wrong value: {reason}", start_range(expression), expression.range)
         return None
     return str(value.raw)

@@ -103,16 +103,15 @@ def _declared(body: Body, *, into: Diagnostics) -> dict[str, Variable]:
 
 
 def _duplicate(name: str, subject: Range | None, context: Range | None, *, into: Diagnostics) -> None:
-    into.error("Duplicate variable", f"Duplicate {name} variable definition found.", subject, context)
+    into.error(
+        "Repeated variable", f'The variable "{name}" is declared twice. Remove one declaration.', subject, context
+    )
 
 
 def _final_value(variable: Variable, *, into: Diagnostics) -> Value:
     if variable.value is None:
-        detail = (
-            "A used variable must be set or have a default value; see "
-            "https://developer.hashicorp.com/nomad/docs/reference/hcl2/variables  for details."
-        )
-        into.error(f"Unset variable {quote(variable.name)}", detail, None, variable.where)
+        detail = "This variable has no default, and no value was given."
+        into.error(f"No value for variable {quote(variable.name)}", detail, None, variable.where)
         return unknown_of(variable.type or DYNAMIC)
     subject = variable.given_at
     check_value(variable.name, variable.value, variable.validations, variable.origin, subject, into=into)
@@ -141,13 +140,12 @@ def _assign_all(variables: dict[str, Variable], inputs: Inputs, *, into: Diagnos
 
 
 def _undeclared(name: str, where: Range | None, *, strict: bool, into: Diagnostics) -> None:
-    how = "set but was" if where is not None else "passed in the command line but was"
-    files = "files" if where is not None else "file"
+    how = "a variable file" if where is not None else "-var"
     detail = (
-        f"A {quote(name)} variable was {how} not found in known variables. To declare variable {quote(name)}, place "
-        f"this block in your job {files}"
+        f"The variable {quote(name)} is set by {how}, but the job file does not declare it. Add a variable block, "
+        "or remove the value."
     )
-    summary = "Undefined variable" if where is not None else "Undefined -var variable"
+    summary = "Undeclared variable" if where is not None else "Undeclared variable in -var"
     into.add(Diagnostic("error" if strict else "warning", summary, detail, None, where))
 
 
@@ -161,11 +159,10 @@ def _file_values(name: str, content: bytes, *, into: Diagnostics) -> Iterator[At
     for block in declared:
         label = block.labels[0]
         detail = (
-            "A .var file is used to assign values to variables that have already been declared in job files, not to "
-            f"declare new variables. To declare variable {quote(label)}, place this block in one of your job files\n\n"
-            f"To set a value for this variable in {name}, use the definition syntax instead:\n    {label} = <value>"
+            f"A variable file only assigns values. Move the declaration of {quote(label)} to the job file, and "
+            f"write {label} = value in {name}."
         )
-        into.error("Variable declaration in a .var file", detail, block.type_range)
+        into.error("Declaration in a variable file", detail, block.type_range)
     if not declared:
         yield from just_attributes(body, into=into).values()
 
@@ -178,7 +175,7 @@ def _from_expression(variable: Variable, expression: Expression, *, into: Diagno
 def _from_text(variable: Variable, text: str, origin: Origin, *, into: Diagnostics) -> Variable:
     """A value from outside: literal text for strings and numbers, and an expression for other types."""
     place = "env" if origin == "env" else "arguments"
-    source = Source(f"<value for var.{variable.name} from {place}>", text)
+    source = Source(f"<var.{variable.name} in {place}>", text)
     whole = Range(source, 0, len(text))
     if variable.type in (None, STRING, NUMBER):
         expression: Expression = LiteralExpression(whole, string(text))
@@ -196,10 +193,10 @@ def _assigned(variable: Variable, value: Value, origin: Origin, where: Range, *,
         try:
             value = convert(value, variable.type)
         except ConversionError as error:
-            summary, given = "Invalid value for variable", "value"
+            summary, given = "Wrong variable value", "value"
             if origin == "cmd":
-                summary, given = "Invalid argument value for -var variable", "received arg value"
-            detail = f"The {given} for {variable.name} is not compatible with the variable's type constraint: {error}."
+                summary, given = "Wrong value in -var", "-var value"
+            detail = f'The {given} does not have the type of the variable "{variable.name}": {error}.'
             into.error(summary, detail, where)
             value = unknown_of(variable.type)
     return replace(variable, value=value, origin=origin, given_at=where)

@@ -60,9 +60,9 @@ def _scalar(event: Any) -> Value:
     text, tag = event.value, event.tag or ""
     short = tag.removeprefix(_TAG)
     if tag and (short == tag or short not in _SCALAR_TAGS):
-        raise FunctionError(f"{_place(event)}: unsupported tag {quote(tag)}")
+        raise FunctionError(f"{_place(event)}: the tag {quote(tag)} is not supported")
     if short == "binary" and decode_base64(text) is None:
-        raise FunctionError(f"{_place(event)}: cannot parse {quote(text)} as {tag}: not valid base64")
+        raise FunctionError(f"{_place(event)}: {quote(text)} has the tag {tag}, but is not base64")
     if short in ("str", "binary") or event.style in ("'", '"'):
         return string(text)
     if short == "null":
@@ -72,19 +72,19 @@ def _scalar(event: Any) -> Value:
     if (moment := _timestamp(text)) is not None and short in ("", "timestamp"):
         return string(moment)
     if text in (".nan", ".NaN", ".NAN"):
-        raise FunctionError(f"{_place(event)}: floating point NaN is not supported")
+        raise FunctionError(f"{_place(event)}: job files have no NaN")
     plain = text.replace("_", "") if short in ("int", "float") else text
     if _INTEGER.fullmatch(plain) or _FLOAT.fullmatch(plain):
         value = parse_number(plain)
         return number(int(plain, 0) if value is None else value)
     if short:
-        raise FunctionError(f"{_place(event)}: cannot parse {quote(text)} as {tag}")
+        raise FunctionError(f"{_place(event)}: {quote(text)} does not fit its tag {tag}")
     return string(text)
 
 
 def _place(event: Any) -> str:
     mark = event.start_mark
-    return f"on line {mark.line + 1}, column {mark.column + 1}" if mark is not None else "on line 1, column 1"
+    return f"line {mark.line + 1}, column {mark.column + 1}" if mark is not None else "line 1, column 1"
 
 
 class _Reader:
@@ -124,10 +124,10 @@ class _Reader:
 
     def _alias(self, name: str) -> Value:
         if name not in self._anchors:
-            raise FunctionError(f"reference to undefined anchor {quote(name)}")
+            raise FunctionError(f"the anchor {quote(name)} is not defined before this alias")
         found = self._anchors[name]
         if found is None:
-            raise FunctionError(f"cannot refer to anchor {quote(name)} from inside its own definition")
+            raise FunctionError(f"the anchor {quote(name)} contains an alias of itself")
         return found
 
     def _items(self) -> Iterator[Value]:
@@ -145,7 +145,7 @@ class _Reader:
                 continue
             key = _scalar(event) if isinstance(event, yaml.ScalarEvent) else self.value(event)
             if not key.type.is_primitive:
-                reason = "mapping key cannot be null" if key.is_null else "only strings are allowed as mapping keys"
+                reason = "a key is null" if key.is_null else "a key is not a string"
                 raise FunctionError(f"{_place(event)}: {reason}")
             raw = key.raw
             name = raw if isinstance(raw, str) else str(raw).lower() if isinstance(raw, bool) else number_text(raw)
@@ -157,7 +157,7 @@ class _Reader:
         value = self.value(event)
         for one in value.raw if isinstance(value.raw, tuple) else (value,):
             if one.type.kind is not Kind.OBJECT:
-                raise FunctionError(f"{_place(event)}: cannot merge {one.type.name()} into mapping")
+                raise FunctionError(f"{_place(event)}: << takes a mapping, not {one.type.name()}")
             result.update(one.raw)
 
 
@@ -169,15 +169,15 @@ def decode_yaml(text: str) -> Value:
         reader.next()
         start = reader.next()
         if not isinstance(start, yaml.DocumentStartEvent):
-            raise FunctionError("on line 1, column 1: missing start of document")
+            raise FunctionError("line 1, column 1: the YAML text is empty")
         value = reader.value(reader.next())
         reader.next()
         after = reader.next()
         if not isinstance(after, yaml.StreamEndEvent):
-            raise FunctionError(f"{_place(after)}: unexpected extra content after value")
+            raise FunctionError(f"{_place(after)}: only one YAML document is allowed")
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
-        place = f"on line {mark.line + 1}, column {mark.column + 1}: " if mark is not None else ""
+        place = f"line {mark.line + 1}, column {mark.column + 1}: " if mark is not None else ""
         raise FunctionError(f"{place}{getattr(error, 'problem', None) or error}") from None
     return value
 

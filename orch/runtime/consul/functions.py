@@ -53,7 +53,7 @@ class _Asked(NamedTuple):
 def _read(kind: str, written: str) -> _Asked:
     found = _PATTERNS[kind].fullmatch(written)
     if found is None:
-        raise TemplateError(f"{kind}: invalid format: {quote(written)}")
+        raise TemplateError(f"the {kind} query {quote(written)} is malformed")
     parts = {name: value for name, value in found.groupdict().items() if value}
     query: dict[str, str] = {name: parts[name] for name in ("dc", "near") if name in parts}
     return _Asked(kind, parts, {**query, **dict(parse_qsl(parts.get("more", "")))})
@@ -189,7 +189,7 @@ class ConsulFunctions:
 
     def _datacenters(self, *ignore: bool) -> list[str]:
         if len(ignore) > 1:
-            raise TemplateError(f"datacenters: wrong number of arguments, expected 0 or 1, but got {len(ignore)}")
+            raise TemplateError(f"datacenters takes at most one boolean, not {len(ignore)} arguments")
         found, _ = self._ask("catalog.datacenters", "catalog/datacenters")
         names: list[str] = found or []
         if not any(ignore):
@@ -251,7 +251,7 @@ def _filters(written: str, whole: str) -> tuple[str, ...]:
     names = [name for name in written.split(",") if name]
     wrong = next((name for name in names if name not in FILTERS), None)
     if wrong is not None:
-        raise TemplateError(f"health.service: invalid filter: {quote(wrong)} in {quote(whole)}")
+        raise TemplateError(f"{quote(wrong)} in {quote(whole)} is not a health status")
     return tuple(sorted(names))
 
 

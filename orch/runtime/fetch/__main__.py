@@ -42,7 +42,7 @@ def _run(plan: ArtifactPlan, directory: Path, limits: Limits) -> Path:
     """The finished file or directory, relative to `directory`."""
     kind = plan.getter or urllib.parse.urlsplit(plan.url).scheme
     if kind not in ("git", "s3", "gcs", "http", "https"):
-        raise FetchFailed(f"download not supported for scheme '{kind}'")
+        raise FetchFailed(f"orch cannot download from '{kind}' sources")
     headers = {name: ", ".join(values) for name, values in plan.headers.items()}
     if kind == "git":
         host_keys = git.known_hosts(os.environ)
@@ -107,7 +107,7 @@ def _unpack(file: Path, source: Source, mode: str, limits: Limits) -> Path:
     target = file.parent.with_name("unpacked")
     if kind and is_single(kind):
         if mode != "file":
-            raise FetchFailed(f"{kind} files can only unarchive to a single file")
+            raise FetchFailed(f'a {kind} archive holds one file: set mode = "file"')
         unpack_single(file, kind, target, limits.size)
         return target
     if not kind and mode == "dir":

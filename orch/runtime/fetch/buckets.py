@@ -135,7 +135,7 @@ def _failure(error: Exception) -> FetchFailed:
     text = str(error)
     code = f" ({found[1]})" if (found := _CODE.search(text)) else ""
     if status := _STATUS.search(text):
-        return FetchFailed(f"bad response code: {status[1]}{code}")
+        return FetchFailed(f"the server responded with status {status[1]}{code}")
     if isinstance(error, PermissionDeniedError | UnauthenticatedError):
         return FetchFailed(f"access denied{code}")
     if isinstance(error, InvalidPathError | ValueError):

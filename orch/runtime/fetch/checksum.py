@@ -22,11 +22,11 @@ def check_sum(file: Path, checksum: str, download: Callable[[str], str]) -> None
     kind, _, wanted = checksum.rpartition(":")
     name = kind or HASHES.get(len(wanted), "")
     if name not in HASHES.values():
-        raise FetchFailed(f"unsupported checksum type: {kind or wanted}")
+        raise FetchFailed(f"the checksum type {kind or wanted} is not md5, sha1, sha256 or sha512")
     with file.open("rb") as content:
         found = hashlib.file_digest(content, name).hexdigest()
     if found != wanted.lower():
-        raise FetchFailed(f"Checksums did not match for {file.name}\nExpected: {wanted}\nGot: {found}\n*{name}.digest")
+        raise FetchFailed(f"{file.name} has the {name} checksum {found}, but the job expects {wanted}")
 
 
 def _listed_sum(listing: str, name: str) -> str:

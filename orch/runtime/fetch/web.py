@@ -175,7 +175,7 @@ class Web:
     ) -> urllib3.BaseHTTPResponse:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https"):
-            raise FetchFailed(f"download not supported for scheme '{parts.scheme}'")
+            raise FetchFailed(f"orch cannot download from '{parts.scheme}' sources")
         try:
             pool = self._direct
             proxy = urllib.request.getproxies().get(parts.scheme)
@@ -199,7 +199,7 @@ def _version(response: urllib3.BaseHTTPResponse) -> str:
 
 
 def _bad_status(response: urllib3.BaseHTTPResponse) -> FetchFailed:
-    message = f"bad response code: {response.status}"
+    message = f"the server responded with status {response.status}"
     delay = response.headers.get("Retry-After", "")
     if response.status in RETRIED_STATUSES:
         return Transient(message, int(delay) if delay.isdecimal() else 0)

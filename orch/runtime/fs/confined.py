@@ -37,7 +37,7 @@ Entry = tuple[handles.Handle, str]
 class EscapesDirectory(OrchError):
     """A path leads out of the allocation directory."""
 
-    def __init__(self, message: str = "Path escapes the alloc directory") -> None:
+    def __init__(self, message: str = "the path leads outside the allocation directory") -> None:
         super().__init__(message)
 
 

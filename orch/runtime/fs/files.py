@@ -47,7 +47,7 @@ class AllocFiles:
         """The entries of a directory, sorted by name."""
         with self._opened(path, "open") as opened:
             if not stat.S_ISDIR(opened.handle.stat().st_mode):
-                raise OrchError(f"open {self._full(path)}: not a directory")
+                raise OrchError(f"{self._full(path)} is not a directory")
             found = []
             directory = opened.handle
             for name in sorted(directory.names()):
@@ -69,9 +69,9 @@ class AllocFiles:
             mode = opened.handle.stat().st_mode
             parts = opened.parts
             if stat.S_ISDIR(mode):
-                raise UserError(f'file "{path}" is a directory')
+                raise UserError(f'"{path}" is a directory: list it instead')
             if len(parts) > 1 and parts[1].casefold() in SECRET_FOLDERS:
-                raise UserError(f"Reading secret file prohibited: {path}")
+                raise UserError(f'"{path}" is in a task\'s secrets or private directory, which the API does not serve')
             if not stat.S_ISREG(mode):
                 raise UserError(f'file "{path}" is not a regular file')
             readable = opened.handle.reopen(os.O_RDONLY)
@@ -84,7 +84,7 @@ class AllocFiles:
         """The content of a file, or a range of the file, in chunks."""
         with self.reading(path) as handle:
             if offset < 0:
-                raise UserError(f"can't seek to offset {offset}: seek {self._full(path)}: invalid argument")
+                raise UserError(f"the offset cannot be negative, but is {offset}")
             while limit is None or limit > 0:
                 data = disk.read_at(handle, READ_SIZE if limit is None else min(limit, READ_SIZE), offset)
                 if not data:
@@ -99,7 +99,7 @@ class AllocFiles:
     @contextmanager
     def _opened(self, path: str, verb: str) -> Iterator[Opened]:
         if not path:
-            raise UserError("must provide a file name")
+            raise UserError("pass the file's path as the parameter path")
         full = os.path.normpath(self._full(path))
         with ExitStack() as stack:
             try:

@@ -141,10 +141,10 @@ def to_frames(pieces: Iterator[Piece]) -> Iterator[Frame]:
 def check_log_request(tasks: tuple[str, ...], task: str, kind: str, origin: str) -> None:
     """Validate a log request. Raises: UserError."""
     if not task:
-        raise UserError("must provide task name")
+        raise UserError("pass the task's name as the parameter task")
     if kind not in ("stdout", "stderr"):
-        raise UserError("must provide log type (stdout/stderr)")
+        raise UserError('set the parameter type to "stdout" or "stderr"')
     if origin not in ("start", "end"):
-        raise UserError("origin must be start or end")
+        raise UserError('the parameter origin takes "start" or "end"')
     if task not in tasks:
-        raise UserError(f'unknown task name "{task}"')
+        raise UserError(f'the allocation has no task "{task}"')

@@ -120,7 +120,7 @@ class HostVolumes:
 
     def _check_name(self, volume_id: str, name: str) -> None:
         if any(other.name == name and other.id != volume_id for other in self._known.values()):
-            raise Conflict("volume name already exists on this node")
+            raise Conflict("this node already has a volume of that name: choose another name")
 
     def _remember(self, volume: ClientHostVolume) -> None:
         self._store.put(Write("host_volume", volume.id, volume))

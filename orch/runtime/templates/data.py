@@ -95,7 +95,7 @@ class TemplateData:
             "nomadServices": go("...string -> any", self._services),
             "scratch": new_scratch(),
         }
-        denied = {name: _refusing("function is disabled") for name in DENIED}
+        denied = {name: _refusing("orch does not support this function") for name in DENIED}
         foreign = {
             name: _refusing(f"this node is not connected to {owner}")
             for owner, names in FOREIGN.items()
@@ -155,7 +155,7 @@ class TemplateData:
 
     def _must_env(self, name: str) -> str:
         if not self._env(name):
-            raise TemplateError(f"required environment variable {name} is empty")
+            raise TemplateError(f"the environment variable {name} is empty or not set")
         return self._env(name)
 
     def _file(self, path: str) -> str:
@@ -171,7 +171,7 @@ class TemplateData:
                     raise EscapesDirectory
                 return TaskFiles(environment.folders.task).read(on_host)
             except EscapesDirectory:
-                raise TemplateError(f"{path} escapes the alloc directory") from None
+                raise TemplateError(f"{path} is outside the allocation directory") from None
             except OSError as error:
                 raise TemplateError(f"{path}: {error.strerror}") from None
 
@@ -204,7 +204,7 @@ class TemplateData:
         """Path and namespace of `path@namespace`."""
         found = _VARIABLE.fullmatch(query)
         if found is None:
-            raise TemplateError(f"nomad.var: invalid format: {quote(query)}")
+            raise TemplateError(f"the nomadVar path {quote(query)} is malformed")
         self._check_region(found[3])
         return found[1], found[2] or self._namespace
 
@@ -222,10 +222,7 @@ class TemplateData:
 
     def _list(self, *prefix: str) -> Slice:
         if len(prefix) > 1:
-            raise TemplateError(
-                'nomadVarList takes either a single "prefix" parameter or none for all available variables; '
-                f"got: [{' '.join(prefix)}]"
-            )
+            raise TemplateError(f"nomadVarList takes at most one prefix, not [{' '.join(prefix)}]")
         start, namespace = self._place("".join(prefix))
         sources = self._sources
         paths = self.read(
@@ -244,7 +241,7 @@ class TemplateData:
     def _service(self, *arguments: Any) -> Slice:
         """`nomadService "name"`, or `nomadService 2 "key" "name"` for a stable subset of the instances."""
         if len(arguments) not in (1, 3):
-            raise TemplateError("expected arguments <service> or <count> <key> <service>")
+            raise TemplateError("pass a service, or a count, a key and a service")
         *choice, query = arguments
         expected = (("integer", "count", int), ("string", "key", str)) if choice else ()
         for value, (name, what, type) in zip(arguments, (*expected, ("string", "service", str)), strict=True):
@@ -259,7 +256,7 @@ class TemplateData:
         """The instances that match `tag.name@region`."""
         parts = _SERVICE.fullmatch(query)
         if parts is None:
-            raise TemplateError(f"{asker}: invalid format: {quote(query)}")
+            raise TemplateError(f"the {asker} query {quote(query)} is malformed")
         tag, name, region = parts.groups()
         if asker == "nomad.service":
             self._check_region(region)
@@ -268,7 +265,7 @@ class TemplateData:
     def _services(self, *region: str) -> Slice:
         """Name and tags of each service."""
         if any(one and one[0] != "@" for one in region):
-            raise TemplateError(f"nomad.services: invalid format: {quote(''.join(region))}")
+            raise TemplateError(f"the nomadServices query {quote(''.join(region))} is malformed")
         self._check_region("".join(region)[1:])
         return values.service_names(self._registrations(""))
 

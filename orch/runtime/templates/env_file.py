@@ -42,7 +42,7 @@ def parse_env_file(text: str) -> EnvFile:
                 raise EnvFileError("the text before = is not a variable name")
             variables[name[1]], is_cut = _value(rest)
         except EnvFileError as error:
-            raise EnvFileError(f"error on line {number}: {error}") from None
+            raise EnvFileError(f"line {number}: {error}") from None
         if is_cut:
             cut_lines.append(number)
     return EnvFile(variables, tuple(cut_lines))

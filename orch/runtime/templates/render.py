@@ -110,14 +110,14 @@ class TemplateFile:
         try:
             tree = parse(source, functions, left=template.left_delim, right=template.right_delim)
         except TemplateError as error:
-            raise TemplateFailed(f"Template failed: (dynamic): parse: {error}") from None
+            raise TemplateFailed(f"Template failed: syntax error: {error}") from None
         text = ""
         try:
             text = execute(tree, functions, strict=template.err_missing_key)
         except TemplateError as error:
             if not data.missing:  # otherwise the error probably comes from the missing data
                 reason = data.redacted(str(error))
-                raise TemplateFailed(f"Template failed: (dynamic): execute: {reason}") from None
+                raise TemplateFailed(f"Template failed: {reason}") from None
         except OrchError as error:
             data.missing.append(f"the servers ({error})")
         finally:
@@ -133,7 +133,9 @@ class TemplateFile:
                     raise EscapesDirectory
                 self._source = self._files.read(path).decode(errors="surrogateescape")
             except EscapesDirectory:
-                raise TemplateFailed(f"Template failed: source {name} escapes the alloc directory") from None
+                raise TemplateFailed(
+                    f"Template failed: the source {name} is outside the allocation directory"
+                ) from None
             except OSError as error:
                 raise TemplateFailed(f"Template failed: cannot read {name}: {_reason(error)}") from None
         return self._source
@@ -141,7 +143,9 @@ class TemplateFile:
     def _destination(self) -> str:
         path, escapes = self._sources.environment.host_path(self.template.dest_path, inside=True)
         if escapes:
-            raise TemplateFailed(f"Template failed: destination {self.template.dest_path} escapes the alloc directory")
+            raise TemplateFailed(
+                f"Template failed: the destination {self.template.dest_path} is outside the allocation directory"
+            )
         return path
 
     def _parse_env(self, output: bytes) -> EnvFile:
@@ -149,7 +153,7 @@ class TemplateFile:
             return parse_env_file(output.decode(errors="surrogateescape")) if self.template.envvars else NO_VARIABLES
         except EnvFileError as error:
             name = self.template.dest_path
-            raise TemplateFailed(f'Template failed: error parsing env template "{name}": {error}') from None
+            raise TemplateFailed(f'Template failed: the env template "{name}" is malformed: {error}') from None
 
     def _write(self, output: bytes) -> None:
         template, (uid, gid) = self.template, self._owner()
@@ -160,7 +164,7 @@ class TemplateFile:
             self._files.write(self._destination(), output, mode, (uid, gid))
         except EscapesDirectory:
             raise TemplateFailed(
-                f"Template failed: destination {template.dest_path} escapes the alloc directory"
+                f"Template failed: the destination {template.dest_path} is outside the allocation directory"
             ) from None
         except OSError as error:
             raise TemplateFailed(f"Template failed: cannot write {template.dest_path}: {_reason(error)}") from None

@@ -138,21 +138,23 @@ class TemplateWatch:
             self._note(events.signaling(signal))
             driver.signal(handle, signal)
         except OrchError as error:
-            self._note(events.hook_message(f"Template failed to send signal {signal}: {error}"))
+            self._note(events.hook_message(f"Cannot send {signal} after a template changed: {error}"))
 
     def _run_script(self, script: ChangeScript) -> None:
-        what = f"script {script.command} with arguments: [{' '.join(script.args)}]"
+        what = f"change_script {script.command} [{' '.join(script.args)}]"
         command = [self._templates.sources.environment.replace(word) for word in (script.command, *script.args)]
         try:
             driver, handle = self._control.running()
             code = driver.exec(handle, command, (script.timeout or SCRIPT_TIMEOUT) / SECOND).exit_code
         except OrchError as error:
-            problem = f"Template failed to run {what} on change: {error}"
+            problem = f"Cannot run {what}: {error}"
         else:
             if code == 0:
-                self._note(events.hook_message(f"Template successfully ran {what}. Exit code: 0"))
+                self._note(events.hook_message(f"Ran {what}"))
                 return
-            problem = f"Template ran {what} on change but it exited with code: {code}"
+            problem = f"The {what} exited with code {code}"
         self._note(events.hook_message(problem))
         if script.fail_on_error and not self._is_stopped:
-            self._control.fail(events.killing_failed_task("Template script failed, task is being killed"))
+            self._control.fail(
+                events.killing_failed_task("Killing the task, because a template's change_script failed")
+            )

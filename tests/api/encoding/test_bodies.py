@@ -37,24 +37,24 @@ def test_null_is_the_default_and_durations_may_be_texts() -> None:
 
 
 WRONG = {
-    "a list": ([], "json: cannot unmarshal array into Go value of type api.ExampleRequest"),
+    "a list": ([], "the body must be an object, not a list"),
     "a number for a text": (
         {"JobID": 5},
-        "json: cannot unmarshal number into Go struct field ExampleRequest.JobID of type string",
+        "JobID must be a string, not 5",
     ),
     "in a map": (
         {"Meta": {"a": True}},
-        "json: cannot unmarshal bool into Go struct field ExampleRequest.Meta of type string",
+        "Meta must be a string, not a boolean",
     ),
     "below zero": (
         {"Version": -1},
-        "json: cannot unmarshal number -1 into Go struct field ExampleRequest.Version of type uint64",
+        "Version must be an integer from 0 to 18446744073709551615, not -1",
     ),
     "inside": (
         {"Inner": {"Names": "x"}},
-        "json: cannot unmarshal string into Go struct field Inner.Inner.Names of type []string",
+        "Inner.Names must be a list, not a string",
     ),
-    "no base64": ({"Payload": "***"}, "illegal base64 data at input byte 0"),
+    "no base64": ({"Payload": "***"}, "Payload: the value is not base64 at byte 0"),
 }
 
 

@@ -12,59 +12,63 @@ from orch.client.sync_client import Client
 from orch.model.errors import Conflict, OrchError
 
 NOBODY: Final = "00000000-0000-0000-0000-000000000000"
-NO_UUID: Final = "index error: UUID must be 36 characters"
-TTL: Final = "RPC Error:: 400,1 error occurred:\n\t* TTL must be between 10 seconds and 24 hours\n\n"
-TEMPLATES: Final = (
-    'RPC Error:: 400,a job template\'s path has one name after the prefix, such as "nomad/job-templates/web"'
-)
+NO_UUID: Final = "IDs have 36 characters: pass the full ID"
+GONE: Final = "the variable does not exist, so it has no lock"
+NO_LOCK_ID: Final = "set Lock.ID in the body to the ID that acquiring the lock returned"
+TTL: Final = "set the lock's TTL to at least 10s and at most 24h"
+TEMPLATES: Final = 'a job template\'s path has one name after the prefix, such as "nomad/job-templates/web"'
 LONG: Final = "x" * 257
 
 READS: Final = (
-    ("jobs?per_page=99999999999", 400, "Expect a number for `per_page` query string parameter"),
-    ("jobs?per_page=0x10", 400, "Expect a number for `per_page` query string parameter"),
-    ("node/pool/default/jobs?prefix=a", 400, "prefix argument not allowed"),
-    ("node/pool/default/nodes?prefix=a", 400, "prefix argument not allowed"),
-    ("service/a/b/c", 400, "invalid URI"),
+    ("jobs?per_page=99999999999", 400, "the parameter per_page takes an integer"),
+    ("jobs?per_page=0x10", 400, "the parameter per_page takes an integer"),
+    ("node/pool/default/jobs?prefix=a", 400, "this route does not take the parameter prefix: use filter"),
+    ("node/pool/default/nodes?prefix=a", 400, "this route does not take the parameter prefix: use filter"),
+    ("service/a/b/c", 400, "the path must be /v1/service/NAME/ID"),
     ("job/none/deployments?all=maybe", 200, "[]"),
-    ("deployment/allocations/x", 500, NO_UUID),
-    (f"deployment/x/{NOBODY}", 500, f"deployment lookup failed: {NO_UUID}"),
-    (f"evaluation/{NOBODY}/x", 500, f"failed to lookup eval: eval lookup failed: {NO_UUID}"),
-    ("client/metadata?node_id=x", 500, f"node lookup failed: {NO_UUID}"),
+    ("deployment/allocations/x", 500, f"deployment {NO_UUID}"),
+    (f"deployment/x/{NOBODY}", 500, f"deployment {NO_UUID}"),
+    (f"evaluation/{NOBODY}/x", 500, f"evaluation {NO_UUID}"),
+    ("client/metadata?node_id=x", 500, f"node {NO_UUID}"),
     (f"client/gc?node_id={NOBODY}", 500, f"Unknown node {NOBODY}"),
     (f"client/stats?node_id={NOBODY}", 404, f"Unknown node {NOBODY}"),
-    (f"client/allocation/{NOBODY}/snapshot", 500, "allocation not found"),
-    ("client/fs/cat/", 200, "must provide a valid alloc id"),
+    (
+        f"client/allocation/{NOBODY}/snapshot",
+        500,
+        "allocation not found: check the ID; finished allocations are garbage-collected",
+    ),
+    ("client/fs/cat/", 400, "add the allocation's ID to the path"),
 )
 """Path, status and text."""
 
 WRITES: Final = (
-    ("PUT", "jobs", "null", 400, "Job must be specified"),
+    ("PUT", "jobs", "null", 400, 'the body has no job: send {"Job": {...}}'),
     ("PUT", "jobs", "  ", 400, "EOF"),
     ("PUT", "jobs", "\ufeff{}", 400, "invalid character 'ï' looking for beginning of value"),
-    ("PUT", "jobs", '{"Job": 5}', 400, "json: cannot unmarshal number into Go struct field JobRegisterRequest.Job of type api.Job"),  # noqa: E501
+    ("PUT", "jobs", '{"Job": 5}', 400, "Job must be an object, not 5"),
     ("PUT", "jobs", '{"Job": {"ID": ""}}', 500, "3 errors occurred:\n\t* the job has no ID\n\t* the job has no name\n\t* the job has no group\n\n"),  # noqa: E501
-    ("PUT", "job/x/plan", '{"Job": "x"}', 400, "json: cannot unmarshal string into Go struct field JobPlanRequest.Job of type api.Job"),  # noqa: E501
-    ("PUT", "job/x/evaluate", "null", 400, "Job ID must be specified"),
-    ("PUT", "job/x/evaluate", "[]", 400, "json: cannot unmarshal array into Go value of type structs.JobEvaluateRequest"),  # noqa: E501
+    ("PUT", "job/x/plan", '{"Job": "x"}', 400, "Job must be an object, not a string"),
+    ("PUT", "job/x/evaluate", "null", 400, "set JobID in the body"),
+    ("PUT", "job/x/evaluate", "[]", 400, "the body must be an object, not a list"),
     ("PUT", "job/x/scale", '{"Target": {"Group": "g"}, "Count": 1}', 404, 'job "x" not found'),
     ("PUT", "job/x/versions/a/tag", '{"Version": 3}', 500, 'job "x" version 3 not found'),
-    ("DELETE", "job/x/versions/a/tag", "", 500, 'tag "a" not found on job "x"'),
-    ("DELETE", "job/x?global=maybe", "", 500, 'Failed to parse value of "global" (maybe) as a bool: strconv.ParseBool: parsing "maybe": invalid syntax'),  # noqa: E501
-    ("PUT", f"deployment/fail/{NOBODY}", "{}", 500, "deployment not found"),
+    ("DELETE", "job/x/versions/a/tag", "", 500, 'no version of job "x" has the tag "a"'),
+    ("DELETE", "job/x?global=maybe", "", 500, 'the parameter global takes true or false, not "maybe"'),
+    ("PUT", f"deployment/fail/{NOBODY}", "{}", 500, "deployment not found: see `orch deployment list`"),
     ("PUT", "node/pool/np", f'{{"Name": "np", "Description": "{LONG}"}}', 400, 'invalid node pool "np": 1 error occurred:\n\t* the description is limited to 256 characters\n\n'),  # noqa: E501
-    ("DELETE", "node/pool/all", "", 500, 'deleting node pool "all" is not allowed'),
-    ("PUT", "agent/force-leave?node=x&prune=maybe", "", 400, "invalid prune value"),
-    ("PUT", "client/metadata", "{}", 405, "Invalid method"),
-    ("POST", "system/gc", "", 405, "Invalid method"),
-    ("PUT", "var/a?namespace=*", '{"Items": {"a": "b"}}', 400, 'RPC Error:: 400,can not target wildcard ("*")namespace'),  # noqa: E501
+    ("DELETE", "node/pool/all", "", 500, 'the built-in node pool "all" cannot be deleted'),
+    ("PUT", "agent/force-leave?node=x&prune=maybe", "", 400, "the parameter prune takes true or false"),
+    ("PUT", "client/metadata", "{}", 405, "no route has this method and path"),
+    ("POST", "system/gc", "", 405, "no route has this method and path"),
+    ("PUT", "var/a?namespace=*", '{"Items": {"a": "b"}}', 400, 'a variable is written to one namespace: replace "*" with its name'),  # noqa: E501
     ("PUT", "var/nomad/job-templates/a/b", '{"Items": {"a": "b"}}', 400, TEMPLATES),
     ("PUT", "var/a?lock-acquire", '{"Items": {"a": "b"}, "Lock": {"TTL": "1s"}}', 400, TTL),
-    ("PUT", "var/a?lock-acquire", '{"Items": {"a": "b"}, "Lock": {"TTL": "soon"}}', 400, 'time: invalid duration "soon"'),  # noqa: E501
-    ("PUT", "var/a?lock-renew", "{}", 500, "1 error occurred:\n\t* missing lock ID\n\n"),
-    ("PUT", "var/a?lock-release", "{}", 400, "RPC Error:: 400,missing lock information"),
-    ("PUT", "var/a?lock-renew&lock-release", "{}", 400, "multiple lock operations"),
-    ("PUT", "var/a?lock-renew", f'{{"Lock": {{"ID": "{NOBODY}"}}}}', 404, "variable doesn't exist"),
-    ("PUT", "var/a?lock-release", f'{{"Lock": {{"ID": "{NOBODY}"}}}}', 500, "variable doesn't exist"),
+    ("PUT", "var/a?lock-acquire", '{"Items": {"a": "b"}, "Lock": {"TTL": "soon"}}', 400, '"soon" is not a duration such as "90s" or "1h30m"'),  # noqa: E501
+    ("PUT", "var/a?lock-renew", "{}", 500, NO_LOCK_ID),
+    ("PUT", "var/a?lock-release", "{}", 400, NO_LOCK_ID),
+    ("PUT", "var/a?lock-renew&lock-release", "{}", 400, "pass only one of lock-acquire, lock-renew and lock-release"),
+    ("PUT", "var/a?lock-renew", f'{{"Lock": {{"ID": "{NOBODY}"}}}}', 404, GONE),
+    ("PUT", "var/a?lock-release", f'{{"Lock": {{"ID": "{NOBODY}"}}}}', 500, GONE),
 )  # fmt: skip
 """Method, path, body, status and text."""
 
@@ -118,16 +122,16 @@ def test_what_a_lock_keeps_from_others_is_not_told_either(client: Client, addres
     status, text = ask(address, "PUT", "var/mine", '{"Items": {"who": "b"}}')
     assert (status, json.loads(text)) == (409, {"Namespace": "default", "Path": "mine", "CreateIndex": 0,
                                                 "ModifyIndex": 0, "CreateTime": 0, "ModifyTime": 0})  # fmt: skip
-    with pytest.raises(Conflict, match="attempting to modify locked variable"):
+    with pytest.raises(Conflict, match="the variable is locked: send its lock ID, or wait for the release"):
         client.put("/v1/var/mine?lock-renew", {"Lock": {"ID": NOBODY}})
     assert "Items" not in client.put("/v1/var/mine?lock-release", {"Lock": held["Lock"]}).data
-    with pytest.raises(OrchError, match="variable doesn't hold a lock"):
+    with pytest.raises(OrchError, match="the variable is not locked"):
         client.put("/v1/var/mine?lock-release", {"Lock": held["Lock"]})
 
 
 def test_a_source_that_is_too_long_is_not_kept(client: Client) -> None:
     reply = client.put("/v1/jobs", {"Job": _job("long"), "Submission": {"Source": "x" * 1_500_000, "Format": "hcl2"}})
-    assert "* job source size of 1.5 MB exceeds maximum of 1.0 MB and will be discarded" in reply.data["Warnings"]
+    assert "* the job file is not stored with the job: it has 1.5 MB, and the limit is 1.0 MB" in reply.data["Warnings"]
     with pytest.raises(OrchError, match="job source not found"):
         client.get("/v1/job/long/submission", version=0)
 

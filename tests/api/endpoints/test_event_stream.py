@@ -65,7 +65,7 @@ def test_a_subscriber_gets_its_topics_keys_and_namespace(topics: tuple[str, ...]
 
 
 def test_a_topic_with_two_keys_is_rejected() -> None:
-    with pytest.raises(BadRequest, match="Invalid key value pair for topic, topic: a:b:c"):
+    with pytest.raises(BadRequest, match='"a:b:c" is malformed'):
         read_topics(("a:b:c",))
 
 

@@ -24,5 +24,5 @@ def test_keys_are_spread_over_instances() -> None:
 
 @pytest.mark.parametrize("wish", ["x", "x|key", "-1|key", "|key"])
 def test_a_wish_that_is_no_number_and_key_is_refused(wish: str) -> None:
-    with pytest.raises(BadRequest, match="must be in form '<number>"):
+    with pytest.raises(BadRequest, match="write the parameter choose as COUNT"):
         choose(ALL, wish)

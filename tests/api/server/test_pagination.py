@@ -35,5 +35,5 @@ def test_pages_together_are_the_whole_list(size: int, backwards: bool, text: str
 def test_a_filter_that_makes_no_sense_is_told_apart_from_one_that_fails_on_the_way() -> None:
     with pytest.raises(BadRequest, match="failed to create result paginator"):
         ids(filter="Priority ~ 1")
-    with pytest.raises(BadRequest, match="failed to read result page"):
+    with pytest.raises(BadRequest, match="cannot apply the filter"):
         ids(filter='Nothing == "1"')

@@ -76,15 +76,15 @@ def test_what_a_schema_does_not_know_is_refused_with_a_hint() -> None:
     found = Diagnostics()
     read_body(parsed('grup "x" {}\nindx = 1\ngroup {}\ngroup "a" "b" {}\n'), TOP, into=found)
     assert sorted(f"{one.summary}: {one.detail}" for one in found.freeze()) == [
-        "Extraneous label for group: Only 1 labels (name) are expected for group blocks.",
-        "Missing name for group: All group blocks must have 1 labels (name).",
-        'Unsupported argument: An argument named "indx" is not expected here.',
-        'Unsupported block type: Blocks of type "grup" are not expected here. Did you mean "group"?',
+        "No name label on group: Too few labels: a group block takes 1 (name).",
+        "Surplus label on group: Too many labels: a group block takes 1 (name).",
+        'Unknown attribute: Unknown attribute "indx" at this place.',
+        'Unknown block: Unknown block "grup" at this place. Did you mean "group"?',
     ]
 
 
 def test_a_dynamic_block_over_null_or_text_is_refused() -> None:
-    for collection, reason in (("null", "a null value"), ('"abc"', "a string value")):
+    for collection, reason in (("null", "is null"), ('"abc"', "not string")):
         found = Diagnostics()
         body = parsed(f'dynamic "port" {{\n for_each = {collection}\n content {{}}\n}}\n')
         assert not read_body(body, GROUP, SCOPE, into=found).blocks

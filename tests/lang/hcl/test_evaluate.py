@@ -26,7 +26,7 @@ def test_unknown_names_stay_as_text_for_the_node() -> None:
 def test_an_unknown_name_is_an_error_with_a_hint_where_nothing_may_stay() -> None:
     scope = Scope({"region": string("eu")}, keeps_unknown=False)
     _, problems = value_and_problems("regoin", scope)
-    assert problems[0].detail == 'There is no variable named "regoin". Did you mean "region"?'
+    assert problems[0].detail == 'The name "regoin" is not defined. Did you mean "region"?'
 
 
 def test_a_text_may_be_followed_by_an_operator_on_the_next_line_inside_brackets() -> None:
@@ -43,7 +43,7 @@ MALFORMED = {
     "fair": "invalid character 'i' in literal false (expecting 'l')",
     "'a'": r"invalid character '\'' looking for beginning of value",
     "é": "invalid character 'Ã' looking for beginning of value",
-    "[] 1": "extraneous data after JSON object",
+    "[] 1": "text follows the JSON value",
 }
 
 
@@ -51,12 +51,12 @@ MALFORMED = {
 def test_jsondecode_says_what_is_wrong(text: str) -> None:
     quoted = text.replace('"', '\\"')
     _, problems = value_and_problems(f'jsondecode("{quoted}")')
-    assert problems[0].detail == f'Call to function "jsondecode" failed: {MALFORMED[text]}.'
+    assert problems[0].detail == f'The function "jsondecode" failed: {MALFORMED[text]}.'
 
 
 def test_only_the_chosen_branch_of_a_conditional_may_complain() -> None:
     assert value("true ? 1 : upper([])") == 1
-    assert summaries("false ? 1 : upper([])") == ["Invalid function argument"]
+    assert summaries("false ? 1 : upper([])") == ["Wrong argument"]
 
 
 LAUGHS = {

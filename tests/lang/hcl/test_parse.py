@@ -56,10 +56,10 @@ def test_damaged_job_files_never_raise(at: int, cut: int, piece: str) -> None:
 def test_several_mistakes_are_all_reported_in_one_run() -> None:
     _, problems = parse_hcl(b'a = 1\na = 2\nb = "x" y\nc { d = 1, e = 2 }\nf = "\\q"\n', "job.hcl")
     assert [(one.subject.start.line, one.summary) for one in problems if one.subject] == [
-        (2, "Attribute redefined"),
-        (3, "Missing newline after argument"),
-        (4, "Invalid single-argument block definition"),
-        (5, "Invalid escape sequence"),
+        (2, "Repeated attribute"),
+        (3, "Text after an attribute"),
+        (4, "Malformed one-line block"),
+        (5, "Wrong escape"),
     ]
 
 

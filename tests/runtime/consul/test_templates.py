@@ -88,11 +88,11 @@ def test_functions_give_what_is_in_consul(asker: Querier, source: str, text: str
 @pytest.mark.parametrize(
     ("source", "reason"),
     [
-        ('{{ key "a@b@c" }}', 'kv.get: invalid format: "a@b@c"'),
-        ('{{ service "a b" }}', 'health.service: invalid format: "a b"'),
-        ('{{ service "web" "good" }}', 'health.service: invalid filter: "good" in "web|good"'),
-        ('{{ nodes "x" }}', 'catalog.nodes: invalid format: "x"'),
-        ("{{ datacenters true true }}", "datacenters: wrong number of arguments, expected 0 or 1, but got 2"),
+        ('{{ key "a@b@c" }}', 'the kv.get query "a@b@c" is malformed'),
+        ('{{ service "a b" }}', 'the health.service query "a b" is malformed'),
+        ('{{ service "web" "good" }}', '"good" in "web|good" is not a health status'),
+        ('{{ nodes "x" }}', 'the catalog.nodes query "x" is malformed'),
+        ("{{ datacenters true true }}", "datacenters takes at most one boolean, not 2 arguments"),
     ],
 )
 def test_odd_arguments_are_refused(asker: Querier, source: str, reason: str) -> None:

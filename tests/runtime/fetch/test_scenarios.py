@@ -69,7 +69,7 @@ def an_interrupted_download_is_retried_and_resumed(run: Run) -> None:
 
     web = site(run, respond)
     assert output(run, "cat local/f", artifact(f"{web.url}/f")) == "hello"
-    assert "bad response code: 503; retrying" in messages(run)
+    assert "responded with status 503; retrying" in messages(run)
 
 
 @scenarios.add
@@ -160,7 +160,7 @@ def options(run: Run) -> None:
 @scenarios.add
 def a_wrong_checksum_fails(run: Run) -> None:
     wrong = block("options", checksum=f"md5:{'0' * 32}")
-    assert "Checksums did not match" in failure(run, artifact(f"{site(run).url}/a.txt", wrong))
+    assert "but the job expects" in failure(run, artifact(f"{site(run).url}/a.txt", wrong))
 
 
 @scenarios.add

@@ -37,12 +37,12 @@ def test_files_are_listed_described_and_read_in_parts(folder: Path) -> None:
 
 
 REFUSED = {
-    "../../x": "Path escapes the alloc directory",
-    "/main/local/out": "Path escapes the alloc directory",
-    "/main/secrets/s": "Reading secret file prohibited: /main/secrets/s",
-    "/main/local": 'file "/main/local" is a directory',
+    "../../x": "the path leads outside the allocation directory",
+    "/main/local/out": "the path leads outside the allocation directory",
+    "/main/secrets/s": "which the API does not serve",
+    "/main/local": '"/main/local" is a directory',
     "/main/local/pipe": "is not a regular file",
-    "": "must provide a file name",
+    "": "pass the file's path",
 }
 
 
@@ -55,7 +55,7 @@ def test_what_must_not_be_read_is_refused(folder: Path, path: str) -> None:
 def test_a_missing_file_is_named(folder: Path) -> None:
     with pytest.raises(NotFound, match=r"stat .*/alloc/nope: no such file or directory"):
         AllocFiles(folder).stat("/nope")
-    with pytest.raises(UserError, match="can't seek to offset -1"):
+    with pytest.raises(UserError, match="cannot be negative, but is -1"):
         list(AllocFiles(folder).read("/main/local/f", -1))
 
 
@@ -115,7 +115,7 @@ def test_what_a_task_puts_beside_its_logs_is_not_read(folder: Path, tmp_path: Pa
     logs.rename(tmp_path / "logs")
     (foreign / "a[1].stdout.0").write_text("another's")
     logs.symlink_to(foreign)
-    with pytest.raises(OrchError, match="Path escapes the alloc directory"):
+    with pytest.raises(OrchError, match="the path leads outside the allocation directory"):
         read()
 
 

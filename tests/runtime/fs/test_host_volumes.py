@@ -44,7 +44,7 @@ def test_a_registered_folder_is_forgotten_but_never_deleted(tmp_path: Path) -> N
 def test_names_are_unique_and_bad_wishes_are_explained(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
     volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir", parameters={}))
-    with pytest.raises(Conflict, match="volume name already exists on this node"):
+    with pytest.raises(Conflict, match="this node already has a volume of that name: choose another name"):
         volumes.create(HostVolumeRequest(id="v2", name="data", plugin="mkdir", parameters={}))
     with pytest.raises(UserError, match='no volume plugin "nfs"'):
         volumes.create(HostVolumeRequest(id="v3", name="other", plugin="nfs", parameters={}))

@@ -6,6 +6,7 @@ Each case of `recorded_data.json` is a template with its output, or with null an
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -51,7 +52,13 @@ def answer(source: str, root: Path) -> list[str | None]:
 def test_data_reads_as_in_consul_template(tmp_path: Path) -> None:
     cases = json.loads((Path(__file__).parent / "recorded_data.json").read_text("utf-8"))
     cases = [case for case in cases if case[0] != ITEM_COMPARISON]
-    assert [answer(source, tmp_path) for source, *_ in cases] == cases
+    assert [_without_reason(answer(source, tmp_path)) for source, *_ in cases] == list(map(_without_reason, cases))
+
+
+def _without_reason(result: list[str | None]) -> list[str | None]:
+    """A function must fail where the recording fails, but says why in orch's words."""
+    reason = re.compile(r"(error calling (?:nomad\w+|mustEnv): ).+")
+    return [*result[:2], *(reason.sub(r"\1", text or "") for text in result[2:])]
 
 
 def test_an_item_works_as_a_string(tmp_path: Path) -> None:
@@ -86,5 +93,5 @@ def test_errors_keep_their_reason_while_no_secret_was_read(tmp_path: Path) -> No
 )  # fmt: skip
 def test_functions_cannot_reach_the_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
     monkeypatch.setenv("HOST_ONLY", "secret")
-    with pytest.raises(TemplateError, match=r"function is disabled|not defined|No such file|is empty"):
+    with pytest.raises(TemplateError, match=r"orch does not support this function|not defined|No such file|is empty"):
         render(f"{{{{ {call} }}}}", tmp_path)

@@ -36,7 +36,7 @@ def test_a_comment_that_cuts_a_value_is_reported() -> None:
     "line", ["SECRET", "SEC+RET==", "A='SECRET", 'A="SECRET', r'A="SECRET\q"', r'A="SECRET\ud83d"']
 )
 def test_errors_give_the_line_number_but_not_the_line(line: str) -> None:
-    with pytest.raises(EnvFileError, match=r"^error on line 2: ") as failed:
+    with pytest.raises(EnvFileError, match=r"^line 2: ") as failed:
         parse_env_file(f"OK=1\n{line}")
     assert "SEC" not in str(failed.value)
 

@@ -112,7 +112,7 @@ def test_a_destination_cannot_escape(tmp_path: Path, servers: FakeServers, path:
     for name, victim in zip(("host", "peer"), victims, strict=True):
         victim.mkdir(parents=True)
         (root / "main/local" / name).symlink_to(victim)
-    with pytest.raises(TemplateFailed, match="escapes the alloc directory"):
+    with pytest.raises(TemplateFailed, match="outside the allocation directory"):
         start(made)
     assert [list(victim.iterdir()) for victim in victims] == [[], []]
 
@@ -137,7 +137,7 @@ def test_a_source_cannot_escape_or_block(tmp_path: Path, servers: FakeServers, f
     os.mkfifo(local / "pipe")
     with (local / "huge").open("w") as file:
         file.truncate(1 << 40)  # sparse
-    with pytest.raises(TemplateFailed, match=r"escapes the alloc directory|plain file|regular file|64 MiB"):
+    with pytest.raises(TemplateFailed, match=r"outside the allocation directory|plain file|regular file|64 MiB"):
         start(made)
     assert not (local / "f").exists()
 

@@ -80,7 +80,7 @@ def env_passes_a_value_unchanged(run: Run) -> None:
 def env_error_hides_the_secret(run: Run) -> None:
     run.variable({"v": "first\nsecond-line-of-key"})
     events = failure(run, template(f"KEY={VALUE}", env=True))
-    assert "error on line 2" in events
+    assert "is malformed: line 2" in events
     assert "second-line" not in events
 
 

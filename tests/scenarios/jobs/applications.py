@@ -187,7 +187,7 @@ def operator_reads_files_but_not_secrets(run: Run) -> None:
     run.lines(1)
     alloc = run.alloc("running")["ID"]
     assert run.request("GET", f"client/fs/cat/{alloc}?path=main/local/r") == b"report\n"
-    for path, error in (("main/secrets/k", "secret file prohibited"), ("../../client-id", "escapes")):
+    for path, error in (("main/secrets/k", "does not serve"), ("../../client-id", "leads outside")):
         try:
             answer = run.request("GET", f"client/fs/cat/{alloc}?path={path}").decode()
         except ApiError as denied:

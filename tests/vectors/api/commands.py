@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import sys
 import warnings
@@ -12,8 +13,7 @@ import pytest
 
 from orch.client.sync_client import Client
 from tests.support.wait import wait_until
-from tests.vectors.api.playing import load_player, plain_cluster
-from tests.vectors.api.wording import OWN_WORDS
+from tests.vectors.api.playing import POSITION, load_player, plain_cluster
 from tests.vectors.support import MAX_SHOWN, StaleEntry, documents
 
 _NUMBERS: Final = "servers have numbers, not UUIDs, and say their own revision"
@@ -23,8 +23,6 @@ _UNSUPPORTED: Final = "orch says that it does not support the command"
 DIFFERS: Final = {
     **dict.fromkeys(("025-nosuchcommand", "026-job", "027-job-frobnicate"), _HELP),
     **dict.fromkeys(("245-license-get", "247-sentinel-list"), _UNSUPPORTED),
-    **dict.fromkeys(("031-job-run", "033-job-validate", "131-job-dispatch", "151-job-run"), OWN_WORDS),
-    **dict.fromkeys(("163-job-scale-svc", "207-namespace-delete-default"), OWN_WORDS),
     "223-server-join": "the text of the connection error is orch's own",
     "246-quota-list": "orch has quotas, which Nomad has only in Enterprise",
     "253-config-validate": "the warnings are orch's own",
@@ -35,7 +33,7 @@ DIFFERS: Final = {
     "156-service-info": _ADDRESS,
     "157-service-info": _ADDRESS,
     "159-service-info-nope": _ADDRESS,
-    "166-node-status": "the node's control group has a name of its own",
+    "166-node-status": "the node's cgroup has a name of its own",
     "197-var-put": "the page of a variable read from a file is named with its path, which Nomad leaves out",
     "222-server-members": _NUMBERS,
     "225-operator-raft": _NUMBERS,
@@ -46,6 +44,30 @@ REWORDED: Final = {
     **dict.fromkeys(("181-var-put", "191-var-put"), ("stderr", "Check-and-Set conflict")),
 }
 """Commands whose closing advice is orch's own: the stream is compared up to the line that starts with this text."""
+OWN_ERRORS: Final = (
+    "021-alloc-status-x", "024-deployment-status", "028-job-run", "029-job-run", "031-job-run", "033-job-validate",
+    "034-job-validate", "066-job-run", "067-job-run", "077-alloc-logs", "084-alloc-exec", "086-alloc-restart",
+    "099-deployment-promote", "100-deployment-fail", "102-deployment-resume", "112-job-scale-web", "117-job-run",
+    "119-job-run", "120-job-inspect", "129-job-dispatch-param", "131-job-dispatch", "160-service-delete",
+    "163-job-scale-svc", "175-node-drain", "195-var-put", "204-namespace-status-nope", "207-namespace-delete-default",
+    "208-namespace-delete-nope", "215-node-pool-delete", "218-volume-status-nope", "219-volume-delete",
+    "220-plugin-status", "226-operator-raft", "235-operator-snapshot-inspect", "243-monitor-loud",
+    "249-acl-bootstrap", "250-acl-policy-list", "251-acl-token-self", "252-login", "269-job-restart",
+)  # fmt: skip
+"""Commands whose error is in orch's own words. Of each line, the HTTP status and the positions are compared."""
+MORE_POSITIONS: Final = ("117-job-run", "119-job-run")
+"""orch gives the position of a variable without a value, and Nomad gives none."""
+_CONFIRMED: Final = (
+    "108-job-tag-apply", "110-job-tag-unset", "111-job-scale", "136-job-periodic-force", "193-var-purge",
+    "194-var-purge", "198-var-purge", "199-namespace-apply", "200-namespace-apply", "205-namespace-delete",
+    "206-namespace-delete-team", "209-node-pool-apply", "214-node-pool-delete", "228-operator-autopilot",
+    "229-operator-scheduler", "231-operator-scheduler", "236-operator-api",
+)  # fmt: skip
+OWN_LINES: Final = {**dict.fromkeys(_CONFIRMED, 0), "151-job-run": 3}
+"""Commands with a confirmation or warning in orch's own words, and the index of that line in standard output."""
+HINT: Final = re.compile(r"^==> .* in the [Ww]eb UI: ")
+"""The text before the address of a page of the web UI is orch's own in all commands."""
+STATUS: Final = re.compile(r"Unexpected response code: \d+")
 MAY_DIFFER: Final = {
     "134-job-status-param": "the dispatched job may have ended already: tasks start and end sooner than in Nomad",
     "138-job-status-cron": "the same for the launched job",
@@ -60,6 +82,19 @@ def _without_queue(result: dict[str, Any]) -> dict[str, Any]:
     lines = result["stdout"]
     start = lines.index("Queue")
     return {**result, "stdout": lines[:start] + lines[lines.index("", start) + 1 :]}
+
+
+def _without_own_words(case_id: str, result: dict[str, Any]) -> dict[str, Any]:
+    errors, output = result.get("stderr"), result.get("stdout")
+    if isinstance(errors, list):
+        errors = [HINT.sub("", line) for line in errors]
+        if case_id in OWN_ERRORS:
+            facts = STATUS if case_id in MORE_POSITIONS else re.compile(f"{STATUS.pattern}|{POSITION.pattern}")
+            errors = [facts.findall(line) if line else None for line in errors]
+        result = {**result, "stderr": errors}
+    if case_id in OWN_LINES and isinstance(output, list):
+        result = {**result, "stdout": [at == OWN_LINES[case_id] or line for at, line in enumerate(output)]}
+    return result
 
 
 def _cut(result: dict[str, Any], stream: str, start: str) -> dict[str, Any]:
@@ -87,7 +122,8 @@ def test_commands_answer_as_recorded(tmp_path: Path) -> None:
             )
         if case["id"] in QUEUED:
             got = _without_queue(got)
-        problems = compare.judge_cli(case, got)
+        expected = _without_own_words(case["id"], case["expect"])
+        problems = compare.judge_cli({**case, "expect": expected}, _without_own_words(case["id"], got))
         if case["id"] in DIFFERS:
             if not problems:
                 warnings.warn(f"{case['id']} agrees: remove it from the list of differences", StaleEntry, stacklevel=1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib.util
+import re
 import socket
 import subprocess
 import sys
@@ -20,6 +21,8 @@ from typing import Any, Final
 
 from tests.support.ports import free_port
 from tests.vectors.support import files
+
+POSITION: Final = re.compile(r"\.hcl:\d+,[\d,-]+")
 
 
 @dataclass(frozen=True)
@@ -146,9 +149,16 @@ def play(player: Any, address: str, scenario: dict[str, Any]) -> Result:
         answer = actor.play(step)
         if answer is None or "expect" not in step:
             continue
-        problems = player.judge(step, answer)
+        problems = [*player.judge(step, answer), *_lost_positions(step["expect"], answer)]
         result.agreed += not problems
         what = step.get("what") or step.get("path") or ""
         result.problems.extend((number, what, problem) for problem in problems)
     result.seconds = time.monotonic() - started
     return result
+
+
+def _lost_positions(expected: dict[str, Any], answer: dict[str, Any]) -> Iterator[str]:
+    """A reworded error must still have the recorded positions in the job file."""
+    for position in POSITION.findall(expected.get("text", "")):
+        if position not in POSITION.findall(answer.get("text", "")):
+            yield f"$.positions: {answer.get('text')!r} lacks {position}"

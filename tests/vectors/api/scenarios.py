@@ -19,10 +19,11 @@ NO_PIPES: Final = "orch captures output without pipes and notes of its own in th
 SIGNALS: Final = "orch refuses a signal that does not exist, and names those that do"
 FORGOTTEN: Final = "a node knows nothing more of an allocation that it has collected"
 UNSUPPORTED: Final = "orch says that it does not support the feature, and names no edition of Nomad"
+UNREADABLE: Final = "a file that cannot be read gives an error status, where Nomad gives 200 and the error as content"
 PRIVATE: Final = "secrets belong to the task alone"
 EVERYWHERE: Final = (
     Differs("*", "$.body*ConstraintFiltered*", "orch names the constraint where Nomad says that the class is known"),
-    Differs("*", "$.body.CgroupParent", "the control group has orch's name"),
+    Differs("*", "$.body.CgroupParent", "the cgroup has orch's name"),
     Differs("*", "$.body*IdentitySigningKeyID", "nodes prove who they are by a secret, not by a signed identity"),
 )
 """Where orch differs on purpose in any scenario."""
@@ -35,6 +36,7 @@ DIFFERS: Final = (
     Differs("namespaces", "$.text", UNSUPPORTED, step=11),
     *(Differs("metrics", "$", "orch exports no constants for BoltDB and the log's age", step=step) for step in (3, 4)),
     Differs("client_fs", "$.body*", NO_PIPES),
+    *(Differs("client_fs", "$.status", UNREADABLE, step) for step in (23, 25, 27, 28, 29, 30, 35, 37, 38, 39, 52)),
     Differs("client_behaviour/logs_rotate", "$.body*", NO_PIPES),
     Differs("client_behaviour/logs_rotate", "$.text", "the task writes while it is read", step=3, varies=True),
     Differs("client_behaviour/artifacts", "$.text", "a decompressed file is not world-writable", step=28),

@@ -12,6 +12,7 @@ from orch.model.errors import BadRequest
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job
 from orch.model.node import Node
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, check_cases, documents
 
 KINDS = {"nodes": Node, "jobs": Job, "allocs": Allocation, "evals": Evaluation}
@@ -27,7 +28,7 @@ LEFT_OUT: dict[str, dict[str, Any]] = {
 
 
 def test_filters() -> None:
-    """Each expression finds the same objects, or fails at the same one with the same words."""
+    """Each expression finds the same objects, or fails at the same object."""
     for recorded in documents("cores", "bexpr*.json"):
         check_filters(recorded)
 
@@ -38,7 +39,7 @@ def check_filters(recorded: dict[str, Any]) -> None:
     tables = {table: [_record(table, item, jobs) for item in items] for table, items in recorded["data"].items()}
 
     def check(case: Case) -> str | None:
-        found = _found(case["in"]["filter"], tables[case["in"]["table"]])
+        found = as_recorded(case["id"], case["expect"], _found(case["in"]["filter"], tables[case["in"]["table"]]))
         return None if found == case["expect"] else f"{found}, want {case['expect']}"
 
     check_cases(recorded["cases"], check, DIFFERS)

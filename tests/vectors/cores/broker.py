@@ -11,6 +11,7 @@ from orch.broker.plan_queue import FLUSHED, PlanQueue
 from orch.model.codec import from_json
 from orch.model.errors import OrchError
 from orch.model.evaluation import Evaluation, Plan
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
@@ -183,7 +184,7 @@ def check_broker(case: Case) -> str | None:
     script = Script(case["in"])
     expected: dict[str, Any] = {}
     for number, (step, answer) in enumerate(zip(case["in"]["script"], case["expect"], strict=True), 1):
-        result = script.play(step)
+        result = as_recorded(case["id"], answer["result"], script.play(step), is_error=False)
         if result != answer["result"]:
             return f"step {number} {step}: {result!r}, recorded {answer['result']!r}"
         expected |= {part: value for part, value in answer.get("changed", {}).items() if part != MISCOUNTED}
@@ -222,6 +223,7 @@ def check_plans(case: Case) -> str | None:
                     result = answers[step["plan"]]
         except OrchError as error:
             result = str(error) if step["op"] == "enqueue" else {"error": str(error)}
+        result = as_recorded(case["id"], expected["result"], result, is_error=step["op"] == "enqueue")
         if result != expected["result"] or len(queue) != expected["depth"]:
             return f"step {number} {step}: {result!r} and {len(queue)} queued, recorded {expected}"
     return None

@@ -12,6 +12,7 @@ from orch.model.schedule import next_launch, next_of
 from orch.model.values import SECOND
 from orch.spec.faults import Faults
 from orch.spec.validate.job import check_periodic
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {
@@ -59,7 +60,7 @@ def check_text(case: Case) -> str | None:
         error = str(bad)
     answer = {
         "next": launch,
-        "next_error": error,
+        "next_error": as_recorded(case["id"], expected["next_error"], error),
         "validate_error": error_count(config),
     }
     return None if answer == expected else f"{answer}, recorded {expected}"
@@ -82,5 +83,6 @@ def check_launches(case: Case) -> str | None:
             launches.append(None if launch is None else launch // SECOND)
             after = launch or 0
     except BadCron as error:
-        return None if str(error) == expected["error"] else f"{error}, recorded {expected['error']}"
+        said = as_recorded(case["id"], expected["error"], str(error))
+        return None if said == expected["error"] else f"{error}, recorded {expected['error']}"
     return None if launches == expected["next"] else f"{launches}, recorded {expected['next']}, {expected['error']}"

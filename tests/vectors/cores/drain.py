@@ -79,7 +79,7 @@ def check_story(case: Case) -> str | None:
         else:
             story.message(step)
             story.settle()
-        difference = check_requests(story, expected, f"step {number} {step.get('name', 'wait')}")
+        difference = check_requests(story, case["id"], expected, f"step {number} {step.get('name', 'wait')}")
         if difference is not None:
             return difference
     return None

@@ -17,6 +17,7 @@ from orch.model.values import SECOND
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
 from orch.watch.gc import Thresholds, collect
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = dict.fromkeys(
@@ -96,7 +97,7 @@ def check(case: Case) -> str | None:
         commands = collect(given["collector"], build_state(given), keep=Thresholds(), now=NOW, ids=lambda: "id")
         answer = deleted(commands)
     except UserError as refused:
-        error = str(refused)
+        error = as_recorded(case["id"], expected["error"], str(refused))
     wanted = {name: sorted(ids) for name, ids in expected["deleted"].items() if name in ("Evals", "Jobs", "Nodes")}
     agrees = (answer, error) == (wanted, expected["error"])
     return None if agrees else f"{answer} {error}, recorded {expected}"

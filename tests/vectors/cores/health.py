@@ -11,6 +11,7 @@ from orch.model.errors import UserError
 from orch.watch import deployment_calls as calls
 from orch.watch.deployments import DeploymentWatcher
 from tests.vectors.cores.watching import Story, check_requests
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: Final[Mapping[str, str]] = {}
@@ -30,9 +31,9 @@ def check(case: Case) -> str | None:
             case "wait":
                 story.wait(step["for"])
             case "call":
-                error = call(story, step)
+                error = as_recorded(case["id"], expected.get("error"), call(story, step))
         where = f"step {number} {step.get('name') or step.get('method') or 'wait'}"
-        difference = check_requests(story, expected, where)
+        difference = check_requests(story, case["id"], expected, where)
         if difference is None and step["op"] == "call" and error != expected.get("error"):
             difference = f"{where}: {error}, recorded {expected.get('error')}"
         difference = difference or check_deployments(story, expected, where)

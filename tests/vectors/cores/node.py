@@ -11,6 +11,7 @@ from orch.model.job import Lifecycle, RestartPolicy
 from orch.model.port_use import parse_ports
 from orch.runtime.fs.frames import Framer
 from orch.runtime.supervisor.rotate import RotatingFile
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
 NO_DIFFERENCES: dict[str, str] = {}
@@ -130,7 +131,7 @@ def test_stream_frames_agree_with_the_recorded_ones() -> None:
 def _check_cpuset(case: Case) -> str | None:
     given, expect = case["in"], case["expect"]
     if "ports" in expect:
-        return _check_ports(given["text"], expect)
+        return _check_ports(case["id"], given["text"], expect)
     if "a" in given:
         a, b = parse_cores(given["a"]), parse_cores(given["b"])
         have: dict[str, Any] = {
@@ -148,14 +149,14 @@ def _check_cpuset(case: Case) -> str | None:
     return None if have == expect else f"{have}, want {expect}"
 
 
-def _check_ports(text: str, expect: dict[str, Any]) -> str | None:
+def _check_ports(case_id: str, text: str, expect: dict[str, Any]) -> str | None:
     try:
         ports, error = list(parse_ports(text)), None
     except ValueError as problem:
         ports, error = [], str(problem)
     if len(ports) > 6:
         ports = ports[:3] + ports[-3:]
-    have = {"error": error, "ports": ports or None}
+    have = {"error": as_recorded(case_id, expect["error"], error), "ports": ports or None}
     return None if have == expect else f"{have}, want {expect}"
 
 

@@ -18,6 +18,7 @@ from orch.state.search import contexts_of, search_fuzzy, search_prefix
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
 from tests.support.steps import at_once
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, check_cases, documents
 
 DIFFERS = dict.fromkeys(("prefix-155", "prefix-156"), "orch has quotas, so `quotas` is a search context")
@@ -80,7 +81,7 @@ def check_lookup(view: Snapshot, case: Case) -> str | None:
         found = find_by_prefix(view, given["table"], given["prefix"], given.get("namespace", "*"))
         ids = [record.id for record in found]
     except UserError as refused:
-        error = str(refused)
+        error = as_recorded(case["id"], wanted["error"], str(refused))
     return None if (ids, error) == (wanted["ids"], wanted["error"]) else f"{ids} {error}, wanted {wanted}"
 
 
@@ -102,7 +103,7 @@ def check_search(view: Snapshot, case: Case) -> str | None:
             actual["matches"] = {context: list(names) for context, names in found.matches.items() if names}
             actual["truncated"] = sorted(found.truncated)
     except UserError as refused:
-        actual["error"] = str(refused)
+        actual["error"] = as_recorded(case["id"], wanted["error"], str(refused))
     return None if actual == wanted else f"\n  is     {actual}\n  wanted {wanted}"
 
 

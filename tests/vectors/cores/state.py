@@ -12,6 +12,7 @@ from orch.model.command import CODES, Command, Event
 from orch.model.errors import Conflict, UserError
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
@@ -280,7 +281,7 @@ def check(case: Case) -> str | None:
                 for name in view.table_names()
                 if view.table_index(name) != marks[name] and name not in UNINDEXED
             },
-            "error": error,
+            "error": as_recorded(case["id"], expected.get("error"), error),
             "events": sorted(event_row(e) for e in events if not e.namespace and not e.internal),
         }
         wanted = {

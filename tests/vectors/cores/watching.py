@@ -12,6 +12,7 @@ from orch.model.errors import UserError
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
 from tests.vectors.cores.messages import apply_message
+from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case
 
 Row = dict[str, Any]
@@ -101,8 +102,10 @@ def reduce(value: Any) -> Any:
     return value
 
 
-def check_requests(story: Story, expected: Case, where: str) -> str | None:
+def check_requests(story: Story, case_id: str, expected: Case, where: str) -> str | None:
     """Compare what the watcher asked for in one step."""
     made = story.take_requests()
     wanted = sorted(({**row, "request": reduce(row["request"])} for row in expected.get("requests", ())), key=by_time)
-    return None if made == wanted else f"{where}: asked for\n  {made}\nrecorded\n  {wanted}"
+    return (
+        None if as_recorded(case_id, wanted, made) == wanted else f"{where}: asked for\n  {made}\nrecorded\n  {wanted}"
+    )

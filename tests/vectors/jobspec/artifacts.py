@@ -11,6 +11,7 @@ from orch.spec.artifact_source import ArtifactError
 from orch.spec.faults import Faults
 from orch.spec.task_env import TaskDirs, TaskEnvironment
 from orch.spec.validate.files import check_artifact
+from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare
 from tests.vectors.jobspec.wording import compare_messages
 from tests.vectors.support import Case, check_cases, documents
@@ -49,7 +50,7 @@ def check(env: TaskEnvironment, case: Case) -> str | None:
     check_artifact(artifact, into=faults)
     expected = dict(case["expect"])
     wanted, found = expected.pop("validate_errors", []), [fault.text for fault in faults.freeze()]
-    return compare(expected, answer(artifact, env)) or compare_messages(
+    return compare(expected, as_recorded(case["id"], expected, answer(artifact, env))) or compare_messages(
         case["id"], {"errors": wanted}, {"errors": found}
     )
 

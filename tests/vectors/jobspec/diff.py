@@ -15,6 +15,7 @@ from orch.spec.diff import job_diff, update_problem
 from orch.spec.diff_tree import JobDiff
 from orch.spec.prepare import from_api_json
 from orch.spec.server import to_job
+from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare, with_settings
 from tests.vectors.support import Case, check_cases, documents
 
@@ -40,13 +41,14 @@ def check(bases: dict[str, Any], case: Case) -> str | None:
     old, new = both_jobs(bases, case["in"])
     if old is not None and new is not None:
         said = {"spec_changed": not old.asks_same(new), "update_error": update_problem(old, new)}
-        if difference := compare({key: expected.get(key, "") for key in said}, said):
+        wanted = {key: expected.get(key, "") for key in said}
+        if difference := compare(wanted, as_recorded(case["id"], wanted, said)):
             return difference
     if "diff_error" in expected:
         try:
             job_diff(old, new)
         except UserError as error:
-            return compare(expected["diff_error"], str(error))
+            return compare(expected["diff_error"], as_recorded(case["id"], expected["diff_error"], str(error)))
         return "two different jobs were compared"
     is_sorted = not expected.get("order_varies")
     plain = job_diff(old, new)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from orch.spec.durations import format_duration, parse_duration
+from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare
 from tests.vectors.support import Case, cases, check_cases
 
@@ -18,7 +19,7 @@ def check(case: Case) -> str | None:
     try:
         ns = parse_duration(given["text"])
     except ValueError as error:
-        return compare(case["expect"], {"error": str(error)})
+        return compare(case["expect"], as_recorded(case["id"], case["expect"], {"error": str(error)}))
     return compare(case["expect"], {"ns": ns, "text": format_duration(ns)})
 
 

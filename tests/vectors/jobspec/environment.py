@@ -14,6 +14,7 @@ from orch.spec.names import has_reference
 from orch.spec.prepare import from_api_json
 from orch.spec.server import to_job
 from orch.spec.task_env import TaskDirs, TaskEnvironment, Tokens, Workload
+from tests.vectors.errors import as_recorded
 from tests.vectors.jobspec.shared import compare, with_settings
 from tests.vectors.support import Case, check_cases, documents
 
@@ -103,7 +104,7 @@ def check(recorded: dict[str, Any], case: Case) -> str | None:
     for name in expect.pop("varies", ()):
         for part in ("env", "env_client_changes"):
             actual[part].pop(name, None)
-    return compare(expect, {name: actual[name] for name in expect})
+    return compare(expect, as_recorded(case["id"], expect, {name: actual[name] for name in expect}))
 
 
 def check_replacement(recorded: dict[str, Any], case: Case) -> str | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from typing import Any, Final
 
 from orch.lang.hcl.diagnostics import Diagnostic, Range
@@ -15,7 +16,7 @@ from orch.spec.prepare import from_api_json, prepare
 from orch.spec.server import to_job
 from orch.spec.submission import API_VARIABLES
 from orch.spec.to_hcl import to_hcl
-from tests.vectors.jobspec.language import Files
+from tests.vectors.jobspec.language import Files, unlisted
 from tests.vectors.jobspec.shared import compare
 from tests.vectors.support import Case, cases, check_cases, files, load
 
@@ -76,17 +77,16 @@ def where(place: Range | dict[str, Any] | None) -> tuple[int, int] | None:
     return line, column
 
 
-def problems(diagnostics: tuple[Diagnostic, ...] | list[dict[str, Any]]) -> set[tuple[str, tuple[int, int] | None]]:
-    """What must agree: the summary and the position."""
-    found = set()
-    for one in diagnostics:
-        if isinstance(one, Diagnostic):
-            found.add((one.summary, where(one.subject or one.context)))
-        elif "subject" in one or "context" in one:
-            found.add((one["summary"], where(one.get("subject") or one["context"])))
-        else:
-            found.add((one["summary"], tuple(one["start"][:2]) if "start" in one else None))
-    return found
+def compare_problems(case: Case, found: tuple[Diagnostic, ...]) -> str | None:
+    """The same number of different problems must start at each position, with the messages listed for the case."""
+    wanted = set()
+    for one in case["expect"]["diagnostics"]:
+        place = one.get("subject") or one.get("context") or (one if "start" in one else None)
+        wanted.add((one["summary"], where(place)))
+    got = {(one.summary, where(one.subject or one.context)) for one in found}
+    if Counter(place for _, place in wanted) != Counter(place for _, place in got):
+        return f"expected {wanted}, got {got}"
+    return unlisted(case["id"], found)
 
 
 def test_bad_files_are_refused_as_recorded() -> None:
@@ -97,8 +97,7 @@ def test_bad_files_are_refused_as_recorded() -> None:
             return "infinity was accepted" if parsed.is_valid else None
         if "parsed" in expected:
             return errors_of(parsed) or compare(expected["parsed"], plain(parsed.job))
-        wanted, got = problems(expected["diagnostics"]), problems(parsed.diagnostics)
-        return None if wanted == got and not parsed.is_valid else f"expected {wanted}, got {got}"
+        return "the file was accepted" if parsed.is_valid else compare_problems(case, parsed.diagnostics)
 
     check_cases(list(cases("jobspec", "hcl_errors*.json")), check, DIFFERS)
 
@@ -131,8 +130,7 @@ def test_durations_in_files_are_read_as_recorded() -> None:
         expected, name = case["expect"], case["what"].rpartition(": ")[2]
         parsed = parse_file(case["in"]["source"].encode())
         if "diagnostics" in expected:
-            wanted, got = problems(expected["diagnostics"]), problems(parsed.diagnostics)
-            return None if wanted == got else f"expected {wanted}, got {got}"
+            return compare_problems(case, parsed.diagnostics)
         field = "".join(word.capitalize() for word in name.split("_"))
         found = values_of(parsed.job, field)
         return None if expected["ns"] in found else f"expected {expected['ns']}, got {found}"

@@ -7,26 +7,19 @@ as many errors and warnings as the recording, in the same nesting.
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Mapping
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
+from tests.vectors.errors import messages_by_case
 from tests.vectors.jobspec.shared import compare
 
 HEADING: Final = re.compile(r"\d+ (?:error|warning)s?(?: occurred)?:$")
 
 
-@cache
 def reworded() -> Mapping[str, set[str]]:
     """orch's messages by case ID."""
-    lines = Path(__file__).with_name("reworded.txt").read_text(encoding="utf-8").splitlines()
-    found = defaultdict(set)
-    for message, ids in zip(lines[::2], lines[1::2], strict=True):
-        for case_id in ids.split():
-            found[case_id].add(message)
-    return dict(found)
+    return messages_by_case(Path(__file__).with_name("reworded.txt"))
 
 
 def _lines(texts: Any) -> list[str]:

@@ -13,6 +13,7 @@ from orch.model.port_use import BadPorts, PortsInUse, parse_ports
 from orch.model.resources import NetworkResource, RequestedDevice
 from orch.scheduling.assignment.devices import has_devices, offer_devices
 from orch.scheduling.assignment.network import assign_ports, assign_task_network
+from tests.vectors.errors import is_listed
 from tests.vectors.support import Case, cases, check_cases
 
 DIFFERS: dict[str, str] = {}
@@ -29,13 +30,12 @@ def test_devices() -> None:
 def _network(case: Case) -> str | None:
     given, expect = case["in"], case["expect"]
     if given["kind"] == "ranges":
-        return _ranges(given["text"], expect)
+        return _ranges(case["id"], given["text"], expect)
     node = from_json(given["Node"], Node)
     try:
         in_use = PortsInUse(node)
     except BadPorts as error:
-        wanted = expect.get("node_error")
-        return None if wanted and (wanted == "panic" or "strconv." in wanted or wanted == str(error)) else str(error)
+        return None if expect.get("node_error") and is_listed(case["id"], str(error)) else str(error)
     reason = in_use.add_allocs(from_json(alloc, Allocation) for alloc in given["Allocs"])
     ask = NetworkResource.model_validate(given["Ask"])
     numbers = count(7)
@@ -60,12 +60,11 @@ def _network(case: Case) -> str | None:
     return None
 
 
-def _ranges(text: str, expect: dict[str, Any]) -> str | None:
+def _ranges(case_id: str, text: str, expect: dict[str, Any]) -> str | None:
     try:
         ports = parse_ports(text)
     except BadPorts as error:
-        wanted = expect["error"] or ""
-        return None if wanted == str(error) or wanted.startswith("strconv.") else f"error {error}"
+        return None if expect["error"] and is_listed(case_id, str(error)) else f"error {error}"
     actual: Any = list(ports)
     if isinstance(expect["ports"], dict):
         actual = {"count": len(ports), "first": ports[0], "last": ports[-1]}

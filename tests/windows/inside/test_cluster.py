@@ -99,7 +99,7 @@ async def test_a_service_runs_survives_its_agent_and_stops(cluster: LocalCluster
     assert await orch(cluster, "alloc", "fs", alloc_id, "t/local/text") == "é→"
     for path in ("t/secrets/key", "t/SECRETS/key", "t\\secrets\\key", "t/secrets./key", "..\\..\\client-id"):
         shown = await orch(cluster, "operator", "api", f"/v1/client/fs/cat/{alloc_id}?path={path}")
-        assert "prohibited" in shown or "escapes" in shown or "invalid" in shown, shown
+        assert "does not serve" in shown or "leads outside" in shown or "invalid" in shown, shown
 
     cluster.peers.remove("node-n1")
     await cluster.nodes.pop("n1").close(stop_tasks=False)

@@ -17,7 +17,7 @@ Number = int | float
 def _checked(name: str, value: Any, kinds: tuple[str, ...]) -> None:
     if basic(value) not in kinds:
         shown = "<invalid reflect.Value>" if value is None else printf("%q", value)
-        raise TemplateError(f"{name}: unknown type for {shown} ({type_name(value)})")
+        raise TemplateError(f"{name} takes numbers, but {shown} is a {type_name(value)}")
 
 
 def _operation(

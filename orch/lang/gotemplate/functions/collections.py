@@ -60,7 +60,7 @@ def explode(flat: Mapping[str, Any], name: str = "explodeMap") -> dict[str, Any]
             inner = place.setdefault(part, {})
             if type(inner) is not dict:
                 has = printf("%q", inner)
-                raise TemplateError(f"{name}: not a map: {quote(rest)}: {quote(part)} already has value {has}")
+                raise TemplateError(f"{name} cannot nest {quote(rest)}: {quote(part)} holds the value {has}")
             place, rest = inner, rest.partition("/")[2]
         if last:
             place[last] = flat[key]
@@ -87,7 +87,7 @@ def merge(into: dict[str, Any], source: Mapping[str, Any], *, overwrite: bool) -
 def loop(*bounds: Any) -> Channel:
     """`loop 3`, `loop 2 5`: the integers up to, but excluding, the last argument."""
     if len(bounds) not in (1, 2):
-        raise TemplateError(f"loop: wrong number of arguments, expected 1 or 2, but got {len(bounds)}")
+        raise TemplateError(f"loop takes an end, or a start and an end, not {len(bounds)} arguments")
     start, stop = ((0, *bounds) if len(bounds) == 1 else bounds)[:2]
     return Channel(map(Int64, numbers(_bound(start), _bound(stop))))
 
@@ -96,7 +96,7 @@ def _bound(value: Any) -> int:
     if basic(value) in ("int", "uint"):
         return int(value)
     if type_name(value) != "string":
-        raise TemplateError(f"loop: bad argument type: {type_name(value)}")
+        raise TemplateError(f"loop takes integers, not a {type_name(value)}")
     return parse_integer("parseInt", value, -(2**63), 2**63)
 
 
@@ -165,7 +165,7 @@ def _services(name: str, services: Any) -> list[Struct]:
     if services is None:
         return []
     if not type_name(services).startswith("[]*dependency."):
-        raise TemplateError(f"{name}: wrong argument type {type_name(services)}")
+        raise TemplateError(f"{name} takes services, not a {type_name(services)}")
     return list(services)
 
 

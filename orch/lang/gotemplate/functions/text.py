@@ -76,7 +76,7 @@ def _split_to_map(between: str, inside: str, text: str) -> Table:
 def _indent(spaces: int, text: str) -> str:
     """Indent the non-empty lines by this many spaces."""
     if spaces < 0:
-        raise TemplateError("indent value must be a positive integer")
+        raise TemplateError("the indent cannot be negative")
     check_size(len(text) + spaces * (text.count("\n") + 1))
     return "\n".join(" " * spaces + line if line else line for line in text.split("\n"))
 
@@ -84,7 +84,7 @@ def _indent(spaces: int, text: str) -> str:
 def _timestamp(*layout: str) -> str:
     """The time now: RFC 3339, `unix`, or by one of Go's layouts."""
     if len(layout) > 1:
-        raise TemplateError(f"timestamp: wrong number of arguments, expected 0 or 1, but got {len(layout)}")
+        raise TemplateError(f"timestamp takes at most a layout, not {len(layout)} arguments")
     now = datetime.now(UTC)
     if layout == ("unix",):
         return str(int(now.timestamp()))

@@ -37,7 +37,7 @@ from orch.lang.hcl.types import (
 from orch.lang.hcl.unify import unify
 
 _LISTS: Final = (Kind.LIST, Kind.TUPLE)
-_NO_COLLECTION: Final = "collection must be a list, a map or a tuple"
+_NO_COLLECTION: Final = "expected a list, map or tuple"
 
 
 def _adapt(value: Value, wanted: Type, argument: int | None = None) -> Value:
@@ -48,9 +48,9 @@ def _adapt(value: Value, wanted: Type, argument: int | None = None) -> Value:
 
 
 def _chunklist(host: Host, items: Value, size: Value) -> Value:
-    length = whole(size, prefix="invalid size: ")
+    length = whole(size, prefix="wrong size: ")
     if length < 0:
-        raise FunctionError("the size argument must be positive")
+        raise FunctionError("the size cannot be negative")
     held, step = items.raw, length or max(1, len(items.raw))
     chunks = (Value(items.type, held[at : at + step]) for at in range(0, len(held), step))
     return list_like(chunks, items.type)
@@ -59,22 +59,22 @@ def _chunklist(host: Host, items: Value, size: Value) -> Value:
 def _coalesce(host: Host, *values: Value) -> Value:
     common = unify(tuple(one.type for one in values), unsafe=True)
     if common is None:
-        raise FunctionError("all arguments must have the same type")
+        raise FunctionError("the arguments have no common type")
     for one in values:
         if not one.is_null:
             return _adapt(one, common)
-    raise FunctionError("no non-null arguments")
+    raise FunctionError("every argument is null")
 
 
 def _coalescelist(host: Host, *values: Value) -> Value:
     if not values:
-        raise FunctionError("at least one argument is required")
+        raise FunctionError("pass one or more arguments")
     if any(one.type.kind not in _LISTS for one in values):
-        raise FunctionError("coalescelist arguments must be lists or tuples")
+        raise FunctionError("pass only lists or tuples")
     for one in values:
         if one.raw:
             return one
-    raise FunctionError("no non-null arguments")
+    raise FunctionError("every argument is null")
 
 
 def _compact(host: Host, items: Value) -> Value:
@@ -83,10 +83,10 @@ def _compact(host: Host, items: Value) -> Value:
 
 def _concat(host: Host, *sequences: Value) -> Value:
     if not sequences:
-        raise FunctionError("at least one argument is required")
+        raise FunctionError("pass one or more arguments")
     for position, one in enumerate(sequences):
         if one.type.kind not in _LISTS:
-            raise FunctionError(f"all arguments must be lists or tuples; got {one.type.name()}", position)
+            raise FunctionError(f"pass only lists or tuples, not {one.type.name()}", position)
     if all(one.type.kind is Kind.LIST for one in sequences):
         common = unify(tuple(one.type for one in sequences), unsafe=True)
         if common is not None:
@@ -97,7 +97,7 @@ def _concat(host: Host, *sequences: Value) -> Value:
 
 def _contains(host: Host, items: Value, wanted: Value) -> Value:
     if items.type.kind not in SEQUENCES:
-        raise FunctionError("argument must be list, tuple, or set")
+        raise FunctionError("expected a list, set or tuple")
     return boolean(any(is_equal(wanted, one) for one in items.raw))
 
 
@@ -110,17 +110,17 @@ def _distinct(host: Host, items: Value) -> Value:
 
 def _element(host: Host, items: Value, index: Value) -> Value:
     if items.type.kind not in _LISTS:
-        raise FunctionError(f"cannot read elements from {items.type.name()}")
-    position = whole(index, prefix="invalid index: ")
+        raise FunctionError(f"expected a list or tuple, got {items.type.name()}")
+    position = whole(index, prefix="wrong index: ")
     if not items.raw:
-        raise FunctionError("cannot use element function with an empty list")
+        raise FunctionError("the list is empty")
     found: Value = items.raw[position % len(items.raw)]
     return found
 
 
 def _flatten(host: Host, items: Value) -> Value:
     if items.type.kind not in SEQUENCES:
-        raise FunctionError("can only flatten lists, sets and tuples")
+        raise FunctionError("expected a list, set or tuple")
     return tuple_value(_leaves(items))
 
 
@@ -139,14 +139,14 @@ def _index(host: Host, items: Value, key: Value) -> Value:
         raise FunctionError(_NO_COLLECTION)
     wanted = STRING if kind is Kind.MAP else NUMBER
     if key.type != wanted:
-        raise FunctionError(f"key for {kind.value} must be {wanted.name()}")
+        raise FunctionError(f"index a {kind.value} with a {wanted.name()}")
     if kind is Kind.TUPLE:
-        position = whole(key, prefix="invalid key for tuple: ")
+        position = whole(key, prefix="wrong index: ")
         if not 0 <= position < len(items.raw):
-            raise FunctionError(f"key must be between 0 and {len(items.raw)} inclusive")
+            raise FunctionError(f"the index is outside the tuple, whose length is {len(items.raw)}")
     found = items.raw.get(key.raw) if kind is Kind.MAP else _at(items.raw, key.raw)
     if found is None:
-        raise FunctionError("invalid index")
+        raise FunctionError("no element has this index")
     result: Value = found
     return result
 
@@ -157,7 +157,7 @@ def _at(items: tuple[Value, ...], position: Any) -> Value | None:
 
 def _keys(host: Host, mapping: Value) -> Value:
     if mapping.type.kind not in MAPPINGS:
-        raise FunctionError("must have map or object type", 0)
+        raise FunctionError("expected a map or object", 0)
     names = map(string, mapping.raw)
     return list_like(names, STRING) if mapping.type.kind is Kind.MAP else tuple_value(names)
 
@@ -170,12 +170,12 @@ def _length(host: Host, items: Value) -> Value:
 
 def _lookup(host: Host, mapping: Value, key: Value, default: Value) -> Value:
     if mapping.type.kind not in MAPPINGS:
-        raise FunctionError("lookup() requires a map as the first argument", 0)
+        raise FunctionError("expected a map or object", 0)
     if mapping.type.kind is Kind.MAP:
         try:
             default = convert(default, mapping.type.of)
         except ConversionError:
-            raise FunctionError("the default value must have the same type as the map elements", 2) from None
+            raise FunctionError("the default does not have the type of the map's values", 2) from None
     found: Value = mapping.raw.get(key.raw, default)
     return found
 
@@ -183,7 +183,7 @@ def _lookup(host: Host, mapping: Value, key: Value, default: Value) -> Value:
 def _merge(host: Host, *mappings: Value) -> Value:
     for one in mappings:
         if one.type.kind not in (*MAPPINGS, Kind.DYNAMIC):
-            raise FunctionError(f"arguments must be maps or objects, got {quote(one.type.name())}")
+            raise FunctionError(f"pass only maps or objects, not {quote(one.type.name())}")
     merged: dict[str, Value] = {}
     for one in mappings:
         merged |= one.raw or {}
@@ -198,7 +198,7 @@ def _set_operation(combine: Callable[[tuple[Value, ...], tuple[Value, ...]], tup
         types = tuple(element_type(one) for one in sets if one.raw or element_type(one) != DYNAMIC)
         common = unify(types, unsafe=True) if types else DYNAMIC
         if common is None:
-            raise FunctionError("given sets must all have compatible element types")
+            raise FunctionError("the elements of the sets have no common type")
         wanted = set_of(common)
         held = [_adapt(one, wanted, position) for position, one in enumerate(sets)]
         items = held[0].raw
@@ -221,14 +221,14 @@ def _intersection(left: tuple[Value, ...], right: tuple[Value, ...]) -> tuple[Va
 
 def _setproduct(host: Host, *sets: Value) -> Value:
     if len(sets) < 2:
-        raise FunctionError("at least two arguments are required")
+        raise FunctionError("pass two or more arguments")
     elements: list[Type] = []
     for position, one in enumerate(sets):
         if one.type.kind not in SEQUENCES:
-            raise FunctionError("a set or a list is required", position)
+            raise FunctionError("expected a list or set", position)
         found = one.type.element or (unify(one.type.items, unsafe=True) if one.type.items else DYNAMIC)
         if found is None:
-            raise FunctionError("all elements must be of the same type", position)
+            raise FunctionError("the elements have no common type", position)
         elements.append(found)
     total = math.prod(len(one.raw) for one in sets)
     if total > MAX_ELEMENTS:
@@ -244,41 +244,40 @@ def _setproduct(host: Host, *sets: Value) -> Value:
 def _slice(host: Host, items: Value, start: Value, end: Value) -> Value:
     if items.type.kind is Kind.SET:
         raise FunctionError(
-            "cannot slice a set, because its elements do not have indices; explicitly convert to a list if the "
-            "ordering of the result is not important",
+            "a set has no order: make it a list first, for example with sort()",
             0,
         )
     if items.type.kind not in _LISTS:
-        raise FunctionError("must be a list or tuple value", 0)
+        raise FunctionError("expected a list or tuple", 0)
     bounds = []
     for argument, (name, value) in enumerate((("start", start), ("end", end)), 1):
-        bound = whole(value, argument=argument, prefix=f"invalid {name} index: ")
+        bound = whole(value, argument=argument, prefix=f"wrong {name} index: ")
         if bound < 0:
-            raise FunctionError(f"{name} index must not be less than zero", argument)
+            raise FunctionError(f"the {name} index is negative", argument)
         if bound > len(items.raw):
-            raise FunctionError(f"{name} index must not be greater than the length of the list", argument)
+            raise FunctionError(f"the {name} index is past the end of the list", argument)
         bounds.append(bound)
     if bounds[0] > bounds[1]:
-        raise FunctionError("start index must not be greater than end index", 1)
+        raise FunctionError("the start index is after the end index", 1)
     held = items.raw[bounds[0] : bounds[1]]
     return tuple_value(held) if items.type.kind is Kind.TUPLE else Value(items.type, held)
 
 
 def _values(host: Host, mapping: Value) -> Value:
     if mapping.type.kind not in MAPPINGS:
-        raise FunctionError("values() requires a map as the first argument")
+        raise FunctionError("expected a map or object")
     held = mapping.raw.values()
     return tuple_value(held) if mapping.type.kind is Kind.OBJECT else list_like(held, element_type(mapping))
 
 
 def _zipmap(host: Host, keys: Value, values: Value) -> Value:
     if values.type.kind not in _LISTS:
-        raise FunctionError("values argument must be a list or tuple value")
+        raise FunctionError("expected a list or tuple")
     if len(keys.raw) != len(values.raw):
-        raise FunctionError(f"number of keys ({len(keys.raw)}) does not match number of values ({len(values.raw)})")
+        raise FunctionError(f"there are {len(keys.raw)} keys for {len(values.raw)} values")
     for position, key in enumerate(keys.raw):
         if key.is_null:
-            raise FunctionError(f"keys list has null value at index {position}")
+            raise FunctionError(f"key {position} is null")
     pairs = {key.raw: one for key, one in zip(keys.raw, values.raw, strict=True)}
     if values.type.kind is Kind.TUPLE:
         return object_value(pairs)

@@ -51,48 +51,46 @@ def _uuidv5(host: Host, space: Value, name: Value) -> Value:
     found = _UUID.fullmatch(space.raw)
     if space.raw not in _SPACES and found is None:
         size = len(space.raw.encode())
-        reason = "invalid UUID format" if size in (32, 36, 38, 45) else f"invalid UUID length: {size}"
-        raise FunctionError(f"uuidv5() doesn't support namespace {space.raw} ({reason})")
+        reason = "the UUID is malformed" if size in (32, 36, 38, 45) else f"a UUID has 36 characters, not {size}"
+        raise FunctionError(f"the namespace {space.raw} is not dns, url, oid, x500 or a UUID ({reason})")
     key = _SPACES.get(space.raw) or "".join(found.groups() if found else ())
     return _uuid(_hash("sha1", bytes.fromhex(key) + name.raw.encode()), 5)
 
 
 def _bcrypt(host: Host, text: Value, *costs: Value) -> Value:
     if len(costs) > 1:
-        raise FunctionError("bcrypt() takes no more than two arguments")
+        raise FunctionError("pass a password and at most a cost")
     cost = whole(costs[0]) if costs else 10
     problem = ""
     if cost > 31:
-        problem = f"crypto/bcrypt: cost {cost} is outside allowed inclusive range 4..31"
+        problem = f"the cost must be from 4 to 31, not {cost}"
     elif cost > MAX_COST:
         problem = f"cost {cost} would take too long while a job file is read; up to {MAX_COST} is allowed"
     elif len(text.raw.encode()) > 72:
-        problem = "bcrypt: password length exceeds 72 bytes"
+        problem = "the password is longer than 72 bytes"
     if problem:
-        raise FunctionError(f"error occured generating password {problem}")
+        raise FunctionError(f"cannot hash the password: {problem}")
     return string(hash_password(text.raw.encode(), cost if cost >= 4 else 10, _random(host, 16)))
 
 
 def _rsadecrypt(host: Host, text: Value, key: Value) -> Value:
     data = decode_base64(text.raw)
     if data is None:
-        raise FunctionError(f"failed to decode input {quote(text.raw)}: cipher text must be base64-encoded")
+        raise FunctionError(f"the ciphertext {quote(text.raw)} is not base64")
     if "-----BEGIN" not in key.raw:
-        raise FunctionError("failed to parse key: no key found")
+        raise FunctionError("the key is not in PEM format")
     if "4,ENCRYPTED" in key.raw:
-        raise FunctionError(
-            "failed to parse key: password protected keys are not supported. Please decrypt the key prior to use"
-        )
+        raise FunctionError("the key has a passphrase: pass an unencrypted key")
     from cryptography.hazmat.primitives.asymmetric import padding, rsa  # costs 50 ms, and hardly any job needs it
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     try:
         private = load_pem_private_key(key.raw.encode(), None)
         if not isinstance(private, rsa.RSAPrivateKey):
-            raise FunctionError("failed to parse key: not an RSA key")
+            raise FunctionError("the key is not an RSA key")
         return string(private.decrypt(data, padding.PKCS1v15()).decode("utf-8", "replace"))
     except (ValueError, TypeError):
-        raise FunctionError("crypto/rsa: decryption error") from None
+        raise FunctionError("the key does not decrypt the ciphertext") from None
 
 
 CRYPTO_FUNCTIONS: Final = {

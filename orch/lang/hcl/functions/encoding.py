@@ -34,11 +34,11 @@ from orch.lang.json_errors import explain
 def _base64decode(text: str) -> Value:
     data = decode_base64(text)
     if data is None:
-        raise FunctionError(f"failed to decode base64 data '{text}'")
+        raise FunctionError(f"'{text}' is not base64")
     try:
         return string(data.decode("utf-8"))
     except UnicodeDecodeError:
-        raise FunctionError("the result of decoding the the provided string is not valid UTF-8") from None
+        raise FunctionError("the decoded bytes are not UTF-8 text") from None
 
 
 class _Number(str):
@@ -51,7 +51,7 @@ def _jsondecode(text: str) -> Value:
     try:
         data = json.loads(text, parse_int=_Number, parse_float=_Number, parse_constant=_reject)
     except ValueError:
-        raise FunctionError(explain(text, by_token=True) or "extraneous data after JSON object") from None
+        raise FunctionError(explain(text, by_token=True) or "text follows the JSON value") from None
     return _from_data(data)
 
 
@@ -78,14 +78,14 @@ def _csvdecode(text: str) -> Value:
     """The first line names the columns; each further line becomes an object of strings."""
     rows = _csv_rows(text)
     if not rows:
-        raise FunctionError("missing header line")
+        raise FunctionError("the CSV text needs a first line with column names")
     names = rows[0][1]
     for position, name in enumerate(names):
         if name in names[:position]:
-            raise FunctionError(f"duplicate column name {quote(name)}")
+            raise FunctionError(f"the column {quote(name)} appears twice")
     for line, row in rows[1:]:
         if len(row) != len(names):
-            raise FunctionError(f"CSV parse error on line {line}: wrong number of fields")
+            raise FunctionError(f"CSV line {line} has more or fewer fields than the first line")
     items = [object_value(dict(zip(names, map(string, row), strict=True))) for _, row in rows[1:]]
     return list_value(object_of(dict.fromkeys(names, STRING)), items)
 
@@ -112,10 +112,14 @@ def _csv_rows(text: str) -> list[tuple[int, list[str]]]:
             following = text[at : at + 1]
             line += (quoted or "").count("\n")
             if quoted is None and '"' in bare:
-                problem = 'extraneous or missing " in quoted-field' if bare[0] == '"' else 'bare " in non-quoted-field'
-                raise FunctionError(f"CSV parse error on line {line}: {problem}")
+                problem = (
+                    "a quoted field has a stray quote or no closing quote"
+                    if bare[0] == '"'
+                    else "a field with a quote must itself be quoted"
+                )
+                raise FunctionError(f"CSV line {line}: {problem}")
             if following not in ("", ",", "\n"):
-                raise FunctionError(f'CSV parse error on line {line}: extraneous or missing " in quoted-field')
+                raise FunctionError(f"CSV line {line}: a quoted field has a stray quote or no closing quote")
             row.append(bare if quoted is None else quoted.replace('""', '"'))
             at += 1
             if following != ",":

@@ -20,7 +20,9 @@ from orch.lang.hcl.types import STRING, Value, boolean, set_of, string
 def _function(run: Callable[..., Value], *names: str) -> Function:
     def guarded(host: Host, *values: Value) -> Value:
         if host.files is None:
-            raise FunctionError("filesystem function disabled")
+            raise FunctionError(
+                "files cannot be read here: submit the job with the CLI, or pass the content as a variable"
+            )
         return run(host.files, *(one.raw for one in values))
 
     return Function(takes(*((name, STRING) for name in names)), guarded)
@@ -38,7 +40,7 @@ def _expand(files: Files, path: str) -> str:
     if not path.startswith("~"):
         return path
     if path[1:2] not in ("", "/"):
-        raise FunctionError("cannot expand user-specific home dir")
+        raise FunctionError("~user is not supported: write the directory's full path")
     return join(files.home, path[1:].lstrip("/")) if path[1:] else files.home
 
 
@@ -51,7 +53,7 @@ def _read(files: Files, path: str) -> bytes:
     place = _resolve(files, path)
     data = files.read(place)
     if data is None:
-        raise FunctionError(f"no file exists at {place}" if files.mode(place) is None else f"failed to read {place}")
+        raise FunctionError(f"{place} does not exist" if files.mode(place) is None else f"{place} cannot be read")
     return data
 
 
@@ -60,15 +62,15 @@ def _file(files: Files, path: str) -> Value:
         return string(_read(files, path).decode("utf-8"))
     except UnicodeDecodeError:
         place = _resolve(files, path)
-        hint = "use the filebase64 function to obtain the Base64 encoded contents"
-        raise FunctionError(f"contents of {place} are not valid UTF-8; {hint}") from None
+        hint = "read a binary file with filebase64()"
+        raise FunctionError(f"{place} is not UTF-8 text: {hint}") from None
 
 
 def _file_exists(files: Files, path: str) -> Value:
     place = _resolve(files, path)
     mode = files.mode(place)
     if mode is not None and not mode.startswith("-"):
-        raise FunctionError(f"{place} is not a regular file, but {quote(mode)}")
+        raise FunctionError(f"{place} has the mode {quote(mode)}: name a regular file")
     return boolean(mode is not None)
 
 
@@ -109,7 +111,7 @@ def _glob(pattern: str) -> re.Pattern[str]:
     try:
         return re.compile(_GLOB.sub(piece, pattern))
     except re.error:
-        raise FunctionError(f"failed to glob pattern ({pattern}): syntax error in pattern") from None
+        raise FunctionError(f"the glob pattern {pattern} is malformed") from None
 
 
 def _base(files: Files, path: str) -> Value:

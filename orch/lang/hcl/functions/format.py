@@ -36,7 +36,7 @@ class _Verb(msgspec.Struct, frozen=True):
     mode: str
 
     def refuse(self, reason: object) -> FunctionError:
-        return FunctionError(f"unsupported value for {quote(self.raw)} at {self.offset}: {reason}")
+        return FunctionError(f"{quote(self.raw)} at offset {self.offset} cannot format its value: {reason}")
 
     def pad(self, text: str) -> str:
         missing = " " * (self.width - count_graphemes(text))
@@ -65,13 +65,13 @@ def format_values(form: str, values: tuple[Value, ...]) -> str:
         if verb.width > MAX_WIDTH or (verb.precision or 0) > MAX_WIDTH:
             raise FunctionError(f"{quote(verb.raw)} at {offset} requests more than {MAX_WIDTH} characters")
         if number > len(values):
-            need = f"need index {number} but have {len(values)} total"
-            raise FunctionError(f"not enough arguments for {quote(verb.raw)} at {offset}: {need}")
+            need = f"it uses value {number} of {len(values)}"
+            raise FunctionError(f"{quote(verb.raw)} at offset {offset} has no value: {need}")
         result.append(_one(verb, values[number - 1]))
         highest, following, at = max(highest, number), number + 1, found.end()
     if highest < len(values):
-        used = f"only {highest} used by format string" if highest else "no verbs in format string"
-        raise FunctionError(f"too many arguments; {used}", highest + 1)
+        used = f"the format uses {highest}" if highest else "the format uses none"
+        raise FunctionError(f"there are surplus values: {used}", highest + 1)
     return "".join(result) + form[at:]
 
 
@@ -85,8 +85,8 @@ def _bad_format(form: str, start: int) -> FunctionError:
     end = at.end() if at is not None else start
     offset = len(form[:end].encode())
     if end >= len(form):
-        return FunctionError(f"invalid format string starting at offset {offset}")
-    return FunctionError(f"unrecognized format character {_quote_char(form[end])} at offset {offset}")
+        return FunctionError(f"the % at offset {offset} is incomplete: for a percent sign, write %%")
+    return FunctionError(f"{_quote_char(form[end])} at offset {offset} cannot follow %")
 
 
 def _quote_char(char: str) -> str:
@@ -95,7 +95,7 @@ def _quote_char(char: str) -> str:
 
 def _one(verb: _Verb, value: Value) -> str:
     if verb.mode != "v" and value.is_null:
-        raise verb.refuse("null value cannot be formatted")
+        raise verb.refuse("the value is null")
     if verb.mode == "v":
         return verb.pad(_as_is(verb, value))
     if verb.mode == "t":
@@ -109,7 +109,7 @@ def _one(verb: _Verb, value: Value) -> str:
         if verb.precision:
             text = "".join(split_graphemes(text)[: verb.precision])
         return verb.pad(text if verb.mode == "s" else quote_json(text))
-    raise FunctionError(f"unsupported format verb '{verb.mode}' in {quote(verb.raw)} at offset {verb.offset}")
+    raise FunctionError(f"{quote(verb.raw)} at offset {verb.offset} has the unknown verb '{verb.mode}'")
 
 
 def _converted(verb: _Verb, value: Value, wanted: Type) -> Value:
@@ -134,7 +134,7 @@ def _sign(verb: _Verb, negative: bool) -> str:
 
 def _integer(verb: _Verb, value: Number) -> str:
     if not isinstance(value, int) and value != 0:
-        raise verb.refuse("an integer is required")
+        raise verb.refuse("expected an integer")
     digits = format(abs(int(value)), _RADIX[verb.mode])
     if verb.precision is not None:
         digits = digits.rjust(verb.precision, "0") if verb.precision or value else ""
@@ -237,8 +237,10 @@ def _formatlist(host: Host, form: Value, *values: Value) -> Value:
         if length < 0:
             length, chooser = size, position
         elif size != length:
-            other = f"argument {chooser} of length {length}"
-            raise FunctionError(f"argument {position} has length {size}, which is inconsistent with {other}", position)
+            other = f"argument {chooser} has {length}"
+            raise FunctionError(
+                f"the lists differ in length: argument {position} has {size} elements, and {other}", position
+            )
     texts: list[Value] = []
     for index in range(1 if length < 0 else length):
         row = tuple(one.raw[index] if one.type.kind in SEQUENCES and not one.is_null else one for one in values)
@@ -247,7 +249,7 @@ def _formatlist(host: Host, form: Value, *values: Value) -> Value:
         except FunctionError as error:
             if not values:
                 raise
-            raise FunctionError(f"error on format iteration {index}: {error}") from None
+            raise FunctionError(f"element {index}: {error}") from None
     return list_like(texts, STRING)
 
 

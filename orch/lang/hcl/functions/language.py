@@ -21,8 +21,8 @@ def _convert(host: Host, value: Value, wanted: Value) -> Value:
 def _try(host: Host, *attempts: Attempt) -> Value:
     """The value of the first expression that evaluates without an error."""
     if not attempts:
-        raise FunctionError("at least one argument is required")
-    report = ["no expression succeeded:"]
+        raise FunctionError("pass one or more arguments")
+    report = ["every alternative has an error:"]
     for attempt in attempts:
         value, problems = attempt()
         if not problems:
@@ -30,7 +30,7 @@ def _try(host: Host, *attempts: Attempt) -> Value:
         for one in problems:
             place = f" (at {one.subject})" if one.subject is not None else ""
             report.append(f"- {one.summary}{place}\n  {one.detail}")
-    report.append("\nAt least one expression must produce a successful result")
+    report.append("\nAdd a constant as the last alternative")
     raise FunctionError("\n".join(report))
 
 

@@ -23,7 +23,7 @@ def _network(text: str, argument: int | None = None) -> Network:
             return ip_network(text, strict=False)
     except ValueError:
         pass
-    raise FunctionError(f"invalid CIDR expression: invalid CIDR address: {text}", argument)
+    raise FunctionError(f'"{text}" is not a network such as 10.0.0.0/16', argument)
 
 
 def _at(network: Network, number: int) -> str:
@@ -36,7 +36,7 @@ def _host(host: Host, prefix: Value, number: Value) -> Value:
     network = _network(prefix.raw)
     count = network.num_addresses
     if index >= count or -index > count:
-        raise FunctionError(f"prefix of {network.prefixlen} does not accommodate a host numbered {index}")
+        raise FunctionError(f"a /{network.prefixlen} network has no host {index}")
     return string(_at(network, int(network.network_address) + index % count))
 
 
@@ -48,12 +48,12 @@ def _subnet(host: Host, prefix: Value, new_bits: Value, number: Value) -> Value:
     bits, index = whole(new_bits), whole(number)
     network = _network(prefix.raw)
     if bits > MAX_NEW_BITS:
-        raise FunctionError(f"may not extend prefix by more than {MAX_NEW_BITS} bits")
+        raise FunctionError(f"add at most {MAX_NEW_BITS} bits to the prefix")
     length = network.prefixlen + bits
     if length > network.max_prefixlen or length < 0:
-        raise FunctionError(f"insufficient address space to extend prefix of {network.prefixlen} by {bits}")
+        raise FunctionError(f"a /{network.prefixlen} network does not have {bits} more bits")
     if bits >= 0 and index >= 1 << bits:
-        raise FunctionError(f"prefix extension of {bits} does not accommodate a subnet numbered {index}")
+        raise FunctionError(f"{bits} more bits do not give a subnet {index}")
     if index < 0:
         raise FunctionError(f"the number of a subnet must not be negative, but is {index}")
     start = int(network.network_address) + (index << (network.max_prefixlen - length))
@@ -69,18 +69,18 @@ def _subnets(host: Host, prefix: Value, *new_bits: Value) -> Value:
     for position, one in enumerate(new_bits, 1):
         bits = whole(one, argument=position)
         if bits < 1:
-            raise FunctionError("must extend prefix by at least one bit", position)
+            raise FunctionError("add one or more bits to the prefix", position)
         if bits > MAX_NEW_BITS:
-            raise FunctionError(f"may not extend prefix by more than {MAX_NEW_BITS} bits", position)
+            raise FunctionError(f"add at most {MAX_NEW_BITS} bits to the prefix", position)
         length = network.prefixlen + bits
         if length > network.max_prefixlen:
-            reason = f"would extend prefix to {length} bits, which is too long for an IPv{network.version} address"
+            reason = f"an IPv{network.version} network cannot have the prefix /{length}"
             raise FunctionError(reason, position)
         size = 1 << (network.max_prefixlen - length)
         start = -(-following // size) * size
         if start + size > end:
             raise FunctionError(
-                f"not enough remaining address space for a subnet with a prefix of {length} bits after {results[-1]}",
+                f"no /{length} subnet fits after {results[-1]}",
                 position,
             )
         results.append(f"{_at(network, start)}/{length}")

@@ -115,7 +115,7 @@ def _signum(host: Host, value: Value) -> Value:
 def _extreme(choose: Callable[[list[Number]], Number]) -> Function:
     def run(host: Host, *values: Value) -> Value:
         if not values:
-            raise FunctionError("must pass at least one number")
+            raise FunctionError("pass one or more numbers")
         return number(choose([one.raw for one in values]))
 
     return Function((), run, Parameter("numbers", NUMBER))
@@ -123,10 +123,10 @@ def _extreme(choose: Callable[[list[Number]], Number]) -> Function:
 
 def _parse_int(host: Host, text: Value, base: Value) -> Value:
     if text.type != STRING:
-        raise FunctionError(f"first argument must be a string, not {text.type.name()}", 0)
+        raise FunctionError(f"expected a string, got {text.type.name()}", 0)
     radix = whole(base, argument=1)
     if not 2 <= radix <= 62:
-        raise FunctionError("base must be a whole number between 2 and 62 inclusive", 1)
+        raise FunctionError("the base must be an integer from 2 to 62", 1)
     digits = text.raw[1:] if text.raw[:1] in ("+", "-") else text.raw
     if radix <= 36:
         digits = digits.lower()
@@ -138,27 +138,24 @@ def _parse_int(host: Host, text: Value, base: Value) -> Value:
             break
         result = result * radix + value
     if not digits:
-        raise FunctionError(f"cannot parse {quote(text.raw)} as a base {radix} integer", 0)
+        raise FunctionError(f"{quote(text.raw)} is not an integer in base {radix}", 0)
     return number(rounded(-result if text.raw[0] == "-" else result))
 
 
 def _range(host: Host, *values: Value) -> Value:
     given = [one.raw for one in values]
     if not 1 <= len(given) <= 3:
-        raise FunctionError("must have one, two, or three arguments")
+        raise FunctionError("pass (end), (start, end) or (start, end, step)")
     start, end = (0, given[0]) if len(given) == 1 else given[:2]
     step = given[2] if len(given) == 3 else -1 if end < start else 1
     if step < 0 and end > start:
-        raise FunctionError("end must be less than start when step is negative", 1)
+        raise FunctionError("a negative step needs an end below the start", 1)
     if step > 0 and end < start:
-        raise FunctionError("end must be greater than start when step is positive", 1)
+        raise FunctionError("a positive step needs an end above the start", 1)
     items: list[Value] = []
     while (start > end) if step < 0 else (start < end):
         if len(items) >= MAX_RANGE:
-            raise FunctionError(
-                f"more than {MAX_RANGE} values were generated; either decrease the difference between start and end or "
-                "use a smaller step"
-            )
+            raise FunctionError(f"the range is limited to {MAX_RANGE} values: narrow it, or use a larger step")
         items.append(number(start))
         start = add(start, step)
     return list_like(items, NUMBER)

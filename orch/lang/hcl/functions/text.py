@@ -64,13 +64,13 @@ def _substr(host: Host, text: Value, offset: Value, length: Value) -> Value:
 
 def _join(host: Host, separator: Value, *lists: Value) -> Value:
     if not lists:
-        raise FunctionError("at least one list is required")
+        raise FunctionError("pass one or more lists")
     texts: list[str] = []
     for position, one in enumerate(lists, 1):
         for index, item in enumerate(one.raw):
             if item.is_null:
                 which = f" of list {position}" if len(lists) > 1 else ""
-                raise FunctionError(f"element {index}{which} is null; cannot concatenate null values", position)
+                raise FunctionError(f"element {index}{which} is null: remove nulls with compact()", position)
             texts.append(item.raw)
     refuse_long(sum(map(len, texts)) + len(separator.raw) * len(texts))
     return string(separator.raw.join(texts))
@@ -90,7 +90,7 @@ def _split(host: Host, separator: Value, text: Value) -> Value:
 def _sort(host: Host, items: Value) -> Value:
     for position, one in enumerate(items.raw):
         if one.is_null:
-            raise FunctionError(f"given list element {position} is null; a null string cannot be sorted")
+            raise FunctionError(f"element {position} is null: remove nulls with compact()")
     return list_like(sorted(items.raw, key=lambda one: one.raw), STRING)
 
 

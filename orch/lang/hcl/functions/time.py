@@ -45,7 +45,7 @@ def parse_timestamp(text: str, argument: int | None = None) -> datetime:
     """A strict RFC 3339 timestamp. Raises: FunctionError, naming the part that is wrong."""
 
     def refuse(reason: str) -> FunctionError:
-        return FunctionError(f"not a valid RFC3339 timestamp: {reason}", argument)
+        return FunctionError(f"expected a time such as 2030-01-31T08:00:00Z: {reason}", argument)
 
     at, numbers = 0, []
     for what, pattern, lowest, highest in _SEGMENTS:
@@ -56,13 +56,15 @@ def parse_timestamp(text: str, argument: int | None = None) -> datetime:
             value = int(found.group())
             if not lowest <= value <= highest:
                 rest = text[at:] if what != "month" else text[found.end() :]
-                in_words = "hour must be between 0 and 23 inclusive"
-                raise refuse(in_words if what == "hour" else f"cannot use {quote(rest)} as {what}")
+                in_words = "the hour is above 23"
+                raise refuse(in_words if what == "hour" else f"{quote(rest)} does not start with a valid {what}")
             numbers.append(value)
         at = found.end()
     tail = _TAIL.fullmatch(text, at)
     if tail is None or int(tail[3] or 0) > 23 or int(tail[4] or 0) > 59:
-        raise refuse(f"cannot use {quote(text[at:])} as UTC offset" if text[at:] else "end of string before UTC offset")
+        raise refuse(
+            f"{quote(text[at:])} is not Z or an offset such as +01:00" if text[at:] else "the time zone is missing"
+        )
     fraction, sign, hours, minutes = tail.groups()
     offset = timedelta(hours=int(hours or 0), minutes=int(minutes or 0)) * (-1 if sign == "-" else 1)
     try:
@@ -71,19 +73,15 @@ def parse_timestamp(text: str, argument: int | None = None) -> datetime:
         micro = int((fraction or "0")[:6].ljust(6, "0"))
         return datetime(year, month, day, hour, minute, second, micro, zone)
     except ValueError:
-        raise refuse("day out of range") from None
+        raise refuse("the month has no such day") from None
 
 
 def _missing(what: str, rest: str) -> str:
     if what == "T":
-        return "missing required time introducer 'T'"
+        return '"T" must separate the date from the time'
     if len(what) == 1:
-        return (
-            f"found {quote(rest)} where {quote(what)} is expected"
-            if rest
-            else (f"end of string where {quote(what)} is expected")
-        )
-    return f"cannot use {quote(rest)} as {what}" if rest else f"end of string before {what}"
+        return f"expected {quote(what)} before {quote(rest)}" if rest else (f"the text ends before {quote(what)}")
+    return f"{quote(rest)} does not start with a valid {what}" if rest else f"the text ends before the {what}"
 
 
 def parse_duration(text: str) -> Fraction:
@@ -101,12 +99,14 @@ def parse_duration(text: str) -> Fraction:
             missing = rest[at + unit.end() :]
             if missing:
                 name = re.split(r"[\d.]", missing)[0]
-                raise FunctionError(f"time: unknown unit {quote(name)} in duration {quote(text)}")
-            raise FunctionError(f"time: missing unit in duration {quote(text)}")
+                raise FunctionError(
+                    f"the duration {quote(text)} has the unknown unit {quote(name)}: use ns, us, ms, s, m or h"
+                )
+            raise FunctionError(f"the duration {quote(text)} has a number without a unit: add ns, us, ms, s, m or h")
         total += Fraction(found[1].rstrip(".") if found[1] != "." else "0") * _NANOSECONDS[found[2]]
         at = found.end()
     if not rest or at < len(rest) or total >= 2**63:
-        raise FunctionError(f"time: invalid duration {quote(text)}")
+        raise FunctionError(f'{quote(text)} is not a duration such as "90s" or "1h30m"')
     return sign * total / 10**9
 
 
@@ -147,17 +147,17 @@ def _verbs(moment: datetime) -> dict[str, str]:
 
 
 _ALLOWED: Final = {
-    "Y": ': year must either be "YY" or "YYYY"',
-    "M": ': month must be "M", "MM", "MMM", or "MMMM"',
-    "D": ': day of month must either be "D" or "DD"',
-    "E": ': day of week must either be "EEE" or "EEEE"',
-    "h": ': 24-hour must either be "h" or "hh"',
-    "H": ': 12-hour must either be "H" or "HH"',
-    "A": ': must be "AA"',
-    "a": ': must be "aa"',
-    "m": ': minute must either be "m" or "mm"',
-    "s": ': second must either be "s" or "ss"',
-    "Z": ": timezone must be Z, ZZZZ, or ZZZZZ",
+    "Y": ": for the year, use YY or YYYY",
+    "M": ": for the month, use M, MM, MMM or MMMM",
+    "D": ": for the day, use D or DD",
+    "E": ": for the weekday, use EEE or EEEE",
+    "h": ": for the hour from 0 to 23, use h or hh",
+    "H": ": for the hour from 1 to 12, use H or HH",
+    "A": ": for AM or PM, use AA",
+    "a": ": for am or pm, use aa",
+    "m": ": for the minute, use m or mm",
+    "s": ": for the second, use s or ss",
+    "Z": ": for the time zone, use Z, ZZZZ or ZZZZZ",
 }
 
 
@@ -168,14 +168,14 @@ def _formatdate(host: Host, form: Value, timestamp: Value) -> Value:
         piece = found.group()
         if piece[0] == "'":
             if len(piece) == 1 or piece[-1] != "'" or piece.count("'") % 2:
-                raise FunctionError("unterminated literal '", 0)
+                raise FunctionError("the format has a ' without its closing '", 0)
             result += piece[1:-1].replace("''", "'") or "'"
         elif found[1] is None:
             result += piece
         elif piece in verbs:
             result += verbs[piece]
         else:
-            raise FunctionError(f"invalid date format verb {quote(piece)}{_ALLOWED.get(piece[0], '')}", 0)
+            raise FunctionError(f"the format has the unknown field {quote(piece)}{_ALLOWED.get(piece[0], '')}", 0)
     return string(result)
 
 
