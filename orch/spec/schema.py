@@ -59,7 +59,7 @@ class Field(NamedTuple):
         """The JSON value of a field that was left out."""
         if self.is_nullable or self.shape != "one" or self.is_block or self.item == "any":
             return None
-        return {"text": "", "bool": False}.get(self.item, 0)
+        return {"text": "", "bool": False, "texts": []}.get(self.item, 0)
 
 
 @dataclass(frozen=True)

@@ -94,6 +94,11 @@ def test_odd_characters_of_a_line_are_told_once() -> None:
     assert ["has no meaning" in one.message for one in problems(TASK % "user = $$$?")].count(True) == 1
 
 
+def test_a_header_that_is_not_a_list_is_an_error() -> None:
+    found = problems(TASK % 'service {\n name = "a"\n check {\n header {\n Accept = "json"\n}\n}\n}')
+    assert 'A list is written `["json"]`.' in [one.hint for one in found]
+
+
 def test_what_a_file_holds_cannot_steer_the_terminal() -> None:
     found = problems(TASK % 'kill_timeout = "\x1b[2Jsoon"')
     assert "\x1b" not in "".join(map(str, found))
