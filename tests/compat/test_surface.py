@@ -76,3 +76,12 @@ def test_options_and_routes_remain():
     old, new = ({re.sub(r"\{.*?\}", "{}", one) for one in routes} for routes in (RELEASED["routes"], surface.routes()))
     refused = {one for one in old if " /v1/quota" in one}  # every method gave 501; the quota API has only the real ones
     assert not old - new - refused
+
+
+def test_a_job_is_copied_with_json_fields():
+    from orch.model.job import Job
+
+    job = Job.trusted({"ID": "web", "Priority": 10, "Meta": {"a": "1"}})
+    copy = job.with_json({"Priority": 70, "Meta": None, "TaskGroups": [{"Name": "g"}], "Unknown": 1})
+    assert (copy.id, copy.priority, copy.meta, copy.task_groups[0].name) == ("web", 70, {"a": "1"}, "g")
+    assert job.priority == 10
