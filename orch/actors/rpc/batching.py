@@ -69,6 +69,23 @@ _decode_reply: Final = msgspec.msgpack.Decoder(Reply).decode
 
 
 @final
+class _OnceATurn:
+    """Runs a method in the next turn of the event loop, however often it was asked for."""
+
+    def __init__(self) -> None:
+        self._is_due = False
+
+    def soon(self, method: Callable[[], None]) -> None:
+        if not self._is_due:
+            self._is_due = True
+            asyncio.get_running_loop().call_soon(self._run, method)
+
+    def _run(self, method: Callable[[], None]) -> None:
+        self._is_due = False
+        method()
+
+
+@final
 class _Outbox:
     """Messages that wait for an exchange."""
 
@@ -134,7 +151,7 @@ class Link:
         self._outbox, self._inbox = _Outbox(), _Inbox()
         self._last_call = self._session = self._sequence = self._backlog = self._responses = 0
         self._origin = b""
-        self._is_flush_due = False
+        self._turn = _OnceATurn()
         self.in_flight = 0
         self.has_connected = False
         self.is_usable = True
@@ -158,7 +175,7 @@ class Link:
         response: asyncio.Future[bytes] = self._loop.create_future()
         self._calls[number] = response
         self._outbox.put(number, b"".join((method.encode(), b"\0", payload)))
-        self._flush_soon()
+        self._turn.soon(self._flush)
         timer = self._loop.call_at(deadline, self._expire, response, self._responses)
         try:
             return await response
@@ -182,13 +199,7 @@ class Link:
             if self._responses == responses_before:  # an exchange may be stuck, and would block all later exchanges
                 self.is_usable = False
 
-    def _flush_soon(self) -> None:
-        if not self._is_flush_due:
-            self._is_flush_due = True
-            self._loop.call_soon(self._flush)
-
     def _flush(self) -> None:
-        self._is_flush_due = False
         for _ in range(BURST):
             if not self._outbox.size and self.in_flight >= self._exchanges_needed():
                 return
@@ -199,7 +210,7 @@ class Link:
                 self._send(batch, self._receive)
             except Exception as error:  # the callers receive it
                 self._receive(error)
-        self._flush_soon()
+        self._turn.soon(self._flush)
 
     def _exchanges_needed(self) -> int:
         if all(response.done() for response in self._calls.values()):
@@ -224,7 +235,9 @@ class Link:
             if response is not None and not response.done():
                 response.set_result(message)
         if self.in_flight < self._exchanges_needed():
-            self._flush_soon()  # after the callers that were just woken, so that their next requests are included
+            self._turn.soon(
+                self._flush
+            )  # after the callers that were just woken, so that their next requests are included
 
 
 @final
@@ -240,7 +253,7 @@ class _Session:
         self._outbox, self._inbox = _Outbox(), _Inbox()
         self._exchanges: deque[asyncio.Future[bytes]] = deque()
         self._running = self._sequence = 0
-        self._is_flush_due = False
+        self._turn = _OnceATurn()
         self.last_used = 0.0
 
     def exchange(self, batch: Batch) -> asyncio.Future[bytes]:
@@ -252,7 +265,7 @@ class _Session:
             task.add_done_callback(self._tasks.discard)
         reply = self._loop.create_future()
         self._exchanges.append(reply)
-        self._flush_soon()
+        self._turn.soon(self._flush)
         return reply
 
     def close(self) -> None:
@@ -265,16 +278,10 @@ class _Session:
             self._outbox.put(number, await self._handle(method.decode(), payload))
         finally:
             self._running -= 1
-            self._flush_soon()
-
-    def _flush_soon(self) -> None:
-        if not self._is_flush_due:
-            self._is_flush_due = True
-            self._loop.call_soon(self._flush)
+            self._turn.soon(self._flush)
 
     def _flush(self) -> None:
         """Return the ready responses, and the exchanges that no running request will need."""
-        self._is_flush_due = False
         while self._exchanges and (self._outbox.size or len(self._exchanges) > self._running):
             self._return_exchange()
 
