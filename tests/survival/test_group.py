@@ -102,7 +102,7 @@ def test_ray_dies_on_one_host_and_its_tasks_go_on(group: Group, tmp_path: Path) 
     for actor in ("server-2", "node-b"):
         wait_until(partial(worker_of, group.ray, actor), f"{actor} to be back")
     wait_until(lambda: answers(client), "a leader")  # the one that was lost may have led
-    assert running() == 3
+    wait_until(lambda: running() == 3, "the node to reconnect, if its heartbeat expired")
     assert pids_in(tmp_path) == pids, "a task was started again"
     assert all(psutil.pid_exists(pid) for pid in pids)
     client.delete("/v1/job/everywhere")
