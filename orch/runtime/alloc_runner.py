@@ -150,7 +150,8 @@ class AllocRunner:
         """Remove everything of a finished allocation from this host."""
         for task in self._runners.values():
             task.destroy()
-        self.folders.destroy()
+        with hold_prepare_lock():
+            self.folders.destroy()
         self._shared.database.put_later(Write("alloc", self.alloc.id, None), Write("run", self.alloc.id, None))
 
     def report(self) -> Allocation:

@@ -46,7 +46,7 @@ log: Final = logging.getLogger("orch.runtime")
 MAX_WORKERS: Final = 4096
 """Worker threads are created on demand and reused; many may wait for artifacts or templates at the same time."""
 MAX_STARTERS: Final = 8
-MAX_REMOVERS: Final = 4
+MAX_REMOVERS: Final = MAX_STARTERS
 """Threads that remove finished allocations. The servers delete thousands at once, and a thread never exits."""
 CLEAN_UP_TIMEOUT: Final = 30.0
 SHUTDOWN_TIMEOUT: Final = 120.0
@@ -129,7 +129,7 @@ class Client:
         """More variables for a task's environment. Raises: DriverError."""
         self._shared = self._share(config, drivers, disabled_drivers or {}, servers, vaults, consuls or {})
         self.counters = self._shared.counters
-        self._collector = Collector(self._shared, self.runners, self._destroy)
+        self._collector = Collector(self._shared, self.runners, self._destroy, self._removers)
         self._disk_watch = DiskWatch(self._shared, self.runners)
 
     def _share(

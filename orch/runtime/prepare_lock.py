@@ -1,4 +1,4 @@
-"""A lock that serializes the threads that prepare tasks.
+"""A lock that serializes the threads that prepare tasks, or that measure and remove their directories.
 
 Each thread makes dozens of short system calls and releases the GIL at every call; under contention, getting the GIL
 back takes longer than the call. A thread releases the lock before it blocks, and waiting for the lock has a timeout,

@@ -9,17 +9,22 @@ import logging
 import shutil
 import time
 from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import CancelledError, Executor
+from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, TypeVar, final
 
 from orch.platform import disk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.fs.disk_watch import MIB, used_bytes
+from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.repeat import repeat
 from orch.spec.durations import parse_duration
 
 log: Final = logging.getLogger("orch.runtime")
+
+T = TypeVar("T")
 
 PERIOD: Final = 5_000_000_000
 TIMER: Final = "host/collect"
@@ -82,14 +87,23 @@ def measure_disk(folder: Path) -> DiskUse:
 
 @final
 class Collector:
-    """Runs every few seconds. `forget` removes one allocation from the disk and from the agent's memory."""
+    """Runs every few seconds. `forget` removes one allocation from the disk and from the agent's memory.
+
+    Allocations are measured and removed by the threads of `pool`: a single thread would get too small a share of the
+    GIL to keep up with the threads that start tasks.
+    """
 
     def __init__(
-        self, shared: Shared, runners: Callable[[], Iterable[AllocRunner]], forget: Callable[[AllocRunner], None]
+        self,
+        shared: Shared,
+        runners: Callable[[], Iterable[AllocRunner]],
+        forget: Callable[[AllocRunner], None],
+        pool: Executor,
     ) -> None:
         self._shared = shared
         self._runners = runners
         self._forget = forget
+        self._pool = pool
         self._limits = Limits.of(shared.config.options)
         self._sizes: dict[str, int] = {}
         repeat(shared, TIMER, PERIOD, self.collect)
@@ -98,8 +112,14 @@ class Collector:
         """Remove the oldest allocations until every threshold is met."""
         known = [runner for runner in self._runners() if runner.alloc.is_client_terminal and runner.is_finished]
         known.sort(key=lambda runner: runner.state.finished_at)
+        if (excess := len(known) - self._limits.max_allocs) > 0:
+            reason = reason_to_go(self._limits, count=len(known), age=0, disk=DiskUse(0, 0))
+            self._in_pool(partial(self._remove, reason=reason), known[:excess])
+            del known[:excess]
         measured = known if len(known) > NEWEST and self._limits.max_disk_mb else []
-        self._sizes = {runner.alloc.id: self._size(runner) for runner in measured}
+        sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in measured if one.alloc.id in self._sizes}
+        new = [runner for runner in measured if runner.alloc.id not in sizes]  # a finished allocation does not grow
+        self._sizes = sizes | dict(filter(None, self._in_pool(_size, new)))
         used = sum(self._sizes.values())
         for at, runner in enumerate(known):
             age = time.time_ns() - runner.state.finished_at
@@ -107,15 +127,24 @@ class Collector:
             reason = reason_to_go(self._limits, count=len(known) - at, age=age, disk=disk, used=used)
             if not reason:
                 return
-            log.info("allocation %s is removed from the disk: %s", runner.alloc.id, reason)
-            self._forget(runner)
+            self._remove(runner, reason)
             used -= self._sizes.get(runner.alloc.id, 0)
 
-    def _size(self, runner: AllocRunner) -> int:
-        """Measured once: a finished allocation does not grow."""
-        if runner.alloc.id in self._sizes:
-            return self._sizes[runner.alloc.id]
+    def _remove(self, runner: AllocRunner, reason: str) -> None:
+        log.info("allocation %s is removed from the disk: %s", runner.alloc.id, reason)
+        self._forget(runner)
+
+    def _in_pool(self, work: Callable[[AllocRunner], T], runners: list[AllocRunner]) -> list[T]:
         try:
-            return used_bytes(str(runner.folders.root))
-        except OSError:
-            return 0
+            return list(self._pool.map(work, runners))
+        except (CancelledError, RuntimeError):  # the agent is shutting down
+            return []
+
+
+def _size(runner: AllocRunner) -> tuple[str, int]:
+    """An allocation's ID and disk usage."""
+    try:
+        with hold_prepare_lock():
+            return runner.alloc.id, used_bytes(str(runner.folders.root))
+    except OSError:
+        return runner.alloc.id, 0
