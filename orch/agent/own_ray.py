@@ -22,6 +22,7 @@ RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     "RAY_worker_niceness": "0",  # a CPU-starved leader misses heartbeats and loses leadership
     "RAY_memory_monitor_refresh_ms": "0",  # tasks are not Ray workers, so the monitor could only kill orch's actors
     "RAY_worker_oom_score_adjustment": "0",  # the default of 1000 makes the kernel kill actors before any task
+    "RAY_ACCEL_ENV_VAR_OVERRIDE_ON_ZERO": "0",  # the default of newer releases; Ray 2.55 warns without it
     "RAY_enable_timeline": "0",
     "RAY_event_stats": "0",
     "RAY_enable_metrics_collection": "0",
