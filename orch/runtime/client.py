@@ -309,6 +309,7 @@ class Client:
             return
         ending = [other for other in map(self._runners.get, _before(alloc)) if other is not None]
         admit = partial(self.admission.admit, runner) if self.admission else None
+        self._collector.make_room()
         runner.start_after([other for other in ending if other.alloc.is_server_terminal], admit)
 
     def heard_from_servers(self) -> None:
@@ -367,6 +368,8 @@ class Client:
             self._destroy(runner)
 
     def _destroy(self, runner: AllocRunner) -> None:
+        if self._runners.get(runner.alloc.id) is not runner:  # removed meanwhile
+            return
         runner.destroy()
         if runner.alloc.is_client_terminal:  # otherwise its terminal status has yet to be reported
             self._drop(runner.alloc)

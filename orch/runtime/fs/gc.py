@@ -8,9 +8,9 @@ from __future__ import annotations
 import logging
 import shutil
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import CancelledError, Executor
-from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar, final
 
@@ -90,7 +90,7 @@ class Collector:
     """Runs every few seconds. `forget` removes one allocation from the disk and from the agent's memory.
 
     Allocations are measured and removed by the threads of `pool`: a single thread would get too small a share of the
-    GIL to keep up with the threads that start tasks.
+    GIL to keep up with the threads that start tasks. If the pool falls behind too, `make_room` slows the starts.
     """
 
     def __init__(
@@ -106,6 +106,8 @@ class Collector:
         self._pool = pool
         self._limits = Limits.of(shared.config.options)
         self._sizes: dict[str, int] = {}
+        self._excess: deque[tuple[AllocRunner, str]] = deque()
+        """The allocations beyond `max_allocs` that no thread has begun to remove, each with the reason."""
         repeat(shared, TIMER, PERIOD, self.collect)
 
     def collect(self) -> None:
@@ -114,7 +116,8 @@ class Collector:
         known.sort(key=lambda runner: runner.state.finished_at)
         if (excess := len(known) - self._limits.max_allocs) > 0:
             reason = reason_to_go(self._limits, count=len(known), age=0, disk=DiskUse(0, 0))
-            self._in_pool(partial(self._remove, reason=reason), known[:excess])
+            self._excess.extend((runner, reason) for runner in known[:excess])
+            self._in_pool(lambda _: self._remove_next(), known[:excess])
             del known[:excess]
         measured = known if len(known) > NEWEST and self._limits.max_disk_mb else []
         sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in measured if one.alloc.id in self._sizes}
@@ -129,6 +132,18 @@ class Collector:
                 return
             self._remove(runner, reason)
             used -= self._sizes.get(runner.alloc.id, 0)
+
+    def make_room(self) -> None:
+        """Call for each new allocation. While removals are waiting, a removal is queued before each start."""
+        if self._excess:
+            self._shared.starters.submit(self._remove_next)
+
+    def _remove_next(self) -> None:
+        try:
+            runner, reason = self._excess.popleft()
+        except IndexError:  # another thread was faster
+            return
+        self._remove(runner, reason)
 
     def _remove(self, runner: AllocRunner, reason: str) -> None:
         log.info("allocation %s is removed from the disk: %s", runner.alloc.id, reason)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 
 import pytest
 
+from orch.runtime.client import MAX_REMOVERS
 from orch.runtime.fs import gc
 from orch.runtime.fs.gc import DiskUse, Limits, measure_disk, reason_to_go
 from orch.runtime.fs.mounts import mount_points
@@ -65,6 +67,23 @@ def test_only_the_newest_ended_allocations_stay_and_none_whose_end_the_servers_d
         assert allocs[4].id in left
         assert {path.name for path in (tmp_path / "data" / "alloc").iterdir()} == left
     finally:
+        node.close()
+
+
+def test_a_start_removes_an_excess_allocation_if_the_removers_are_busy(tmp_path: Path) -> None:
+    node = TestNode(tmp_path, options={"gc_max_allocs": "1", "gc_disk_usage_threshold": "100"})
+    released = threading.Event()
+    try:
+        for _ in range(MAX_REMOVERS):
+            node.client._removers.submit(released.wait)
+        runners = [node.client.runner(node.submit(job({"script": "true"}, type="batch")).id) for _ in range(2)]
+        wait_until(lambda: all(runner.alloc.is_client_terminal and runner.is_finished for runner in runners))
+        threading.Thread(target=node.client._collector.collect).start()
+        wait_until(lambda: node.client._collector._excess)
+        node.submit(job({"script": "true"}, type="batch"))
+        wait_until(lambda: sum(runner in node.client.runners() for runner in runners) <= 1)
+    finally:
+        released.set()
         node.close()
 
 
