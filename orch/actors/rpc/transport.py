@@ -98,7 +98,7 @@ class LocalPeers:
         """Deliver one message, or fail as a network would."""
         if (sender, target) in self.cut:
             await asyncio.sleep(timeout)
-            raise Timeout(f"{target} did not answer {method} within {timeout:g} s")
+            raise Timeout(f"{target} did not respond to {method} within {timeout:g} s")
         receiver = self._receivers.get(target)
         if receiver is None:
             raise NoActor(f"no actor is named {target}")
@@ -107,9 +107,9 @@ class LocalPeers:
         try:
             answer = await asyncio.wait_for(handled, timeout)
         except TimeoutError as error:
-            raise Timeout(f"{target} did not answer {method} within {timeout:g} s") from error
+            raise Timeout(f"{target} did not respond to {method} within {timeout:g} s") from error
         if (target, sender) in self.cut:
-            raise Timeout(f"{target} did not answer {method}")
+            raise Timeout(f"{target} did not respond to {method}")
         return answer
 
 
@@ -161,7 +161,7 @@ class RayPeers:
             else:
                 response = await self._link(target, handle).call(method, payload, deadline=deadline)
         except TimeoutError as error:
-            raise Timeout(f"{target} did not answer {method} within {timeout:g} s") from error
+            raise Timeout(f"{target} did not respond to {method} within {timeout:g} s") from error
         except Exception as error:
             from ray.exceptions import ActorDiedError, RayError
 

@@ -35,7 +35,7 @@ def test_actors_show_their_role_and_are_called_through_ray_alone() -> None:
         "small": True,
         "large": True,
         "error": "NotFound: no such job",
-        "deadline": "Timeout: server-1 did not answer poll within 0.01 s",
+        "deadline": "Timeout: server-1 did not respond to poll within 0.01 s",
         "pulse": "",
         "poll_waited": True,
         "poll": "late",
