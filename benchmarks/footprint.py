@@ -146,7 +146,7 @@ def run_dispatches(client: Client, count: int, *, before: int) -> None:
 
 
 def collect_garbage(client: Client) -> None:
-    """Run `orch system gc`, and wait until the server and the node have removed the jobs."""
+    """Run `orch system gc`, and wait until the server has removed the jobs. The node may need longer."""
 
     def is_collected() -> bool:
         client.put("/v1/system/gc", None)
