@@ -25,6 +25,7 @@ log: Final = logging.getLogger("orch.succession")
 MOST: Final = 64
 """Maximum number of open connections; further connections are closed at once."""
 RETRY_SECONDS: Final = 1.0
+RESET_SECONDS: Final = 0.01
 NOTICE_SECONDS: Final = 0.03
 """Time for the other followers to notice: a follower that still has a leader grants no vote."""
 TURN_SECONDS: Final = 0.2
@@ -96,7 +97,10 @@ async def has_ended(host: str, port: int) -> bool:
             reader, writer = await asyncio.open_connection(host, port)
         except ConnectionRefusedError:
             return was_connected  # otherwise a firewall may have refused it
-        except OSError:
+        except OSError as error:
+            if was_connected and isinstance(error, ConnectionResetError):  # the listener closed just after it accepted
+                await asyncio.sleep(RESET_SECONDS)
+                continue
             return False
         with closing(writer), suppress(OSError):
             was_connected = True
@@ -112,13 +116,25 @@ async def _succeed(leader: int, replica: Replica) -> None:
     voters = sorted(set(core.status().conf.voters) - {leader})
     if replica.leader != leader or core.config.id not in voters:
         return
-    core.forget_leader()
-    replica.wake()
-    await asyncio.sleep(NOTICE_SECONDS + TURN_SECONDS * voters.index(core.config.id))
+    term = core.status().term
+    pause = NOTICE_SECONDS + TURN_SECONDS * voters.index(core.config.id)
     for _ in range(ROUNDS):
-        if replica.leader:
+        if await _has_successor(leader, term, replica, within=pause):
             return
         if core.member.role is not Role.CANDIDATE:  # whose votes may be on their way
             core.campaign()
             replica.wake()
-        await asyncio.sleep(TURN_SECONDS * len(voters))
+        pause = TURN_SECONDS * len(voters)
+
+
+async def _has_successor(leader: int, term: int, replica: Replica, *, within: float) -> bool:
+    """Wait for a new leader. Drop the dead leader again whenever a message that was still in transit restores it."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + within
+    while True:
+        if replica.leader == leader and replica.core.status().term == term:
+            replica.core.forget_leader()
+            replica.wake()
+        if replica.leader or clock() >= deadline:
+            return bool(replica.leader)
+        await asyncio.sleep(min(NOTICE_SECONDS, deadline - clock()))

@@ -11,6 +11,7 @@ import psutil
 import pytest
 
 from orch.agent import fast_failover
+from orch.raft.messages import Message, MessageKind
 from tests.support.cluster import local_cluster, until
 from tests.support.ports import free_port
 
@@ -62,3 +63,37 @@ async def test_the_next_leader_need_not_wait_for_silence(tmp_path: Path) -> None
             server.replica.tick_seconds = 1_000.0  # nobody notices silence any more
         await cluster.end_server(old.id)
         await until(lambda: cluster.server.replica.is_leader)
+
+
+async def test_a_late_message_of_the_dead_leader_does_not_stop_the_election(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
+        old = cluster.server
+        for server in cluster.servers.values():
+            server.replica.tick_seconds = 1_000.0  # no election timeout
+        await until(lambda: all(server.replica.leader == old.id for server in cluster.servers.values()))
+        term = old.replica.core.status().term
+        await cluster.end_server(old.id)
+        for server in cluster.servers.values():
+            server.keep([asyncio.create_task(fast_failover._succeed(old.id, server.replica))])
+        await asyncio.sleep(0)  # both followers drop the leader
+        for server in cluster.servers.values():
+            server.replica.step((Message(kind=MessageKind.HEARTBEAT, sender=old.id, to=server.id, term=term),))
+            assert server.replica.leader == old.id
+        await until(lambda: cluster.server.replica.is_leader)
+
+
+async def test_a_reset_while_the_process_exits_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The kernel may close the held connection first, accept the next connection, and then close the listener."""
+    errors = [ConnectionRefusedError(), ConnectionResetError()]
+    connect = asyncio.open_connection
+
+    async def connect_once(host, port):
+        monkeypatch.setattr(asyncio, "open_connection", fail)
+        return await connect(host, port)
+
+    async def fail(host, port):
+        raise errors.pop()
+
+    async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0) as listener:
+        monkeypatch.setattr(asyncio, "open_connection", connect_once)
+        assert await fast_failover.has_ended("127.0.0.1", listener.sockets[0].getsockname()[1])
