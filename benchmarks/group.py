@@ -11,16 +11,20 @@ from __future__ import annotations
 import asyncio
 import gc
 import json
+import math
 import statistics
 import sys
 import tempfile
 import time
 from pathlib import Path
 
+import psutil
+
 from orch.model.command import NamespaceUpsert
+from orch.model.errors import OrchError
 from orch.model.security import Namespace
 from tests.support.cluster import local_cluster, until
-from tests.support.group import three_servers
+from tests.support.group import Group, three_servers
 from tests.support.wait import wait_until
 from tests.support.writes import Writers
 
@@ -62,11 +66,25 @@ async def measure_writes(folder: Path, servers: int, at_once: int) -> None:
     )
 
 
+def is_serving(group: Group, place: int) -> bool:
+    """Whether a server is up to date and serves its API itself; while the server is down, its host's node does."""
+    time.sleep(0.1)  # each check starts `ss`
+    try:
+        is_server = "OrchServer" in psutil.Process(group.pid(place)).cmdline()[0]
+        return is_server and bool(group.clients[place - 1].get("/v1/namespace/default").data)
+    except (OrchError, psutil.Error, IndexError):
+        return False
+
+
 def measure_failover(folder: Path) -> None:
-    """Time from kill -9 of the leader of three servers under load until a later write is accepted."""
+    """Time from kill -9 of the leader of three servers under load until a later write is accepted.
+
+    Each kill waits until the previous victim is back. With two servers down, the pause is the time of a restart.
+    """
     with three_servers(folder) as group:
         writers, pauses = Writers(group.addresses), list[float]()
         for kill in range(KILLS):
+            wait_until(lambda: all(is_serving(group, place) for place in (1, 2, 3)), "all three servers")
             goal = len(writers.acks) + 100
             wait_until(lambda goal=goal: len(writers.acks) > goal, "writes to resume")
             pauses.append(group.kill_leader(writers))
@@ -74,8 +92,9 @@ def measure_failover(folder: Path) -> None:
         writers.stop()
         group.check(writers)
     ordered = sorted(pauses)
-    p99 = round(ordered[int(len(ordered) * 0.99)], 2)
-    tell(what="failover", kills=KILLS, p50_s=round(statistics.median(pauses), 2), p99_s=p99, writes=len(writers.acks))
+    p99, longest = (round(ordered[math.ceil(len(ordered) * share) - 1], 2) for share in (0.99, 1))
+    p50 = round(statistics.median(pauses), 2)
+    tell(what="failover", kills=KILLS, p50_s=p50, p99_s=p99, max_s=longest, writes=len(writers.acks))
 
 
 async def measure_all_writes(folder: Path) -> None:
