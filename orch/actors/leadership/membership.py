@@ -1,7 +1,7 @@
 """Raft membership: the leader adds and removes servers, and runs autopilot.
 
-`watch.autopilot` decides on automatic changes. This module polls the servers' health and writes the changes to the log.
-A server's ID is the index of the entry that added it, so no ID is reused.
+`watch.autopilot` decides on automatic changes, and `requests.peers` checks an operator's. This module polls the
+servers' health and writes the changes to the log.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
 from orch.model.history import AutopilotConfig
 from orch.raft.membership import members
 from orch.raft.messages import Change, ChangeKind, ConfChange, Refusal, RefusalReason
+from orch.requests import peers
 from orch.watch.autopilot import Autopilot, HealthSample
 
 log: Final = logging.getLogger("orch.membership")
@@ -28,9 +29,7 @@ log: Final = logging.getLogger("orch.membership")
 PERIOD: Final = 1.0
 CHANGE_TIMEOUT: Final = 10.0
 """Seconds that a change waits for an earlier change to finish."""
-FIRST_FREE_ID: Final = 6
-"""Lower IDs belong to the servers that founded the cluster."""
-GOODBYE_SECONDS: Final = 2.0
+REMOVAL_GRACE_SECONDS: Final = 2.0
 """A removed server may still have to respond to the request for its removal."""
 
 
@@ -106,7 +105,7 @@ class Membership:
             raise Conflict("this cluster cannot start servers by itself")
         async with self._change_lock:
             await self._fleet.check(host, self._members())
-            server_id = await self._write(lambda: Change(ChangeKind.ADD_LEARNER, self._next_id()))
+            server_id = await self._write(lambda: peers.addition(self._replica.core.status().last))
             log.info("starting server %d on %s", server_id, host)
             try:
                 await self._fleet.start(server_id, host, self._members(), is_reader=is_reader)
@@ -117,27 +116,19 @@ class Membership:
 
     async def remove(self, server: int) -> None:
         """Remove a server from the peer set. A leader transfers leadership first."""
-        conf = self._replica.core.status().conf
-        if server not in members(conf):
-            raise NotFound(f"server {server} is not a Raft peer: the peers are {_named(members(conf))}")
-        if conf.voters == (server,):
-            raise Conflict(f"server {server} is the only voter and cannot be removed")
+        change = peers.removal(self._replica.core.status().conf, server)
         if server == self._replica.core.config.id:
-            await self._hand_over(server)
+            await self._transfer_before_removal(server)
         async with self._change_lock:
-            await self._write(lambda: Change(ChangeKind.REMOVE, server))
+            await self._write(lambda: change)
         log.info("server %d was removed", server)
-        self._say_goodbye(server)
+        self._stop_removed(server)
 
     async def promote(self, server: int) -> None:
         """Promote a server to voter at once, without waiting until it is stable."""
-        conf = self._replica.core.status().conf
-        if server in conf.voters:
-            raise Conflict(f"server {server} is already a voter")
-        if server not in conf.learners:
-            raise NotFound(f"server {server} is not a Raft peer: the peers are {_named(members(conf))}")
+        change = peers.promotion(self._replica.core.status().conf, server)
         async with self._change_lock:
-            await self._write(lambda: Change(ChangeKind.ADD_VOTER, server))
+            await self._write(lambda: change)
 
     def transfer(self, server: int) -> None:
         """Transfer leadership."""
@@ -146,7 +137,7 @@ class Membership:
         if refusal is not None:
             raise _as_error(refusal)
 
-    async def _hand_over(self, server: int) -> None:
+    async def _transfer_before_removal(self, server: int) -> None:
         voters = [voter for voter in self._replica.core.status().conf.voters if voter != server]
         verdicts = self._autopilot.verdicts
         self.transfer(max(voters, key=lambda voter: voter in verdicts and verdicts[voter].is_healthy))
@@ -154,12 +145,6 @@ class Membership:
         while self._replica.is_leader and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(0.02)
         raise NoLeader
-
-    def _next_id(self) -> int:
-        index = self._replica.core.status().last + 1
-        if index < FIRST_FREE_ID:
-            raise Conflict("the cluster is still starting; try again in a moment")
-        return index
 
     async def _write(self, decide: Callable[[], Change]) -> int:
         """Commit a change after any pending changes, and return its server's ID."""
@@ -177,11 +162,11 @@ class Membership:
     def _members(self) -> tuple[int, ...]:
         return members(self._replica.core.status().conf)
 
-    def _say_goodbye(self, server: int) -> None:
+    def _stop_removed(self, server: int) -> None:
         facts = self._facts.pop(server, ServerFacts(id=server))
 
         async def end(fleet: Fleet) -> None:
-            await asyncio.sleep(GOODBYE_SECONDS)
+            await asyncio.sleep(REMOVAL_GRACE_SECONDS)
             try:
                 await fleet.end(server, facts.host)
             except OrchError as error:
@@ -223,7 +208,7 @@ class Membership:
                 log.warning("autopilot: %s", _WORDS[change.kind].format(change.server))
                 await self._write(lambda: change)
                 if change.kind is ChangeKind.REMOVE:
-                    self._say_goodbye(change.server)
+                    self._stop_removed(change.server)
         self._leave_full_disk()
 
     async def _replace_lost(self) -> None:
@@ -290,7 +275,3 @@ def _health_sample(facts: ServerFacts) -> HealthSample:
         last_term=facts.term,
         last_index=facts.last_index,
     )
-
-
-def _named(servers: tuple[int, ...]) -> str:
-    return ", ".join(map(str, servers))
