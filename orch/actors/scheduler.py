@@ -27,7 +27,7 @@ from msgspec.structs import replace
 
 from orch.actors.clock import Clock
 from orch.actors.inflight_plans import NOTHING, InflightPlans
-from orch.actors.leadership.scheduler_liveness import SIGN_OF_LIFE_SECONDS
+from orch.actors.leadership.scheduler_liveness import HEARTBEAT_SECONDS
 from orch.actors.messages import (
     Dequeue,
     EndDelivery,
@@ -130,7 +130,7 @@ class Scheduler:
         if run != self._life:
             return False
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._is_over.wait(), SIGN_OF_LIFE_SECONDS)
+            await asyncio.wait_for(self._is_over.wait(), HEARTBEAT_SECONDS)
         return not self._is_over.is_set()
 
     async def _run(self) -> None:

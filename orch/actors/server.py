@@ -124,7 +124,7 @@ class Server:
         """Last known host of each server: the next leader must know which host was lost with this one."""
         self._snapshots = IncomingSnapshots()
         self._tasks: list[asyncio.Task[None]] = []
-        self._turns = KeyedLock()
+        self._write_locks = KeyedLock()
         self._observers: list[Callable[[int, tuple[Event, ...]], None]] = []
         self._lead: Final[Mapping[str, tuple[type, Handler]]] = {
             "eval.dequeue": (Dequeue, lambda m: self._leader_state.dequeue(m)),
@@ -422,7 +422,7 @@ class Server:
         """Decide on the current state and write the result. A repeated request gets its recorded response."""
         arguments = unpack(request.arguments, dict[str, Any])
         about = subject(request.operation, arguments)
-        async with self._turns.take(about) if any(about) else nullcontext():
+        async with self._write_locks.take(about) if any(about) else nullcontext():
             if (known := self.state().receipt(request.request_id)) is not None:
                 return unpack(known.answer, Any)
             context = Context(now=self.clock.now(), ids=self.ids, settings=self.settings)

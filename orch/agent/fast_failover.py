@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from orch.actors.consensus.replica import Replica
     from orch.actors.server import Server
 
-log: Final = logging.getLogger("orch.succession")
+log: Final = logging.getLogger("orch.failover")
 
 MOST: Final = 64
 """Maximum number of open connections; further connections are closed at once."""

@@ -20,7 +20,7 @@ from orch.model.codec import pack, unpack
 
 log: Final = logging.getLogger("orch.leader")
 
-SIGN_OF_LIFE_SECONDS: Final = 20.0
+HEARTBEAT_SECONDS: Final = 20.0
 """How often a live scheduler completes the open call."""
 SILENCE_SECONDS: Final = 30.0
 PULSE_SECONDS: Final = 2.0
