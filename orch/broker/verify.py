@@ -40,6 +40,7 @@ class Verdict:
     reason: str = ""
 
 
+TOO_MANY_ALLOCS: Final = "the plan puts more allocations on a node than the node allows"
 FITS: Final = Verdict(True)
 
 
@@ -185,19 +186,19 @@ def check_node(
     group_of = group_of or _group_finder(snapshot)
     node = snapshot.node(node_id)
     if node is None:
-        return Verdict(False, "node does not exist")
+        return Verdict(False, "the node is unknown")
     if node.status != node_words.READY:
         return _check_absent_node(node, wanted, group_of)
     existing = _live_allocs(snapshot, node_id, ahead)
     if all(alloc.id in existing for alloc in wanted):
         return FITS  # in-place updates need no new capacity, and are allowed on an ineligible node too
     if node.scheduling_eligibility == node_words.INELIGIBLE:
-        return Verdict(False, "node is not eligible")
+        return Verdict(False, "the node is ineligible")
     proposed = _without(existing, plan.node_update, plan.node_preemptions, node_id=node_id)
     proposed |= {alloc.id: alloc for alloc in wanted}
     fit = allocs_fit(node, proposed.values(), check_devices=True, group_of=group_of)
     if fit.fails_plan:
-        raise Conflict("plan exceeds max allocation")
+        raise Conflict(TOO_MANY_ALLOCS)
     return FITS if fit.fits else Verdict(False, fit.dimension)
 
 
@@ -205,14 +206,14 @@ def _check_absent_node(node: Node, wanted: tuple[Allocation, ...], group_of: Gro
     """On a node that is down or disconnected, a plan may only update the status of allocations."""
     if node.status == node_words.DISCONNECTED:
         valid = all(alloc.client_status == UNKNOWN for alloc in wanted)
-        return FITS if valid else Verdict(False, "node is disconnected and contains invalid updates")
+        return FITS if valid else Verdict(False, "a disconnected node takes only unknown allocations")
     if node.status == node_words.DOWN:
         valid = all(
             alloc.client_status == LOST or (alloc.client_status == UNKNOWN and not _is_replaced(group_of(alloc)))
             for alloc in wanted
         )
-        return FITS if valid else Verdict(False, "node is down and contains invalid updates")
-    return Verdict(False, "node is not ready for placements")
+        return FITS if valid else Verdict(False, "a down node takes only lost or unknown allocations")
+    return Verdict(False, "the node is not ready")
 
 
 def _is_replaced(group: TaskGroup | None) -> bool:

@@ -122,7 +122,7 @@ def find_alloc(call: Call, prefix: str) -> Json:
     with call.trying("Error: cannot get the allocation"):
         found = call.read("AllocationListStub", "/v1/allocations", prefix=begin, namespace=call.namespace or "*")
     if not found:
-        raise Failure(f'No allocation(s) with prefix or id "{begin}" found')
+        raise Failure(f'No allocation starts with "{begin}"')
     if len(found) > 1:
         listed = alloc_list(found, full_ids=bool(call.parsed.flags.get("verbose")))
         raise Failure(f"Several allocations have this prefix; type more of the ID\n\n{listed}")
@@ -155,7 +155,7 @@ def find_node(call: Call, prefix: str, what: str = "Error: cannot get the node",
     if not nodes and takes_names:
         raise Failure(f'No node has the ID or name "{prefix}": see `{call.program} node status`')
     if not nodes:
-        raise Failure(f'No node(s) with {noun} "{begin}" found')
+        raise Failure(f'No node has the {noun} "{begin}"')
     if len(nodes) > 1:
         raise Failure(f"Several nodes have this prefix; type more of the ID\n\n{node_list(nodes, verbose=True)}")
     return str(nodes[0]["ID"])

@@ -10,7 +10,7 @@ from orch.cli.command import Call
 from orch.cli.lookup import path
 from orch.cli.render import moment, short
 from orch.cli.shapes import shaped
-from orch.cli.tables import alloc_list, deployment_text, placement_failures
+from orch.cli.tables import alloc_list, deployment_text, placement_failures, waiting_for_capacity
 
 POLL: Final = "1s"
 """Wait time of each blocking query."""
@@ -51,14 +51,14 @@ class _Follower:
             self._head(f'Evaluation "{name}" finished with status "{evaluation["Status"]}"')
         else:
             self._head(f'Evaluation "{name}" finished with status "{evaluation["Status"]}"'
-                       " but failed to place all allocations:")  # fmt: skip
+                       ", and some allocations are unplaced:")  # fmt: skip
             for title, reasons in placement_failures(evaluation["FailedTGAllocs"], "      "):
                 self._line(f"{title}\n{reasons}")
             if self._call.program != "nomad":
                 self._line(f"For reasons and suggestions: {self._call.program} eval status -explain {name}")
             if evaluation["BlockedEval"]:
                 blocked = short(evaluation["BlockedEval"], self._verbose)
-                self._line(f'Evaluation "{blocked}" waiting for additional capacity to place remainder')
+                self._line(waiting_for_capacity(blocked))
         return self._after(evaluation)
 
     def _after(self, evaluation: Json) -> int:
@@ -66,7 +66,7 @@ class _Follower:
         if evaluation["NextEval"]:
             return self.follow(evaluation["NextEval"])
         if self._deployment:
-            self._head(f'Monitoring deployment "{short(self._deployment, self._verbose)}"')
+            self._head(f'Following deployment "{short(self._deployment, self._verbose)}"')
             status = follow_deployment(self._call, self._deployment, verbose=self._verbose)
             return 0 if status == "successful" and not evaluation["FailedTGAllocs"] else UNPLACED
         return UNPLACED if evaluation["FailedTGAllocs"] else 0
@@ -75,18 +75,18 @@ class _Follower:
         """Print the changes since the last poll."""
         if not self._status:
             if evaluation["TriggeredBy"] == "node-update" or not evaluation["JobID"]:
-                self._line(f'Evaluation triggered by node "{short(evaluation["NodeID"], self._verbose)}"')
+                self._line(f'Cause: a change of node "{short(evaluation["NodeID"], self._verbose)}"')
             else:
-                self._line(f'Evaluation triggered by job "{evaluation["JobID"]}"')
+                self._line(f'Cause: a change of job "{evaluation["JobID"]}"')
         allocs = self._call.read("AllocationListStub", path("evaluation", evaluation["ID"], "allocations"))
         for one in allocs:
             self._tell_alloc(one)
         if evaluation["DeploymentID"] and not self._deployment:
             self._deployment = evaluation["DeploymentID"]
-            self._line(f'Evaluation within deployment: "{short(self._deployment, self._verbose)}"')
+            self._line(f'Part of deployment "{short(self._deployment, self._verbose)}"')
         status = evaluation["Status"]
         if (self._status or "pending") != status:
-            self._line(f'Evaluation status changed: "{self._status or "pending"}" -> "{status}"')
+            self._line(f'Evaluation went from "{self._status or "pending"}" to "{status}"')
         self._status = status
 
     def _tell_alloc(self, alloc: Json) -> None:
@@ -99,7 +99,7 @@ class _Follower:
             self._line(f'Allocation "{name}" {verb}: node "{node}", group "{alloc["TaskGroup"]}"')
         elif before != status:
             why = f" ({alloc['ClientDescription']})" if alloc["ClientDescription"] else ""
-            self._line(f'Allocation "{name}" status changed: "{before}" -> "{status}"{why}')
+            self._line(f'Allocation "{name}" went from "{before}" to "{status}"{why}')
 
     def _head(self, text: str) -> None:
         self._call.say(f"{self._call.bold('==>')} {moment(time.time_ns())}: {text}")

@@ -30,7 +30,7 @@ def job_status(job: Json) -> str:
 def alloc_list(allocs: Sequence[Json], *, verbose: bool = False, full_ids: bool = False) -> str:
     """Allocations as a table. `verbose` adds evaluation IDs, node names, full IDs and exact times."""
     if not allocs:
-        return "No allocations placed"
+        return "There are no allocations"
     head = ("ID", "Eval ID", "Node ID", "Node Name") if verbose else ("ID", "Node ID")
     rows: list[tuple[object, ...]] = [(*head, "Task Group", "Version", "Desired", "Status", "Created", "Modified")]
     for one in allocs:
@@ -79,7 +79,7 @@ def deployment_text(deployment: Json, bold: Any = str, *, verbose: bool = False,
 def deployment_list(deployments: Sequence[Json], *, verbose: bool = False) -> str:
     """Deployments as a table."""
     if not deployments:
-        return "No deployments found"
+        return "There are no deployments"
     rows: list[tuple[object, ...]] = [("ID", "Job ID", "Job Version", "Status", "Description")]
     rows += [
         (short(one["ID"], verbose), one["JobID"], one["JobVersion"], one["Status"], one["StatusDescription"])
@@ -93,29 +93,38 @@ def placement_failures(failed: Mapping[str, Json], indent: str = "  ") -> Iterat
     for group, metrics in sorted(failed.items()):
         count = metrics["CoalescedFailures"] + 1
         noun = "allocation" if count == 1 else "allocations"
-        yield f'Task Group "{group}" (failed to place {count} {noun}):', failure_reasons(metrics, indent)
+        yield f'Group "{group}" has {count} unplaced {noun}:', failure_reasons(metrics, indent)
 
 
 def failure_reasons(metrics: Json, indent: str = "") -> str:
     """The reasons for a placement failure, one per line."""
     reasons: list[str] = []
     if not metrics["NodesEvaluated"]:
-        reasons.append("No nodes were eligible for evaluation")
+        reasons.append("No node is ready and eligible in the job's datacenters and node pool")
     for name, count in _sorted(metrics["NodesAvailable"]):
         if not count:
-            reasons.append(f'No nodes are available in datacenter "{name}"')
-    reasons += [
-        f'Class "{name}": {count} nodes excluded by filter' for name, count in _sorted(metrics["ClassFiltered"])
-    ]
+            reasons.append(f'Datacenter "{name}" has no ready node')
+    classes = _sorted(metrics["ClassFiltered"])
+    reasons += [f'Filters exclude {_nodes(count)} of class "{name}"' for name, count in classes]
     filtered = _sorted(metrics["ConstraintFiltered"])
-    reasons += [f'Constraint "{name}": {count} nodes excluded by filter' for name, count in filtered]
+    reasons += [f'Constraint "{name}" excludes {_nodes(count)}' for name, count in filtered]
     if metrics["NodesExhausted"]:
-        reasons.append(f"Resources exhausted on {metrics['NodesExhausted']} nodes")
-    reasons += [f'Class "{name}" exhausted on {count} nodes' for name, count in _sorted(metrics["ClassExhausted"])]
+        reasons.append(f"Too little free capacity on {_nodes(metrics['NodesExhausted'])}")
+    full = _sorted(metrics["ClassExhausted"])
+    reasons += [f'Too little free capacity on {_nodes(count)} of class "{name}"' for name, count in full]
     spent = _sorted(metrics["DimensionExhausted"])
-    reasons += [f'Dimension "{name}" exhausted on {count} nodes' for name, count in spent]
-    reasons += [f'Quota limit hit "{name}"' for name in metrics.get("QuotaExhausted") or ()]
+    reasons += [f'Resource "{name}" is short on {_nodes(count)}' for name, count in spent]
+    reasons += [f'The quota has no room: "{name}"' for name in metrics.get("QuotaExhausted") or ()]
     return "\n".join(f"{indent}* {reason}" for reason in reasons)
+
+
+def waiting_for_capacity(eval_id: str) -> str:
+    """The line that names the blocked evaluation after placement failures."""
+    return f'Evaluation "{eval_id}" will place the rest when capacity is free'
+
+
+def _nodes(count: int) -> str:
+    return "1 node" if count == 1 else f"{count} nodes"
 
 
 def _sorted(counts: Mapping[str, int] | None) -> list[tuple[str, int]]:

@@ -1,10 +1,10 @@
-"""Task events: one function for each, with the type, details and message that Nomad's clients expect."""
+"""Task events: one function for each. Types and details are those of Nomad's API; the display messages are orch's."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from orch.lifecycle.restart import ExitResult
+from orch.lifecycle.restart import WITHIN_POLICY, ExitResult
 from orch.model.alloc import TaskEvent
 from orch.spec.durations import format_duration
 
@@ -24,7 +24,7 @@ SIGNAL_WORDS: Final = {
 
 def received() -> TaskEvent:
     """The node has received the task."""
-    return TaskEvent(type="Received", display_message="Task received by client")
+    return TaskEvent(type="Received", display_message="The node received the task")
 
 
 def _with_message(kind: str, message: str) -> TaskEvent:
@@ -62,7 +62,7 @@ def driver_message(message: str) -> TaskEvent:
 
 def downloading_artifacts() -> TaskEvent:
     """The artifact download has started."""
-    return TaskEvent(type="Downloading Artifacts", display_message="Client is downloading artifacts")
+    return TaskEvent(type="Downloading Artifacts", display_message="The node is fetching the task's artifacts")
 
 
 def artifact_failure(error: str) -> TaskEvent:
@@ -83,7 +83,7 @@ def hook_message(message: str) -> TaskEvent:
 
 def started() -> TaskEvent:
     """The task has started."""
-    return TaskEvent(type="Started", display_message="Task started by client")
+    return TaskEvent(type="Started", display_message="The node started the task")
 
 
 def terminated(result: ExitResult) -> TaskEvent:
@@ -112,13 +112,12 @@ def terminated(result: ExitResult) -> TaskEvent:
 
 def restarting(reason: str, delay: int) -> TaskEvent:
     """The task restarts after `delay` ns."""
+    when = f"Next start in {format_duration(delay)}"
     return TaskEvent(
         type="Restarting",
         restart_reason=reason,
         start_delay=delay,
-        display_message=f"{reason} - Task restarting in {format_duration(delay)}"
-        if reason and reason != "Restart within policy"
-        else f"Task restarting in {format_duration(delay)}",
+        display_message=f"{reason}. {when}" if reason and reason != WITHIN_POLICY else when,
         details={"restart_reason": reason, "start_delay": str(delay)},
     )
 
@@ -142,17 +141,17 @@ def restart_signaled(reason: str) -> TaskEvent:
 
 def templates_changed() -> TaskEvent:
     """A template with `change_mode = "restart"` was re-rendered."""
-    return TaskEvent(type="Restart Signaled", display_message="Template with change_mode restart re-rendered")
+    return TaskEvent(type="Restart Signaled", display_message="A template changed, so the task restarts")
 
 
 def signal_asked(signal: str) -> TaskEvent:
     """A user sends a signal to the task."""
-    return TaskEvent(type="Signaling", display_message="Task being sent a signal", details={"signal": signal})
+    return TaskEvent(type="Signaling", display_message="A user is signaling the task", details={"signal": signal})
 
 
 def signaling(signal: str) -> TaskEvent:
     """A template with `change_mode = "signal"` was re-rendered."""
-    return signaled_for("Template re-rendered", signal)
+    return signaled_for("A template changed", signal)
 
 
 def signaled_for(reason: str, signal: str) -> TaskEvent:
@@ -172,9 +171,7 @@ def killing(timeout: int, *, reason: str = "") -> TaskEvent:
         type="Killing",
         kill_timeout=timeout,
         kill_reason=reason,
-        display_message=f"{reason}. Waiting {wait} before force killing"
-        if reason
-        else f"Sent interrupt. Waiting {wait} before force killing",
+        display_message=f"{reason or 'Stopping the task'}. It has {wait} to exit before it is killed",
         details=details,
     )
 
@@ -196,12 +193,12 @@ def device_failure(problem: str) -> TaskEvent:
 
 def killed() -> TaskEvent:
     """The task has exited after a stop request."""
-    return TaskEvent(type="Killed", display_message="Task successfully killed")
+    return TaskEvent(type="Killed", display_message="The task has stopped")
 
 
 def shutdown_delay(delay: int) -> TaskEvent:
     """The task keeps running for `shutdown_delay` after its services were deregistered."""
-    message = f"Waiting for shutdown_delay of {format_duration(delay)} before killing the task."
+    message = f"The task keeps running for its shutdown_delay, {format_duration(delay)}"
     return TaskEvent(type="Waiting for shutdown delay", display_message=message)
 
 
@@ -210,19 +207,19 @@ def sibling_failed(task: str) -> TaskEvent:
     return TaskEvent(
         type="Sibling Task Failed",
         failed_sibling=task,
-        display_message=f'Task\'s sibling "{task}" failed',
+        display_message=f'Task "{task}" of the same allocation failed',
         details={"failed_sibling": task},
     )
 
 
 def leader_dead() -> TaskEvent:
     """The leader is dead, so the other tasks are stopped."""
-    return TaskEvent(type="Leader Task Dead", display_message="Leader Task in Group dead")
+    return TaskEvent(type="Leader Task Dead", display_message="The group's leader task has exited")
 
 
 def main_tasks_dead() -> TaskEvent:
     """All main tasks are dead, so the sidecars are stopped."""
-    return TaskEvent(type="Main Tasks Dead", display_message="Main tasks in the group died")
+    return TaskEvent(type="Main Tasks Dead", display_message="All main tasks of the group have exited")
 
 
 def run_duration_exceeded(limit: int) -> TaskEvent:
@@ -237,7 +234,7 @@ def waiting_for_servers() -> TaskEvent:
 
 def reconnected() -> TaskEvent:
     """The node has reconnected to the servers."""
-    return TaskEvent(type="Reconnected", display_message="Client reconnected")
+    return TaskEvent(type="Reconnected", display_message="The node reached the servers again")
 
 
 def unhealthy(message: str) -> TaskEvent:

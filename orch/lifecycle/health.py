@@ -81,20 +81,20 @@ class HealthTracker:
 
     def _reason(self, task: Task, state: TaskState, checks: Sequence[CheckStatus]) -> str:
         if state.failed:
-            return "Unhealthy because of failed task"
+            return "The task has failed"
         if _runs_last(task):
             return ""
         if state.state == TASK_PENDING:
-            return "Task not running by deadline"
+            return "The task had not started when healthy_deadline passed"
         if state.state == TASK_DEAD:
-            return "" if _may_end(task) else "Unhealthy because of dead task"
+            return "" if _may_end(task) else "The task has exited"
         desired = sum(len(service.checks) for service in task.services)
         passing = sum(status == "success" for status in checks)
         if self._uses_checks and desired and passing < desired:
-            return f"Only {passing} out of {desired} checks registered and passing"
-        # Nomad uses this message also when the missing check belongs to a group service.
-        times = f"{format_duration(self._min_healthy)} by healthy_deadline of {format_duration(self._healthy_deadline)}"
-        return f"Task not running for min_healthy_time of {times}"
+            return f"Health checks that pass: {passing} of {desired}"
+        # Also the reason when the failing check belongs to a group service.
+        least, deadline = format_duration(self._min_healthy), format_duration(self._healthy_deadline)
+        return f"healthy_deadline ({deadline}) passed before the allocation was healthy for min_healthy_time ({least})"
 
 
 def _may_end(task: Task) -> bool:

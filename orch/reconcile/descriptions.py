@@ -1,4 +1,4 @@
-"""The status descriptions of stops and updates. Tools match on them, so they are exactly Nomad's."""
+"""The status descriptions of stops and updates. Clients match on them, so they are exactly Nomad's."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ def job_file(folder: Path, name: str, script: str, *, type: str = "service", cou
 def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None:
     ran = run("job", "run", job_file(tmp_path, "life", "echo hello; exec sleep 300", count=2))
     assert ran.code == 0, ran
-    assert 'Evaluation triggered by job "life"' in ran.out
+    assert 'Cause: a change of job "life"' in ran.out
     assert "Status      = successful" in ran.out
     assert run("alloc", "logs", "life.g[1]").out == "hello\n"
     assert run("alloc", "exec", "-i=false", "-t=false", "-job", "life", "sh", "-c", "echo out; exit 7")[:2] == (
@@ -147,7 +147,7 @@ def test_what_finds_no_place_is_told_with_exit_code_2(run: Run, tmp_path: Path) 
     path.write_text(path.read_text().replace("memory = 16", "memory = 90000000"))
     ran = run("job", "run", str(path))
     assert ran.code == 2
-    assert '* Dimension "memory" exhausted on 1 nodes' in ran.out
+    assert '* Resource "memory" is short on 1 node' in ran.out
     plan = run("job", "plan", "-explain", str(path))
     assert plan.code in (0, 1)
     assert "Group 'g': 0 of 1 new allocations can be placed" in plan.out

@@ -56,13 +56,15 @@ def test_checks_must_pass_for_as_long() -> None:
 
 def test_a_failed_task_decides_at_once() -> None:
     verdict = look(tracker(), 2, "dead", failed=True)
-    assert verdict == Verdict(False, {"main": "Unhealthy because of failed task"})
+    assert verdict == Verdict(False, {"main": "The task has failed"})
 
 
 def test_the_deadline_says_why() -> None:
-    reason = "Task not running for min_healthy_time of 10s by healthy_deadline of 1m0s"
+    reason = "healthy_deadline (1m0s) passed before the allocation was healthy for min_healthy_time (10s)"
     assert look(tracker(), 60, since=55) == Verdict(False, {"main": reason})
-    assert look(tracker(), 60, "pending") == Verdict(False, {"main": "Task not running by deadline"})
+    assert look(tracker(), 60, "pending") == Verdict(
+        False, {"main": "The task had not started when healthy_deadline passed"}
+    )
 
 
 def test_a_hook_that_ended_well_is_healthy() -> None:

@@ -125,7 +125,7 @@ async def test_the_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -
         assert "in use by these namespaces: ml" in await run("quota delete", "team", code=1)
         await run("namespace apply", "-quota=", "ml")
         await run("quota delete", "team")
-        assert await run("quota list") == "No quotas found\n"
+        assert await run("quota list") == "There are no quotas\n"
 
 
 @pytest.mark.parametrize("form", [(), ("-json",)])

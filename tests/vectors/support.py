@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.vectors.phrases import in_own_words
+
 Case = dict[str, Any]
 MAX_SHOWN = 20
 
@@ -38,8 +40,8 @@ def files(family: str, pattern: str) -> list[Path]:
 
 
 def load(path: Path) -> dict[str, Any]:
-    """One vectors file as JSON."""
-    document = json.loads(path.read_text(encoding="utf-8"))
+    """One vectors file as JSON, with orch's words for the phrases that it rewords."""
+    document = in_own_words(json.loads(path.read_text(encoding="utf-8")))
     assert isinstance(document, dict), f"{path.name} is not an object"
     return document
 

@@ -35,7 +35,7 @@ def policy_list(call: Call) -> None:
     if call.prints_data(found):
         return
     rows = [("Name", "Description"), *((one["Name"], one["Description"]) for one in found or ())]
-    call.say(table(rows) if found else "No policies found")
+    call.say(table(rows) if found else "There are no policies")
 
 
 @command("[options]", JSON, TEMPLATE)
@@ -49,7 +49,7 @@ def own_policies(call: Call) -> None:
     for one in found or ():
         job = one.get("JobACL") or {}
         rows.append((one["Name"], job.get("JobID") or "", job.get("Group") or "", job.get("Task") or ""))
-    call.say(table(rows) if found else "No policies found")
+    call.say(table(rows) if found else "There are no policies")
 
 
 @command("[options] <name>", JSON, TEMPLATE, takes=(1, 1))

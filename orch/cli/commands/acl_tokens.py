@@ -57,7 +57,7 @@ def list_all(call: Call) -> None:
     for one in found or ():
         is_expired = 0 < nanoseconds(one.get("ExpirationTime")) < time.time_ns()
         rows.append((one["Name"], one["Type"], one["Global"], one["AccessorID"], is_expired))
-    call.say(table(rows) if found else "No tokens found")
+    call.say(table(rows) if found else "There are no tokens")
 
 
 @command("[options] <token_accessor_id>", JSON, TEMPLATE, takes=(1, 1))

@@ -35,7 +35,7 @@ def status(call: Call) -> None:
         return None
     if call.on("monitor"):
         name = short(deployment["ID"], call.on("verbose"))
-        call.say(f'{moment(time.time_ns())}: Monitoring deployment "{name}"')
+        call.say(f'{moment(time.time_ns())}: Following deployment "{name}"')
         follow_deployment(call, deployment["ID"], verbose=call.on("verbose"))
     else:
         call.say(deployment_text(deployment, call.bold, verbose=call.on("verbose")))

@@ -15,7 +15,13 @@ from orch.cli.monitor import monitor
 from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
 from orch.cli.shapes import in_order, shaped
-from orch.cli.tables import alloc_list, failure_reasons, has_placement_failures, placement_failures
+from orch.cli.tables import (
+    alloc_list,
+    failure_reasons,
+    has_placement_failures,
+    placement_failures,
+    waiting_for_capacity,
+)
 
 Json = Mapping[str, Any]
 
@@ -62,7 +68,7 @@ def find_eval(call: Call, prefix: str) -> Json:
         else:
             found = [{"ID": prefix}]
         if not found:
-            raise Failure(f'No evaluation(s) with prefix or id "{begin}" found')
+            raise Failure(f'No evaluation starts with "{begin}": see `{call.program} eval list`')
         if len(found) > 1:
             raise Failure(f"Several evaluations have this prefix; type more of the ID\n\n{_table(found, verbose=True)}")
         evaluation: Json = call.read("Evaluation", path("evaluation", found[0]["ID"]), related=True)
@@ -100,7 +106,7 @@ def _failures(call: Call, evaluation: Json) -> None:
         call.say(f"{title}\n{reasons}\n")
     if evaluation["BlockedEval"]:
         blocked = short(evaluation["BlockedEval"], call.on("verbose"))
-        call.say(f'Evaluation "{blocked}" waiting for additional capacity to place remainder')
+        call.say(waiting_for_capacity(blocked))
 
 
 def _related(call: Call, evals: list[Json]) -> None:
@@ -171,7 +177,7 @@ def list_all(call: Call) -> None:
     if call.prints_data(found):
         return
     if not found:
-        call.say("No evals found")
+        call.say("There are no evaluations")
         return
     call.say(_table(found, verbose=call.on("verbose")))
     tell_next(call, meta.next_token)

@@ -38,7 +38,7 @@ def deployments(call: Call) -> None:
         if call.on("latest"):
             latest = call.read("Deployment", path("job", job_id, "deployment"), namespace=namespace)
             if not call.prints_data(latest):
-                call.say(deployment_text(latest, call.bold, verbose=verbose) if latest else "No deployment found")
+                call.say(deployment_text(latest, call.bold, verbose=verbose) if latest else "The job has no deployment")
             return
         where = path("job", job_id, "deployments")
         found = call.read("Deployment", where, namespace=namespace, all=call.on("all"))
@@ -54,7 +54,7 @@ def scaling_events(call: Call) -> None:
         scale = call.client.get(path("job", job_id, "scale"), namespace=namespace).data
     events = [(group, one) for group, state in scale["TaskGroups"].items() for one in state["Events"] or ()]
     if not events:
-        call.say("No events found")
+        call.say("There are no scaling events")
         return
     verbose = call.on("verbose")
     more = ("Error", "Message", "Eval ID") if verbose else ()

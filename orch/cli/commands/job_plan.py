@@ -78,8 +78,8 @@ def _outcome(call: Call, answer: Json, job: Json) -> str:
     if not failed:
         text = call.colour("- All tasks successfully allocated.", "1;32")
     else:
-        what = "allocations on all nodes" if job.get("Type") == "system" else "all allocations"
-        text = call.colour(f"- WARNING: Failed to place {what}.", "1;33")
+        what = "Some nodes would get no allocation" if job.get("Type") == "system" else "Some allocations would not fit"
+        text = call.colour(f"- WARNING: {what}.", "1;33")
         groups = [f"  {title}\n{reasons}" for title, reasons in placement_failures(failed, "    ")]
         text += "\n" + call.colour("\n\n".join(groups), "33")
     due = nanoseconds(answer.get("NextPeriodicLaunch"))

@@ -124,7 +124,7 @@ def _register(call: Call, request: dict[str, Any], place: dict[str, str]) -> dic
 def _say_next_launch(call: Call, periodic: dict[str, Any]) -> None:
     due = next_launch_of(periodic)
     if due:
-        call.say(f"Approximate next launch time: {from_now(due)}")
+        call.say(f"The next launch is due at {from_now(due)}")
 
 
 def next_launch_of(periodic: dict[str, Any]) -> int:

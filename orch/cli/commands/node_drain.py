@@ -47,7 +47,7 @@ def eligibility(call: Call) -> None:
     request = {"NodeID": node_id, "Eligibility": word, "Description": call.text("description")}
     with call.trying("Error: cannot change the node's eligibility"):
         call.client.put(path("node", node_id, "eligibility"), request)
-    call.say(f'Node "{node_id}" scheduling eligibility set: {word} for scheduling')
+    call.say(f'Node "{node_id}" is now {word}')
 
 
 @command(
@@ -88,13 +88,13 @@ def drain(call: Call) -> None:
         verb = "Drain" if enable else "Cancel the drain of"
         confirm(call, f'{verb} node "{node_id}"? [y/N]')
     _update(call, node_id, {"Deadline": deadline, "IgnoreSystemJobs": call.on("ignore-system")} if enable else None)
-    word = "set" if enable else "unset"
+    word = "is draining" if enable else "is not draining"
     if disable or call.on("detach"):
-        call.say(f'Node "{node_id}" drain strategy {word}')
+        call.say(f'Node "{node_id}" {word}')
         return
     now = moment(time.time_ns())
     call.say(f"{now}: Following the drain; it continues if you press Ctrl-C")
-    call.say(f'{now}: Node "{node_id}" drain strategy set')
+    call.say(f'{now}: Node "{node_id}" is draining')
     _watch(call, node_id)
 
 
@@ -161,4 +161,4 @@ def _watch(call: Call, node_id: str) -> None:
             index = meta.index
             if not node["DrainStrategy"]:
                 break
-    call.say(f"{moment(time.time_ns())}: Drain complete for node {node_id}")
+    call.say(f"{moment(time.time_ns())}: The drain of node {node_id} is complete")

@@ -52,7 +52,7 @@ def status(call: Call) -> None:
     if found:
         call.say(node_list(found, verbose=call.on("verbose"), running=running, with_os=call.on("os")))
     else:
-        call.say("No nodes registered")
+        call.say("There are no nodes")
     tell_next(call, meta.next_token)
     call.hint("All nodes in the web UI", "clients")
 

@@ -88,7 +88,7 @@ def list_all(call: Call) -> None:
     with call.trying("Error: cannot list the quotas"):
         found = call.client.get("/v1/quotas").data
     if not call.prints_data(found):
-        call.say(_table(found) if found else "No quotas found")
+        call.say(_table(found) if found else "There are no quotas")
 
 
 def _find(call: Call) -> Json:

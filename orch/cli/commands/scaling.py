@@ -41,7 +41,7 @@ def list_all(call: Call) -> None:
         found = call.client.get("/v1/scaling/policies", **asked).data
     if call.prints_data(found):
         return
-    call.say(_table(found, verbose=call.on("verbose")) if found else "No policies found")
+    call.say(_table(found, verbose=call.on("verbose")) if found else "There are no policies")
 
 
 @command("[options] <policy_id>", JSON, TEMPLATE, VERBOSE, takes=(1, 1))

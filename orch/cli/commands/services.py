@@ -35,7 +35,7 @@ def list_all(call: Call) -> None:
     with call.trying("Error: cannot list the service registrations"):
         groups = call.client.get("/v1/services", filter=call.text("filter") or None).data
     if not groups:
-        call.say("No service registrations found")
+        call.say("There are no registered services")
         return
     if not call.prints_data(groups):
         call.say(_table(groups, with_namespace=call.namespace == "*"))
@@ -67,7 +67,7 @@ def info(call: Call) -> None:
         data, meta = call.client.get(path("service", name), namespace=namespace, **asked_page(call))
     found = sorted(shaped("ServiceRegistration", data), key=lambda one: one["JobID"])
     if not found:
-        call.say("No service registrations found")
+        call.say("There are no registered services")
         return
     if call.prints_data(found):
         return

@@ -44,7 +44,7 @@ def save(call: Call) -> None:
         part.unlink(missing_ok=True)
     if call.on("redact"):
         _redact(name)
-    call.say(f"State file written to {name}")
+    call.say(f"Saved the snapshot as {name}")
 
 
 @command("[options] <file>", takes=(1, 1), is_remote=False)

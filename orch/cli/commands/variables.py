@@ -116,7 +116,7 @@ def get(call: Call) -> None:
     try:
         variable = call.client.get(_where(call.args[0])).data
     except NotFound:
-        raise Failure("Variable not found") from None
+        raise Failure("There is no variable at this path") from None
     except OrchError as error:
         raise Failure(f"Error: cannot get the variable: {said(error)}") from error
     if call.text("item"):

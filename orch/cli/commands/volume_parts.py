@@ -36,7 +36,7 @@ def claims(call: Call) -> None:
     if call.prints_data(found):
         return
     if not found:
-        call.say("No volume claims found")
+        call.say("There are no volume claims")
         return
     is_full = call.on("verbose")
     rows: list[tuple[object, ...]] = [("ID", "Namespace", "Job ID", "Volume ID", "Volume Name")]

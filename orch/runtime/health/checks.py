@@ -115,7 +115,7 @@ class AllocChecks:
             id=hashlib.sha256("\0".join((*parts, check.port_label, check.command, *check.args)).encode()).hexdigest(),
             mode="readiness" if check.on_update == "ignore" else "healthiness",
             status=steady.status,
-            output="nomad: waiting to run",
+            output="the check has not run yet",
             timestamp=now // 1_000_000_000,
             group=self._alloc_name,
             task=task,

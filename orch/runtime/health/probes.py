@@ -55,9 +55,9 @@ def probe(check: ServiceCheck, address: Address, run_in_task: RunInTask) -> Outc
                 return _run_script(check, run_in_task, timeout)
             case _:
                 with socket.create_connection(address, timeout):
-                    return Outcome("success", output="nomad: tcp ok")
+                    return Outcome("success", output="connected")
     except (OSError, ValueError, http.client.HTTPException, DriverError) as error:
-        return Outcome("failure", output=f"nomad: {error}")
+        return Outcome("failure", output=str(error))
 
 
 def _ask_http(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
@@ -67,7 +67,7 @@ def _ask_http(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
     method, body, deadline = check.method or "GET", check.body, time.monotonic() + timeout
     for _ in range(MAX_REDIRECTS + 1):
         if url.scheme not in DEFAULT_PORTS or not url.hostname:
-            return Outcome("failure", output=f"nomad: cannot follow a redirect to {url.geturl()}")
+            return Outcome("failure", output=f"cannot follow a redirect to {url.geturl()}")
         target = url.hostname, url.port or DEFAULT_PORTS[url.scheme]
         sent = check if target == address else check.changed(header={}, tls_server_name="")
         connection = _connect(sent, url.scheme, target, max(deadline - time.monotonic(), 0.001))
@@ -82,11 +82,11 @@ def _ask_http(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
         finally:
             connection.close()
         if response.status not in REDIRECTS or not location:
-            return Outcome("success", response.status, "nomad: http ok")
+            return Outcome("success", response.status, "healthy")
         url = urlsplit(urljoin(url.geturl(), location))
         if response.status < 307 and method != "HEAD":
             method, body = "GET", ""
-    return Outcome("failure", output=f"nomad: stopped after {MAX_REDIRECTS} redirects")
+    return Outcome("failure", output=f"gave up after {MAX_REDIRECTS} redirects")
 
 
 def _connect(check: ServiceCheck, scheme: str, address: Address, timeout: float) -> http.client.HTTPConnection:
@@ -138,12 +138,12 @@ def _ask_grpc(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
     try:
         answer: bytes = channel.unary_unary(GRPC_METHOD, None, None)(question, timeout=timeout, wait_for_ready=False)
     except grpc.RpcError as error:
-        return Outcome("failure", output=f"nomad: grpc {error.code().name}: {error.details()}")
+        return Outcome("failure", output=f"gRPC {error.code().name}: {error.details()}")
     finally:
         channel.close()
     state = answer[1] if answer[:1] == b"\x08" else 0
     name = GRPC_STATES.get(state, str(state))
-    return Outcome("success" if state == SERVING else "failure", output=f"nomad: grpc {name}")
+    return Outcome("success" if state == SERVING else "failure", output=f"gRPC {name}")
 
 
 def _grpc_trust(check: ServiceCheck, address: Address) -> tuple[object, Mapping[str, object]]:

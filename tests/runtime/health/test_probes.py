@@ -70,16 +70,16 @@ def health_server() -> Iterator[Address]:
 
 def test_http_passes_below_400_and_shows_what_a_failure_says() -> None:
     with web_server() as address:
-        assert probe(check("http", Path="/up"), address, nothing) == Outcome("success", 200, "nomad: http ok")
+        assert probe(check("http", Path="/up"), address, nothing) == Outcome("success", 200, "healthy")
         failed = probe(check("http", Path="/db", Header={"X-Who": ["me"]}), address, nothing)
         assert failed == Outcome("failure", 503, "/db me")
 
 
 def test_grpc_asks_for_the_health_of_a_service() -> None:
     with health_server() as address:
-        assert probe(check("grpc"), address, nothing) == Outcome("success", output="nomad: grpc SERVING")
+        assert probe(check("grpc"), address, nothing) == Outcome("success", output="gRPC SERVING")
         failed = probe(check("grpc", GRPCService="db"), address, nothing)
-        assert failed == Outcome("failure", output="nomad: grpc NOT_SERVING")
+        assert failed == Outcome("failure", output="gRPC NOT_SERVING")
 
 
 @pytest.mark.parametrize("kind", ["tcp", "http", "grpc"])
@@ -116,5 +116,5 @@ def test_a_script_that_cannot_run_is_a_failure() -> None:
         raise DriverError("the command took longer than 5 s")
 
     assert probe(check("script", Command="x"), ("", 0), run) == Outcome(
-        "failure", output="nomad: the command took longer than 5 s"
+        "failure", output="the command took longer than 5 s"
     )

@@ -192,7 +192,7 @@ def test_a_changed_secret_restarts_the_task_once(place: Place) -> None:
     place.wait(alloc, "local/seen", lambda text: text == "one old\n")
     place.put("changes/one", word="new")
     place.wait(alloc, "local/seen", lambda text: text == "one old\none new\n")
-    wait_until(lambda: "Template with change_mode restart re-rendered" in place.events(alloc))
+    wait_until(lambda: "A template changed, so the task restarts" in place.events(alloc))
     wait_until(lambda: place.state(alloc).get("Restarts") == 1)
 
 

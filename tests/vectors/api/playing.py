@@ -20,6 +20,7 @@ from queue import SimpleQueue
 from typing import Any, Final
 
 from tests.support.ports import free_port
+from tests.vectors.phrases import in_own_words
 from tests.vectors.support import files
 
 POSITION: Final = re.compile(r"\.hcl:\d+,[\d,-]+")
@@ -72,6 +73,8 @@ def load_player() -> Any:
     module = importlib.util.module_from_spec(spec)
     sys.modules[spec.name] = module
     spec.loader.exec_module(module)
+    as_recorded = module.scenarios_in
+    module.scenarios_in = lambda path: map(in_own_words, as_recorded(path))
     return module
 
 

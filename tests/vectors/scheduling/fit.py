@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from orch.broker.verify import TOO_MANY_ALLOCS
 from orch.model.alloc import Allocation
 from orch.model.codec import from_json
 from orch.model.fit import allocs_fit, capacity_of
@@ -36,7 +37,7 @@ def _fit(case: Case) -> str | None:
     actual: dict[str, object] = {
         "fit": fit.fits,
         "dimension": fit.dimension,
-        "error": "plan exceeds max allocation" if fit.fails_plan else None,
+        "error": TOO_MANY_ALLOCS if fit.fails_plan else None,
         "used": {"cpu": used.cpu, "cores": sorted(used.cores), "memory": used.memory,
                  "memory_max": used.memory_max, "disk": used.disk},
     }  # fmt: skip
