@@ -109,6 +109,7 @@ class Client:
         self._removers = Workers(MAX_REMOVERS, "remover")
         self._earlier_starts = EarlierStarts(start_times or {})
         self._runners: dict[str, AllocRunner] = {}
+        self._alloc_ids_by_job: dict[tuple[str, str], set[str]] = {}
         self._lock = threading.Lock()
         self.data_dir = config.data_dir
         self.static_meta = config.meta
@@ -208,8 +209,7 @@ class Client:
                 continue
             known = self._earlier_starts.add_to(runs.get(alloc_id, RunState()), alloc, job)
             runner = AllocRunner(alloc, job, self._shared, known)
-            with self._lock:
-                self._runners[alloc_id] = runner
+            self._track(runner)
             self._recover(runner)
             self._watch_disconnect(runner)
         for consul in self._shared.consuls.values():
@@ -299,8 +299,7 @@ class Client:
         was_here = alloc.client_status == RUNNING or has_started  # so the node database was lost
         known = self._earlier_starts.add_to(remembered_by_servers(alloc, job) if was_here else RunState(), alloc, job)
         runner = AllocRunner(alloc, job, self._shared, known)
-        with self._lock:
-            self._runners[alloc.id] = runner
+        self._track(runner)
         self._watch_disconnect(runner)
         self._database.put_later(Write("job", job_key(alloc), job), Write("alloc", alloc.id, alloc))
         if known.handles:
@@ -374,12 +373,20 @@ class Client:
         if runner.alloc.is_client_terminal:  # otherwise its terminal status has yet to be reported
             self._drop(runner.alloc)
 
+    def _track(self, runner: AllocRunner) -> None:
+        alloc = runner.alloc
+        with self._lock:
+            self._runners[alloc.id] = runner
+            self._alloc_ids_by_job.setdefault((alloc.namespace, alloc.job_id), set()).add(alloc.id)
+
     def _drop(self, alloc: Allocation) -> None:
         """Remove a destroyed allocation's runner, and the stored job with the last allocation of that job."""
         with self._lock:  # `_add` stores the job again after it has added a runner
             self._runners.pop(alloc.id, None)
-            others = (runner.alloc for runner in self._runners.values())
-            if not any(other.job_id == alloc.job_id and other.namespace == alloc.namespace for other in others):
+            others = self._alloc_ids_by_job.get((alloc.namespace, alloc.job_id), set())
+            others.discard(alloc.id)
+            if not others:
+                self._alloc_ids_by_job.pop((alloc.namespace, alloc.job_id), None)
                 self._database.put_later(Write("job", job_key(alloc), None))
 
     def _remove(self, alloc_id: str) -> None:

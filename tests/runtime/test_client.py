@@ -308,3 +308,16 @@ def test_jobs_that_no_allocation_needs_are_forgotten_when_the_node_comes_back(tm
     with closing(sqlite3.connect(tmp_path / "data" / "node.db")) as database:
         rows = database.execute("SELECT key FROM records WHERE kind = 'job'").fetchall()
     assert rows == [(f"default/{kept.job_id}/0",)]
+
+
+def test_a_stored_job_is_removed_with_its_last_allocation(tmp_path: Path) -> None:
+    node = TestNode(tmp_path)
+    shared, alone = (job({"script": "true"}, type="batch") for _ in range(2))
+    allocs = [node.submit(one) for one in (shared, shared, alone)]
+    wait_until(lambda: not node.client.count_unfinished(with_system=True))
+    node.client.sync(NodeAllocs(removed=(allocs[0].id, allocs[2].id)))
+    wait_until(lambda: len(node.client.runners()) == 1)
+    node.close()
+    with closing(sqlite3.connect(tmp_path / "data" / "node.db")) as database:
+        rows = database.execute("SELECT key FROM records WHERE kind = 'job'").fetchall()
+    assert rows == [(f"default/{allocs[1].job_id}/0",)]
