@@ -17,16 +17,18 @@ from orch.platform import LINUX
 
 PERIOD: Final = 2.0
 MIN_REMOVED: Final = 100
+GARBAGE_SHARE: Final = 0.25
+"""Python's allocator rarely returns memory, so the process keeps the size of its peak, garbage included."""
 
 
 async def reclaim(alloc_ids: Callable[[], Set[str]], period: float = PERIOD) -> None:
-    """Collect garbage whenever as many allocations were removed as remain, which bounds the cost per allocation."""
+    """Collect garbage when the removed allocations reach a share of the rest, which bounds the cost per allocation."""
     known, removed = alloc_ids(), 0
     while True:
         await asyncio.sleep(period)
         before, known = known, alloc_ids()
         removed += len(before - known)
-        if removed >= max(MIN_REMOVED, len(known)) or (removed and not known):
+        if removed >= max(MIN_REMOVED, len(known) * GARBAGE_SHARE) or (removed and not known):
             removed = 0
             gc.collect()
             _trim_heap()

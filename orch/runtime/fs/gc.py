@@ -26,10 +26,11 @@ log: Final = logging.getLogger("orch.runtime")
 
 T = TypeVar("T")
 
-PERIOD: Final = 5_000_000_000
+PERIOD: Final = 2_000_000_000
 TIMER: Final = "host/collect"
 NEWEST: Final = 50
 """This many allocations are exempt from the disk budget, so that a large result is not deleted as soon as written."""
+MEASURED_AT_ONCE: Final = 64
 
 
 class Limits(NamedTuple):
@@ -112,18 +113,14 @@ class Collector:
 
     def collect(self) -> None:
         """Remove the oldest allocations until every threshold is met."""
-        known = [runner for runner in self._runners() if runner.alloc.is_client_terminal and runner.is_finished]
-        known.sort(key=lambda runner: runner.state.finished_at)
-        if (excess := len(known) - self._limits.max_allocs) > 0:
-            reason = reason_to_go(self._limits, count=len(known), age=0, disk=DiskUse(0, 0))
-            self._excess.extend((runner, reason) for runner in known[:excess])
-            self._in_pool(lambda _: self._remove_next(), known[:excess])
-            del known[:excess]
-        measured = known if len(known) > NEWEST and self._limits.max_disk_mb else []
-        sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in measured if one.alloc.id in self._sizes}
-        new = [runner for runner in measured if runner.alloc.id not in sizes]  # a finished allocation does not grow
-        self._sizes = sizes | dict(filter(None, self._in_pool(_size, new)))
-        used = sum(self._sizes.values())
+        known = self._remove_excess()
+        new = self._unmeasured(known)
+        while new:  # measuring thousands takes many seconds, in which the count must not run away
+            self._sizes.update(self._in_pool(_size, new[:MEASURED_AT_ONCE]))
+            known = self._remove_excess()
+            remaining = set(known)
+            new = [runner for runner in new[MEASURED_AT_ONCE:] if runner in remaining]
+        used = sum(self._sizes.get(runner.alloc.id, 0) for runner in known)
         for at, runner in enumerate(known):
             age = time.time_ns() - runner.state.finished_at
             disk = measure_disk(self._shared.config.data_dir)
@@ -132,6 +129,23 @@ class Collector:
                 return
             self._remove(runner, reason)
             used -= self._sizes.get(runner.alloc.id, 0)
+
+    def _remove_excess(self) -> list[AllocRunner]:
+        """Remove the terminal allocations beyond `max_allocs`, and return the others, oldest first."""
+        known = [runner for runner in self._runners() if runner.alloc.is_client_terminal and runner.is_finished]
+        known.sort(key=lambda runner: runner.state.finished_at)
+        if (excess := len(known) - self._limits.max_allocs) > 0:
+            reason = reason_to_go(self._limits, count=len(known), age=0, disk=DiskUse(0, 0))
+            self._excess.extend((runner, reason) for runner in known[:excess])
+            self._in_pool(lambda _: self._remove_next(), known[:excess])
+            del known[:excess]
+        return known
+
+    def _unmeasured(self, known: list[AllocRunner]) -> list[AllocRunner]:
+        """The allocations whose size is needed and unknown. A finished allocation does not grow."""
+        needed = known if len(known) > NEWEST and self._limits.max_disk_mb else []
+        self._sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in needed if one.alloc.id in self._sizes}
+        return [runner for runner in needed if runner.alloc.id not in self._sizes]
 
     def make_room(self) -> None:
         """Call for each new allocation. While removals are waiting, a removal is queued before each start."""

@@ -104,3 +104,30 @@ def test_finished_allocations_stay_within_the_disk_budget_and_hold_no_mount(
         wait_until(lambda: not mount_points(tmp_path), "the secrets to be unmounted")
     finally:
         node.close()
+
+
+def test_the_count_is_enforced_while_sizes_are_measured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(gc, "PERIOD", 3600 * 10**9)
+    monkeypatch.setattr(gc, "NEWEST", 1)
+    monkeypatch.setattr(gc, "MEASURED_AT_ONCE", 1)
+    node = TestNode(tmp_path, options={"gc_max_allocs": "3", "gc_max_disk_mb": "100", "gc_disk_usage_threshold": "100"})
+    counts, used_bytes = [], gc.used_bytes
+
+    def run_one() -> None:
+        runner = node.client.runner(node.submit(job({"script": "true"}, type="batch")).id)
+        wait_until(lambda: runner.alloc.is_client_terminal and runner.is_finished)
+
+    def measure_while_a_task_finishes(path: str) -> int:
+        counts.append(len(node.client.runners()))
+        run_one()
+        return used_bytes(path)
+
+    try:
+        for _ in range(3):
+            run_one()
+        monkeypatch.setattr(gc, "used_bytes", measure_while_a_task_finishes)
+        node.client._collector.collect()
+        assert counts == [3, 3, 3]
+        assert len(node.client.runners()) == 3
+    finally:
+        node.close()
