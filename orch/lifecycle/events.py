@@ -112,7 +112,7 @@ def terminated(result: ExitResult) -> TaskEvent:
 
 def restarting(reason: str, delay: int) -> TaskEvent:
     """The task restarts after `delay` ns."""
-    when = f"Next start in {format_duration(delay)}"
+    when = f"The task is restarting in {format_duration(delay)}"
     return TaskEvent(
         type="Restarting",
         restart_reason=reason,
