@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeAlias, final
+from weakref import WeakMethod
 
 import numpy as np
 
@@ -45,6 +46,16 @@ class Overlay:
         self._placed: dict[int, dict[str, Allocation]] = {}
         self._unsorted: list[tuple[Sequence[Allocation], Sequence[int]]] = []
         self._use: dict[int, NodeUse] = {}
+
+    def follow_weakly(self, method: Follower) -> None:
+        """Add a follower that refers to this overlay. A cycle would keep its arrays until a garbage collection."""
+        reference = WeakMethod(method)
+
+        def notify(alloc: Allocation, rows: Sequence[int], sign: int) -> None:
+            if (follower := reference()) is not None:
+                follower(alloc, rows, sign)
+
+        self.followers.append(notify)
 
     @property
     def placed(self) -> dict[int, dict[str, Allocation]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 from typing import Any
 
@@ -231,3 +232,18 @@ def test_an_update_in_place_that_no_deployment_leads_leaves_the_newest_one_and_h
     plans, _, _ = run(Evaluator(bundle, view_of(make_nodes(1), [alloc], [old, new], {}), now=1, seed="s"), accept)
     (updated,) = placed_in(plans[0])
     assert (updated.job_version, updated.deployment_id, updated.deployment_status) == (2, "d1", health)
+
+
+@pytest.mark.parametrize("kind", ["service", "batch", "system"])
+@pytest.mark.parametrize("count", [1, 9])
+def test_an_evaluation_leaves_no_reference_cycles(kind: str, count: int) -> None:
+    """Schedulers collect garbage rarely, and an evaluation's arrays have a value for every node."""
+    job = make_job(count, Type=kind)
+    view = view_of(make_nodes(2), [], [job], {})
+    gc.collect()
+    gc.disable()
+    try:
+        run(Evaluator(make_bundle(job), view, now=1, seed="a"), accept)
+        assert gc.collect() == 0
+    finally:
+        gc.enable()

@@ -72,7 +72,7 @@ class Evictions:
         self._possible: Bools = np.zeros(size, np.bool_)
         self._used: Ints = np.zeros((2, size), np.int64)
         self._cost: Floats = np.zeros(size)
-        placer.overlay.followers.append(self._invalidate)
+        placer.overlay.follow_weakly(self._invalidate)
 
     def _invalidate(self, alloc: Allocation, rows: Sequence[int], sign: int) -> None:
         self._known[list(rows)] = False

@@ -117,7 +117,7 @@ class Placer:
         self._columns = ScoreColumns(overlay, ask, draw, self.static) if self.must_ask else None
         self.is_scored_by_grant = self._columns is not None and self._columns.scored_by_grant is not None
         """Whether the score of any row depends on which cores or devices the row grants."""
-        overlay.followers.append(self._forget)
+        overlay.follow_weakly(self._forget)
         self.start_anew(draw)
 
     def start_anew(self, draw: Draw) -> None:
