@@ -75,9 +75,9 @@ class _Follower:
         """Print the changes since the last poll."""
         if not self._status:
             if evaluation["TriggeredBy"] == "node-update" or not evaluation["JobID"]:
-                self._line(f'Cause: a change of node "{short(evaluation["NodeID"], self._verbose)}"')
+                self._line(f'Evaluating node "{short(evaluation["NodeID"], self._verbose)}"')
             else:
-                self._line(f'Cause: a change of job "{evaluation["JobID"]}"')
+                self._line(f'Evaluating job "{evaluation["JobID"]}"')
         allocs = self._call.read("AllocationListStub", path("evaluation", evaluation["ID"], "allocations"))
         for one in allocs:
             self._tell_alloc(one)

@@ -114,7 +114,7 @@ def failure_reasons(metrics: Json, indent: str = "") -> str:
     reasons += [f'Too little free capacity on {_nodes(count)} of class "{name}"' for name, count in full]
     spent = _sorted(metrics["DimensionExhausted"])
     reasons += [f'Resource "{name}" is short on {_nodes(count)}' for name, count in spent]
-    reasons += [f'The quota has no room: "{name}"' for name in metrics.get("QuotaExhausted") or ()]
+    reasons += [f'Quota exceeded: "{name}"' for name in metrics.get("QuotaExhausted") or ()]
     return "\n".join(f"{indent}* {reason}" for reason in reasons)
 
 

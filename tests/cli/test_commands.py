@@ -60,7 +60,7 @@ def job_file(folder: Path, name: str, script: str, *, type: str = "service", cou
 def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None:
     ran = run("job", "run", job_file(tmp_path, "life", "echo hello; exec sleep 300", count=2))
     assert ran.code == 0, ran
-    assert 'Cause: a change of job "life"' in ran.out
+    assert 'Evaluating job "life"' in ran.out
     assert "Status      = successful" in ran.out
     assert run("alloc", "logs", "life.g[1]").out == "hello\n"
     assert run("alloc", "exec", "-i=false", "-t=false", "-job", "life", "sh", "-c", "echo out; exit 7")[:2] == (

@@ -67,7 +67,7 @@ def info(call: Call) -> None:
         data, meta = call.client.get(path("service", name), namespace=namespace, **asked_page(call))
     found = sorted(shaped("ServiceRegistration", data), key=lambda one: one["JobID"])
     if not found:
-        call.say("There are no registered services")
+        call.say(f'No registration of service "{name}" matches')
         return
     if call.prints_data(found):
         return
