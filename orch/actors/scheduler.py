@@ -98,6 +98,7 @@ class Scheduler:
         self._shard = shard
         self._clock = clock or Clock()
         self._view = ClusterView()
+        self._has_frozen_view = False
         self._expected = InflightPlans()
         self._seeds = count()
         self._done = self._refused = 0
@@ -191,6 +192,9 @@ class Scheduler:
         finally:
             drop_tasks(coming)
         self._view = view
+        if self._has_frozen_view:
+            gc.unfreeze()  # the previous view has reference cycles, and would otherwise stay forever
+        self._has_frozen_view = True
         gc.collect()
         gc.freeze()  # the view is long-lived, so the garbage collector need not scan it repeatedly
 
