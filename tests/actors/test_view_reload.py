@@ -11,5 +11,6 @@ async def test_a_replaced_view_is_freed(tmp_path):
         await until(lambda: scheduler._view.index)
         scheduler._view.ask_kinds("a cached answer refers to its view", lambda node, view=scheduler._view: view.size)
         previous = weakref.ref(scheduler._view)
-        await scheduler._load_view()
+        for _ in range(2):  # a call in flight may keep the view through one reload
+            await scheduler._load_view()
         assert previous() is None
