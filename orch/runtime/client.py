@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from orch.interfaces import Consul, Device, Driver, Host, NodeStore, Servers, Write
 from orch.lifecycle import events
-from orch.model.alloc import COMPLETE, PENDING, RUNNING, UNKNOWN, Allocation
+from orch.model.alloc import PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.errors import NotFound
 from orch.model.job import SYSTEM, Job, Task
@@ -36,7 +36,7 @@ from orch.runtime.host_watch import PERIOD, HostWatch
 from orch.runtime.networking.network import Networks
 from orch.runtime.node_identity import node_identity
 from orch.runtime.outbox import Outbox
-from orch.runtime.reporter import Reporter
+from orch.runtime.reporter import Reporter, never_ran
 from orch.runtime.run_state import EarlierStarts, RunState, job_key, remembered_by_servers
 from orch.runtime.timers import Timers
 from orch.runtime.vault.host import VaultHost
@@ -291,7 +291,7 @@ class Client:
     def _add(self, alloc: Allocation, job: Job | None) -> None:
         if alloc.is_terminal:
             if not alloc.is_client_terminal:
-                self._reporter.tell(_never_ran(alloc))
+                self._reporter.tell(never_ran(alloc))
             return
         if job is None:
             raise NotFound(f"allocation {alloc.id} arrived without its job {alloc.job_id} version {alloc.job_version}")
@@ -488,16 +488,6 @@ class Client:
         self._database.close()
         if stop_tasks:
             self._retire()
-
-
-def _never_ran(alloc: Allocation) -> Allocation:
-    return Allocation(
-        id=alloc.id,
-        namespace=alloc.namespace,
-        node_id=alloc.node_id,
-        client_status=COMPLETE,
-        client_description="All tasks have completed",
-    )
 
 
 def _before(alloc: Allocation) -> tuple[str, ...]:

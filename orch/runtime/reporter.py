@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Final, final
 
-from orch.model.alloc import PENDING, Allocation
+from orch.model.alloc import COMPLETE, PENDING, Allocation
 from orch.model.errors import OrchError
 
 log: Final = logging.getLogger("orch.runtime")
@@ -76,3 +76,14 @@ class Reporter:
             else:
                 told = sum(report is not None and report.client_status != PENDING for report in reports)
                 time.sleep(min(BATCH_DELAY * told, MAX_BATCH_DELAY))
+
+
+def never_ran(alloc: Allocation) -> Allocation:
+    """The report for an allocation that was stopped before this node received it."""
+    return Allocation(
+        id=alloc.id,
+        namespace=alloc.namespace,
+        node_id=alloc.node_id,
+        client_status=COMPLETE,
+        client_description="All tasks have completed",
+    )
