@@ -44,7 +44,7 @@ def shared_memory() -> Iterator[None]:
     log_defaults = vars(WriteAheadLog)["__init__"].__kwdefaults__
     segment_bytes = log_defaults["segment_bytes"]
     log_defaults["segment_bytes"] = 1 << 20
-    quiet = SimpleNamespace(collect=lambda: None, freeze=lambda: None)
+    quiet = SimpleNamespace(collect=lambda: None, freeze=lambda: None, unfreeze=lambda: None)
     vars(scheduler).update(gc=quiet, time=SimpleNamespace(perf_counter_ns=lambda: 0))
     gc.collect()
     gc.freeze()
