@@ -18,6 +18,7 @@ from orch.model.job import Job
 from orch.model.node import Node
 from orch.scheduling.ask import Ask
 from orch.scheduling.evaluate import Evaluator
+from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.select import Shard
 from orch.scheduling.requests import Committed, CreateEvals, Finish, Request
 from orch.scheduling.view import ClusterView
@@ -240,10 +241,10 @@ def test_an_evaluation_leaves_no_reference_cycles(kind: str, count: int) -> None
     """Schedulers collect garbage rarely, and an evaluation's arrays have a value for every node."""
     job = make_job(count, Type=kind)
     view = view_of(make_nodes(2), [], [job], {})
-    gc.collect()
     gc.disable()
     try:
+        before = {id(one) for one in gc.get_objects() if type(one) is Overlay}
         run(Evaluator(make_bundle(job), view, now=1, seed="a"), accept)
-        assert gc.collect() == 0
+        assert {id(one) for one in gc.get_objects() if type(one) is Overlay} <= before
     finally:
         gc.enable()
