@@ -115,7 +115,7 @@ def test_a_daemon_that_dies_during_a_download_is_asked_again(tmp_path: Path, ima
         assert images.is_waiting.wait(PATIENCE)
         daemon.kill()
         images.stops_at = ""
-        wait_until(lambda: any("Task restarting" in text for text in events(node, alloc)), "a restart")
+        wait_until(lambda: any("is restarting" in text for text in events(node, alloc)), "a restart")
         daemon.start()
         node.wait(alloc, "running", PATIENCE)
         node.stop(alloc)
