@@ -62,7 +62,7 @@ def list_all(call: Call) -> None:
     with call.trying("Error: cannot list the node pools"):
         found, token = read_page(call, "NodePool", "/v1/node/pools")
     if not call.prints_data(found):
-        call.say(_table(found) if found else "No node pools")
+        call.say(_table(found) if found else "There are no node pools")
         tell_next(call, token)
 
 
@@ -79,7 +79,7 @@ def info(call: Call) -> None:
     call.title("Scheduler Configuration")
     config = pool["SchedulerConfiguration"]
     if not config:
-        call.say("No scheduler configuration")
+        call.say("The pool uses the cluster's scheduler settings")
         return
     facts = [("Scheduler Algorithm", config.get("SchedulerAlgorithm"))]
     facts += [("Memory Oversubscription Enabled", config.get("MemoryOversubscriptionEnabled"))]
@@ -94,7 +94,7 @@ def jobs(call: Call) -> None:
         where = path("node", "pool", pool["Name"], "jobs")
         found, token = read_page(call, "JobListStub", where)
     if not call.prints_data(found):
-        call.say(job_list(found, with_namespace=call.namespace == "*") if found else "No jobs")
+        call.say(job_list(found, with_namespace=call.namespace == "*") if found else "There are no jobs")
         tell_next(call, token)
 
 
@@ -106,7 +106,7 @@ def nodes(call: Call) -> None:
         where = path("node", "pool", pool["Name"], "nodes")
         found, token = read_page(call, "NodeListStub", where)
     if not call.prints_data(found):
-        call.say(node_list(found, verbose=call.on("verbose"), with_pool=False) if found else "No nodes")
+        call.say(node_list(found, verbose=call.on("verbose"), with_pool=False) if found else "There are no nodes")
         tell_next(call, token)
 
 

@@ -120,7 +120,7 @@ def _list(call: Call, kind: str) -> None:
     if found:
         call.say(_table(found, kind, verbose=call.on("verbose")))
     else:
-        call.warn("No dynamic host volumes" if kind == "host" else "No CSI volumes")
+        call.warn("There are no dynamic host volumes" if kind == "host" else "There are no CSI volumes")
 
 
 def _table(volumes: Sequence[Json], kind: str, *, verbose: bool) -> str:
@@ -162,7 +162,7 @@ def plugins(call: Call) -> None:
         return
     call.say(call.bold("Container Storage Interface"))
     if not found:
-        call.warn("No CSI plugins")
+        call.warn("There are no CSI plugins")
         return
     rows: list[tuple[object, ...]] = [("ID", "Provider", "Controllers Healthy/Expected", "Nodes Healthy/Expected")]
     for one in found:
