@@ -22,7 +22,7 @@ from orch.agent.scheduler import open_scheduler
 from orch.agent.server import open_server
 from orch.agent.settings import NodeSettings, SchedulerSettings, ServerSettings
 from orch.api.server.http import serve
-from orch.model.errors import Conflict, NotFound
+from orch.model.errors import Conflict, NotFound, Timeout
 from orch.storage.data_dir import Identity
 from tests.support.ports import free_port
 from tests.support.wait import PATIENCE
@@ -38,6 +38,8 @@ class LocalCluster:
     schedulers: dict[str, Scheduler] = field(default_factory=dict)
     nodes: dict[str, NodeAgent] = field(default_factory=dict)
     address: str = ""
+    unreachable_hosts: set[str] = field(default_factory=set)
+    """Hosts on which the leader cannot stop a server."""
 
     @property
     def server(self) -> Server:
@@ -100,8 +102,8 @@ class LocalCluster:
             await scheduler.close()
         for node in self.nodes.values():
             await node.close(stop_tasks=True)
-        for server in self.servers.values():
-            await server.close()
+        while self.servers:  # a leader may stop a removed server meanwhile
+            await self.servers.pop(next(iter(self.servers))).close()
 
 
 class LocalFleet:
@@ -122,6 +124,8 @@ class LocalFleet:
         self._cluster.start_server(server_id, host=host)
 
     async def end(self, server_id: int, host: str) -> None:
+        if f"h{server_id}" in self._cluster.unreachable_hosts:
+            raise Timeout(f"host h{server_id} does not respond")
         if server_id in self._cluster.servers:
             await self._cluster.end_server(server_id)
 

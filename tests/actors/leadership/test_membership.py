@@ -74,16 +74,28 @@ async def test_a_leader_that_hands_over_need_not_answer(tmp_path: Path) -> None:
         assert await asked.change_group(Regroup(what="transfer", server=target.id)) == target.id
 
 
-async def test_a_server_that_was_removed_while_away_says_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("has_late_messages", [False, True])
+async def test_a_server_that_was_removed_while_away_says_so(tmp_path, monkeypatch, has_late_messages):
+    """Late messages of the leader can make the server follow that leader until its election timeout."""
     monkeypatch.setattr(server, "PLACE_SECONDS", 0.05)
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         away = next(one.id for one in cluster.servers.values() if not one.replica.is_leader)
+        await until(lambda: cluster.servers[away].state().index == cluster.server.state().index)
+        cluster.unreachable_hosts.add(f"h{away}")  # or the leader would stop the server soon after its return
         await cluster.end_server(away)
+
+        class Delayed:
+            async def handle(self, method: str, payload: bytes) -> bytes:
+                await until(lambda: away in cluster.servers)
+                return await cluster.servers[away].handle(method, payload)
+
+        if has_late_messages:
+            cluster.peers.add(f"server-{away}", Delayed())
         await cluster.server.change_group(Regroup(what="remove", server=away))
         term = cluster.server.replica.core.status().term
         back = cluster.start_server(away)
         await until(lambda: "was removed from the Raft peer set" in back.trouble)
-        assert cluster.server.replica.core.status().term == term, "it disturbs nobody"
+        assert cluster.server.replica.core.status().term == term, "the removed server causes no election"
 
 
 async def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
