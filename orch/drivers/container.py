@@ -51,6 +51,14 @@ REAP_GRACE: Final = 300.0
 """Seconds after which a container of this node that no task owns is removed."""
 
 
+class DaemonClient(APIClient):
+    """Connects to the daemon directly, as image pulls and log streams do: proxy variables do not apply."""
+
+    def request(self, *arguments: Any, **options: Any) -> requests.Response:
+        self.trust_env = False  # here, because the constructor already requests the API version
+        return super().request(*arguments, **options)
+
+
 class ContainerDriver(WatchedDriver):
     """Containers of one daemon. `address`: `unix:///run/docker.sock`, `npipe:////./pipe/NAME` or `tcp://host:port`."""
 
@@ -84,7 +92,7 @@ class ContainerDriver(WatchedDriver):
     @cached_property
     def _client(self) -> Any:  # half of the client's methods have no types
         try:
-            return APIClient(
+            return DaemonClient(
                 self._address, version=self.api_version, timeout=API_TIMEOUT, num_pools=4, max_pool_size=MAX_CONNECTIONS
             )
         except DockerException as error:
@@ -96,7 +104,7 @@ class ContainerDriver(WatchedDriver):
 
     def fingerprint(self) -> DriverInfo:
         try:
-            with contextlib.closing(APIClient(self._address, version=self.api_version, timeout=PROBE_TIMEOUT)) as probe:
+            with DaemonClient(self._address, version=self.api_version, timeout=PROBE_TIMEOUT) as probe:
                 facts = self.facts(probe)
         except (DockerException, requests.RequestException, OSError):
             text = f"The {self.name} daemon is unreachable"

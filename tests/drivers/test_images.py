@@ -9,10 +9,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import BinaryIO
 
-from docker import APIClient
 from docker.errors import APIError, ImageNotFound
 
+from orch.drivers.container import DaemonClient
 from orch.drivers.images import Images
+from tests.support.ports import refusing_address
 from tests.support.wait import wait_until
 
 
@@ -55,7 +56,7 @@ def test_an_image_is_removed_once_the_daemon_is_back(tmp_path: Path) -> None:
             """A client of a socket file has no address."""
             return ""
 
-    images = Images(APIClient(address, version="1.41"), address, remove_delay=0.02)
+    images = Images(DaemonClient(address, version="1.41"), address, remove_delay=0.02)
     images._pulled.note("app:1")
     tries: list[str] = []
     remove = images._client.remove_image
@@ -88,3 +89,19 @@ def test_images_of_an_earlier_agent_are_removed_once_no_container_has_them(tmp_p
     holders.clear()
     images.release("used:1")  # its task was started by the earlier agent
     wait_until(lambda: removed == ["idle:1", "used:1"] and ledger.read_text() == "[]", "the other one to go")
+
+
+def test_proxy_variables_do_not_apply_to_the_daemon(monkeypatch):
+    class Daemon(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b'{"ApiVersion": "1.41"}')
+
+    monkeypatch.setenv("http_proxy", f"http://{refusing_address()}")
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    with socketserver.TCPServer(("127.0.0.1", 0), Daemon) as daemon:
+        threading.Thread(target=daemon.handle_request, daemon=True).start()
+        with DaemonClient(f"tcp://127.0.0.1:{daemon.server_address[1]}", version="auto") as client:
+            assert client.api_version == "1.41"
