@@ -3,20 +3,39 @@
 from __future__ import annotations
 
 import socket
+import socketserver
+import threading
 
 import pytest
 
+from orch.cli.commands import doctor
 from tests.cli.conftest import Run
 
 
-@pytest.mark.slow
-def test_a_port_that_another_program_holds_is_named(run: Run) -> None:
+def test_a_port_that_another_program_holds_is_named(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(doctor, "PROBE_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as other:
         other.settimeout(0)  # it never answers
         port = other.getsockname()[1]
         ran = run("doctor", "-address", f"http://127.0.0.1:{port}")
     assert f"port {port} is in use, and not by orch" in ran.out
     assert ran.code == 1
+
+
+def test_a_program_that_does_not_speak_http_is_named(run: Run) -> None:
+    class Banner(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            self.request.recv(4096)
+            self.request.sendall(b"SSH-2.0-example\r\n")
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Banner) as other:
+        threading.Thread(target=other.serve_forever, daemon=True).start()
+        port = other.server_address[1]
+        ran = run("doctor", "-address", f"http://127.0.0.1:{port}")
+        other.shutdown()
+    assert f"port {port} is in use, and not by orch" in ran.out
+    assert f"http://127.0.0.1:{port} did not respond with HTTP" in ran.out
+    assert (ran.code, ran.err) == (1, "")
 
 
 def test_without_a_cluster_the_host_is_checked_all_the_same(run: Run) -> None:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import json
 import os
 import shutil
 import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from email.utils import parsedate_to_datetime
+from http.client import HTTPException, HTTPResponse
 from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
@@ -29,6 +31,7 @@ COLOURS: Final = {GOOD: "32", DOUBTFUL: "33", BAD: "31"}
 RAY: Final = (2, 55)
 FREE_DISK: Final = 1 << 30
 CLOCK_SECONDS: Final = 2.0
+PROBE_SECONDS: Final = 5.0
 TASK_PORTS: Final = (MIN_DYNAMIC_PORT, MAX_DYNAMIC_PORT)
 """The range of dynamic ports."""
 DOCKER_HOST: Final = "npipe:////./pipe/docker_engine" if WINDOWS else "unix:///var/run/docker.sock"
@@ -141,9 +144,20 @@ def _ports(call: Call) -> Iterator[Finding]:
 def _answers(call: Call) -> bool:
     """Whether an orch or Nomad server responds at the address."""
     try:
-        return isinstance(call.client.get("/v1/status/leader").data, str)
+        return isinstance(json.loads(_request_leader(call)[1]), str)
     except (OrchError, ValueError):
         return False
+
+
+def _request_leader(call: Call) -> tuple[HTTPResponse, str]:
+    """The response and its body, with a shorter timeout than the client's. Raises: OrchError."""
+    try:
+        with closing(call.client.connect(PROBE_SECONDS)) as connection:
+            connection.request("GET", "/v1/status/leader", headers=call.client.headers())
+            response = connection.getresponse()
+            return response, response.read().decode("utf-8", "replace")
+    except (OSError, HTTPException) as error:
+        raise call.client.broken(error) from error
 
 
 def _clock(call: Call) -> Iterator[Finding]:
@@ -208,17 +222,14 @@ def _docker(call: Call) -> Iterator[Finding]:
 
 def _cluster(call: Call) -> Iterator[Finding]:
     client = call.client
+    sent = time.time()
     try:
-        connection = client.connect(5)
-        sent = time.time()
-        connection.request("GET", "/v1/status/leader", headers=client.headers())
-        answer = connection.getresponse()
-        leader = answer.read().decode("utf-8", "replace").strip().strip('"')
-        connection.close()
-    except OSError as error:
-        yield Finding(DOUBTFUL, f"no server responds at {client.address}: {error}",
-                      "start one with `orch dev` or `orch up`, or name the address: -address, ORCH_ADDR")  # fmt: skip
+        answer, body = _request_leader(call)
+    except OrchError as error:
+        remedy = "start a server with `orch dev` or `orch up`, or set the address with -address or ORCH_ADDR"
+        yield Finding(DOUBTFUL, str(error), remedy)
         return
+    leader = body.strip().strip('"')
     if answer.status == 200 and leader:
         yield Finding(GOOD, f"the cluster at {client.address} is led by {leader}")
     else:
