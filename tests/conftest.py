@@ -29,6 +29,8 @@ settings.load_profile("ci" if os.environ.get("CI") else "orch")
 gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
 
 _WITH_RAY = ("tests/cluster/", "tests/ledger/", "tests/survival/", "tests/test_ray_tls.py", "tests/sim/")
+_WITHOUT_DOCKER = ("tests/compat/", "tests/federation/", "tests/metrics/", "tests/multiregion/")
+"""These need neither Ray nor docker. They run in Ray's lane, so that both lanes take about equally long."""
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -38,7 +40,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     The simulations share Ray's lane, so that they take no CPU from its deadlines.
     """
     for item in items:
-        item.add_marker(pytest.mark.xdist_group("ray" if item.nodeid.startswith(_WITH_RAY) else "node"))
+        lane = "ray" if item.nodeid.startswith(_WITH_RAY + _WITHOUT_DOCKER) else "node"
+        item.add_marker(pytest.mark.xdist_group(lane))
 
 
 def pytest_collection_finish() -> None:
