@@ -9,6 +9,8 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, Final
 
+from orch.compat_members import MEMBERS
+
 with open(__file__.rpartition(".")[0] + ".txt", encoding="utf-8") as _file:
     MOVES: Final = {old: new for old, _, new in (line.split() for line in _file if not line.startswith("#"))}
 _WITH_OLD_NAMES: Final = frozenset(old.partition(":")[0] for old in MOVES if ":" in old)
@@ -36,26 +38,35 @@ def _add_old_names(module: ModuleType, old_path: str) -> None:
         vars(module)["__getattr__"] = old_name
 
 
+def _add_old_members(module: ModuleType) -> None:
+    if module.__name__ in MEMBERS:
+        class_name, members_of = MEMBERS[module.__name__]
+        present = getattr(module, class_name)
+        for name, member in members_of(present).items():
+            setattr(present, name, member)
+
+
 class _Loader(SourceFileLoader):
     """Loads a module under the requested path. A moved module is one object under both paths."""
 
     def exec_module(self, module: ModuleType) -> None:
         if self.path:
             super().exec_module(module)
+            _add_old_members(module)
         else:
             module = sys.modules[self.name] = import_module(present_path(self.name))
         _add_old_names(module, self.name)
 
 
 class OldPaths:
-    """The import hook for modules that have moved or have lost names."""
+    """The import hook for modules that have moved or have lost names or members."""
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         """None leaves the module to Python's own finders."""
         if name.startswith("orch.") and present_path(name) != name:
             return ModuleSpec(name, _Loader(name, ""))
-        if name in _WITH_OLD_NAMES and (spec := PathFinder.find_spec(name, path)) and spec.origin:
+        if (name in _WITH_OLD_NAMES or name in MEMBERS) and (spec := PathFinder.find_spec(name, path)) and spec.origin:
             spec.loader = _Loader(name, spec.origin)
             return spec
         return None

@@ -71,6 +71,7 @@ class AllocRunner:
         self._hooks = HookChain(setup, self.control)
         self.recovery = AllocRecovery(context, self.state, self._hooks, runners)
         coordinator: TaskCoordinator = TaskCoordinator(context, self.state, self._hooks, runners, self._finish)
+        self.coordinator = coordinator
         runners.update((name, TaskRunner(name, setup, coordinator)) for name in self.tasks)
         for name, handle in known.handles.items() if known else ():
             runners[name].handle = handle
@@ -121,7 +122,8 @@ class AllocRunner:
             self.stop(no_delay=bool(alloc.desired_transition.no_shutdown_delay))
             return
         if is_newer and job is not None and group is not None:
-            self._setup.change_job(job, group)
+            with self.state.lock:
+                self._setup.change_job(self.alloc, job, group)
             self._shared.database.put_later(Write("job", job_key(alloc), job), Write("alloc", alloc.id, alloc))
             self.state.step(lambda machine, now: machine.change_group(group, now))
             self._hooks.services.refresh()

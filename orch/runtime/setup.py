@@ -64,10 +64,10 @@ class TaskSetup:
         self.tasks = {task.name: TaskContext(self.context, task) for task in group.tasks}
         self.hooks = {name: [hook(context) for hook in TASK_HOOKS] for name, context in self.tasks.items()}
 
-    def change_job(self, job: Job, group: TaskGroup) -> None:
+    def change_job(self, alloc: Allocation, job: Job, group: TaskGroup) -> None:
         """Apply an in-place update."""
         group = group_on_node(group, self.context.folders.root, self.context.shared.config.options)
-        self.context.job, self.context.group = job, group
+        self.context.alloc, self.context.job, self.context.group = alloc, job, group
         for task in group.tasks:
             self.tasks[task.name].task = task
 

@@ -264,4 +264,7 @@ if __name__ == "__main__":
         listed |= {"options": surface.options(), "routes": surface.routes()}
         text = json.dumps(listed, indent=1)
         (output / "surface.json").write_text(re.sub(r"\n   |\n  (?=[]}])", "", text) + "\n")
+        classes = {name: members for name in listed["python"] if (members := surface.members(name))}
+        lines = (f" {json.dumps(name)}: {json.dumps(one, separators=(',', ':'))}" for name, one in classes.items())
+        (output / "members.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
     asyncio.run(record(output))

@@ -1,6 +1,9 @@
 """Lists the public surface of the orch that is imported. Uses the import paths of release 0.1.0 on purpose."""
 
+import ast
 import inspect
+import textwrap
+from contextlib import suppress
 from importlib import import_module
 
 _PARAMETER = inspect.Parameter
@@ -29,6 +32,22 @@ def parameters(thing):
         stars.get(one.kind, "") + one.name + "=" * (one.default is not one.empty) + ":" * (one.kind is one.KEYWORD_ONLY)
         for one in listed
     ]
+
+
+def members(name):
+    """The public methods and attributes of a class, each with its parameters if it is a method."""
+    found = {}
+    for base in reversed(getattr(resolve(name), "__mro__", ())):
+        if not base.__module__.startswith("orch"):
+            continue
+        with suppress(OSError):  # a generated class has no source
+            for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(base)))):
+                is_assigned = isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
+                if is_assigned and getattr(node.value, "id", "") == "self":
+                    found.setdefault(node.attr)
+        found |= dict.fromkeys(vars(base).get("__annotations__", ()))
+        found |= {key: parameters(value) if inspect.isfunction(value) else None for key, value in vars(base).items()}
+    return {key: found[key] for key in sorted(found) if not key.startswith("_")}
 
 
 def commands():

@@ -24,7 +24,7 @@ class IdentityHook(TaskHook):
         task, tokens = self.context.task, {}
         for identity in (task.identity, *task.identities):
             if identity is not None and (identity.env or identity.file):
-                token = self._renew(identity)
+                token = self.renew(identity)
                 if identity.env:
                     tokens[identity.name or "default"] = token
         self._expose(tokens)
@@ -48,7 +48,7 @@ class IdentityHook(TaskHook):
             context.timer("identity"),
             context.task,
             context.shared,
-            renew=self._renew,
+            renew=self.renew,
             running=control.running,
             note=context.note,
             restart=control.restart,
@@ -67,7 +67,7 @@ class IdentityHook(TaskHook):
         name = identity.name or "default"
         return self.context.directory / "secrets" / ("nomad_token" if name == "default" else f"nomad_{name}.jwt")
 
-    def _renew(self, identity: Identity) -> str:
+    def renew(self, identity: Identity, owner: tuple[int, int] | None = None) -> str:
         """A new token, written to the identity's file if it has one. Raises: SystemFailure, SetupFailed."""
         context = self.context
         give_way()  # the servers may be slow
@@ -76,7 +76,7 @@ class IdentityHook(TaskHook):
         if identity.file:
             path = self._path(identity)
             try:
-                context.files.write(path, token, mode=context.secret_mode, owner=context.owner)
+                context.files.write(path, token, mode=context.secret_mode, owner=owner or context.owner)
             except EscapesDirectory:
                 text = f'the file of identity "{identity.name or "default"}", {path}, is outside the task directory'
                 raise SetupFailed(events.setup_failure(text)) from None
