@@ -51,7 +51,7 @@ class Images:
         self._users: Counter[str] = Counter()
         self._pulled = _Ledger(ledger)
         self._guard = threading.Lock()
-        for name in self._pulled.names:
+        for name in tuple(self._pulled.names):  # a timer may already remove a name
             self._remove_later(name)
 
     def provide(self, config: Mapping[str, Any], task_dir: str, tell: Tell, cancellation: threading.Event) -> str:
