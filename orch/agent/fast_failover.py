@@ -14,7 +14,6 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 from orch.actors.tasks import end_tasks
-from orch.raft.messages import Role
 
 if TYPE_CHECKING:
     from orch.actors.consensus.replica import Replica
@@ -117,14 +116,15 @@ async def _succeed(leader: int, replica: Replica) -> None:
     if replica.leader != leader or core.config.id not in voters:
         return
     term = core.status().term
-    pause = NOTICE_SECONDS + TURN_SECONDS * voters.index(core.config.id)
+    turn = voters.index(core.config.id)
+    pause = NOTICE_SECONDS + TURN_SECONDS * turn
     for _ in range(ROUNDS):
         if await _has_successor(leader, term, replica, within=pause):
             return
-        if core.member.role is not Role.CANDIDATE:  # whose votes may be on their way
+        if not core.member.awaits_votes:
             core.campaign()
             replica.wake()
-        pause = TURN_SECONDS * len(voters)
+        pause = TURN_SECONDS * (len(voters) + turn)  # unequal, so that servers that split the vote drift apart
 
 
 async def _has_successor(leader: int, term: int, replica: Replica, *, within: float) -> bool:

@@ -131,6 +131,11 @@ class Member:
     # Elections.
 
     @property
+    def awaits_votes(self) -> bool:
+        """Whether this server is a candidate that no voter has rejected yet."""
+        return self.role is Role.CANDIDATE and all(self._votes.values())
+
+    @property
     def _can_campaign(self) -> bool:
         return (self._is_voter or self._may_be_missed) and self.log.received is None
 

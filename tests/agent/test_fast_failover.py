@@ -7,7 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import psutil
 import pytest
 
 from orch.agent import fast_failover
@@ -48,9 +47,10 @@ async def test_what_was_never_reached_has_not_ended() -> None:
 
 
 def holders(address: str) -> int:
-    """How many connections of others end there."""
-    own = psutil.Process().net_connections("tcp")
-    return sum("{}:{}".format(*one.laddr) == address and one.status == psutil.CONN_ESTABLISHED for one in own)
+    """How many connections the listener holds. Only these close with a server whose process keeps running."""
+    waiting = (task.get_coro() for task in asyncio.all_tasks())
+    writers = (one.cr_frame.f_locals["writer"] for one in waiting if one.__name__ == "hold" and one.cr_await)
+    return sum("{}:{}".format(*writer.get_extra_info("sockname")) == address for writer in writers)
 
 
 async def test_the_next_leader_need_not_wait_for_silence(tmp_path: Path) -> None:
@@ -79,6 +79,22 @@ async def test_a_late_message_of_the_dead_leader_does_not_stop_the_election(tmp_
         for server in cluster.servers.values():
             server.replica.step((Message(kind=MessageKind.HEARTBEAT, sender=old.id, to=server.id, term=term),))
             assert server.replica.leader == old.id
+        await until(lambda: cluster.server.replica.is_leader)
+
+
+async def test_a_split_vote_is_repeated_before_the_election_timeout(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
+        old = cluster.server
+        for server in cluster.servers.values():
+            server.replica.tick_seconds = 1_000.0  # no election timeout
+        await until(lambda: all(server.replica.leader == old.id for server in cluster.servers.values()))
+        await cluster.end_server(old.id)
+        for server in cluster.servers.values():
+            server.keep([asyncio.create_task(fast_failover._succeed(old.id, server.replica))])
+        await asyncio.sleep(0)  # both followers drop the leader
+        for server in cluster.servers.values():
+            server.replica.core.member.campaign(forced=True)  # each server votes for itself
+            server.replica.wake()
         await until(lambda: cluster.server.replica.is_leader)
 
 
