@@ -9,11 +9,16 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, Final
 
-from orch.compat_members import MEMBERS
-
 with open(__file__.rpartition(".")[0] + ".txt", encoding="utf-8") as _file:
     MOVES: Final = {old: new for old, _, new in (line.split() for line in _file if not line.startswith("#"))}
 _WITH_OLD_NAMES: Final = frozenset(old.partition(":")[0] for old in MOVES if ":" in old)
+_WITH_OLD_MEMBERS: Final = {
+    "orch.drivers.container": "ContainerDriver",
+    "orch.lifecycle.alloc": "AllocMachine",
+    "orch.runtime.alloc_runner": "AllocRunner",
+    "orch.runtime.setup": "TaskSetup",
+    "orch.scheduling.view": "ClusterView",
+}
 
 
 def present_path(module: str) -> str:
@@ -39,10 +44,11 @@ def _add_old_names(module: ModuleType, old_path: str) -> None:
 
 
 def _add_old_members(module: ModuleType) -> None:
-    if module.__name__ in MEMBERS:
-        class_name, members_of = MEMBERS[module.__name__]
+    if class_name := _WITH_OLD_MEMBERS.get(module.__name__):
+        from orch.compat_members import MEMBERS
+
         present = getattr(module, class_name)
-        for name, member in members_of(present).items():
+        for name, member in MEMBERS[class_name](present).items():
             setattr(present, name, member)
 
 
@@ -66,7 +72,8 @@ class OldPaths:
         """None leaves the module to Python's own finders."""
         if name.startswith("orch.") and present_path(name) != name:
             return ModuleSpec(name, _Loader(name, ""))
-        if (name in _WITH_OLD_NAMES or name in MEMBERS) and (spec := PathFinder.find_spec(name, path)) and spec.origin:
+        has_changed = name in _WITH_OLD_NAMES or name in _WITH_OLD_MEMBERS
+        if has_changed and (spec := PathFinder.find_spec(name, path)) and spec.origin:
             spec.loader = _Loader(name, spec.origin)
             return spec
         return None

@@ -147,11 +147,11 @@ def _container_driver(present: Any) -> dict[str, Any]:
     return {"start_telling": _accept_called_off(present.start_telling)}
 
 
-MEMBERS: Final[Mapping[str, tuple[str, Callable[[Any], dict[str, Any]]]]] = {
-    "orch.drivers.container": ("ContainerDriver", _container_driver),
-    "orch.lifecycle.alloc": ("AllocMachine", _alloc_machine),
-    "orch.runtime.alloc_runner": ("AllocRunner", _alloc_runner),
-    "orch.runtime.setup": ("TaskSetup", _task_setup),
-    "orch.scheduling.view": ("ClusterView", _cluster_view),
+MEMBERS: Final[Mapping[str, Callable[[Any], dict[str, Any]]]] = {
+    "AllocMachine": _alloc_machine,
+    "AllocRunner": _alloc_runner,
+    "ClusterView": _cluster_view,
+    "ContainerDriver": _container_driver,
+    "TaskSetup": _task_setup,
 }
-"""By module: the name of a class, and a function that returns the old members of that class."""
+"""By class name: a function that takes the present class and returns its old members."""
