@@ -25,6 +25,8 @@ def test_an_allocation_hears_once_that_it_holds_too_much(tmp_path: Path) -> None
         script = "head -c 3000000 /dev/zero > ../alloc/data/large; echo up; exec sleep 100"
         alloc = node.submit(job({"script": script}, EphemeralDisk={"SizeMB": 1}))
         modest = node.submit(job({"script": "echo up; exec sleep 100"}, EphemeralDisk={"SizeMB": 1}))
+        for one in (alloc, modest):
+            node.wait(one, "running")
         wait_until(lambda: "up" in node.log(alloc) and "up" in node.log(modest))
         node.client._disk_watch.look()
         node.client._disk_watch.look()
