@@ -29,6 +29,7 @@ from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.tunnels import TunnelListeners
 from orch.actors.tasks import end_tasks
 from orch.model.alloc import Allocation
+from orch.model.bundle import NodeAllocs
 from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, NotFound, OrchError, SystemFailure, Timeout
 from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE, Node, RayUsage
@@ -75,6 +76,8 @@ class NodeAgent:
         self._epoch = (clock or Clock()).now()
         """Grows with each restart, so that the leader rejects an agent that was replaced."""
         self._index = 0
+        self._is_rewinding = False
+        """Whether the servers restored a snapshot that this node has not applied yet."""
         self._has_polled = False
         """Whether the leader has answered a heartbeat, and so knows this node as ready."""
         self._ttl_ms = 0
@@ -282,16 +285,22 @@ class NodeAgent:
         self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
         self._has_polled = True
         if work.allocs is not None:
-            allocs = await asyncio.to_thread(self.client.rewind, work.allocs) if work.is_restored else work.allocs
+            self._is_rewinding |= work.is_restored or (not self._index and self._has_undone_stop(work.allocs))
+            allocs = await asyncio.to_thread(self.client.rewind, work.allocs) if self._is_rewinding else work.allocs
             if allocs is None:  # keep the old index, so that the next poll returns the restored state again
                 await asyncio.sleep(RETRY_SECONDS)
                 return
             await asyncio.to_thread(self.client.sync, allocs)
-            if work.is_restored:
+            if self._is_rewinding:
                 await self._report(self.client.reports(), after_restore=True)
-            self._index = work.allocs.index
+            self._index, self._is_rewinding = work.allocs.index, False
         else:
             self.client.heard_from_servers()
+
+    def _has_undone_stop(self, wanted: NodeAllocs) -> bool:
+        """Whether the servers want an allocation that they had stopped: they restored a snapshot while no agent ran."""
+        stopped = {runner.alloc.id for runner in self.client.runners() if runner.alloc.is_server_terminal}
+        return any(alloc.id in stopped and not alloc.is_terminal for alloc in wanted.allocs)
 
     # --- leaving -------------------------------------------------------------------------------------------------
 

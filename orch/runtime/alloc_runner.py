@@ -145,6 +145,9 @@ class AllocRunner:
             task.destroy()
         self._hooks.postrun()
         self._setup.close()
+        if self.alloc.is_server_terminal:  # the next agent must tell a stop from completed work
+            stopped = replace(self.alloc, job_version=self.job.version)  # the version that is stored
+            self._shared.database.put_later(Write("alloc", stopped.id, stopped))
         self.state.store()
         self._finished.set_result(None)
 

@@ -84,6 +84,7 @@ def never_ran(alloc: Allocation) -> Allocation:
         id=alloc.id,
         namespace=alloc.namespace,
         node_id=alloc.node_id,
+        desired_status=alloc.desired_status,
         client_status=COMPLETE,
         client_description="All tasks have completed",
     )

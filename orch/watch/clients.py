@@ -59,6 +59,18 @@ def update_allocs(
     return (AllocClientUpdate(alloc=allocs, evals=tuple(triggers.values())),)
 
 
+def without_undone_stops(snapshot: Snapshot, updates: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
+    """The updates, except those that follow a stop which a snapshot restore has undone.
+
+    Such an allocation is reported as complete, although its work is not done. Its node starts it again.
+    """
+    return tuple(
+        update
+        for update in updates
+        if not update.is_server_terminal or (stored := snapshot.alloc(update.id)) is None or stored.is_server_terminal
+    )
+
+
 def _is_overtaken(update: Allocation, stored: Allocation) -> bool:
     """Whether an update is stale: a complete or failed allocation never runs again.
 

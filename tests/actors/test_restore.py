@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,10 @@ import pytest
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.state.archive import digest
+from orch.state.store import StateStore
 from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
+from tests.support.wait import wait_until
 
 
 def running(cluster: LocalCluster) -> set[str]:
@@ -91,3 +94,47 @@ async def test_restore_restarts_stopped_jobs_whatever_their_reschedule_policy(tm
             return sorted((tmp_path / "starts").read_text().split())
 
         await until(lambda: running(cluster) == stopped and starts() == sorted([*groups, *stopped]))
+
+
+@pytest.mark.parametrize("moment", ["during the restore", "after the restore", "after an agent restart"])
+async def test_a_late_report_of_an_undone_stop_does_not_complete_a_batch_job(tmp_path, monkeypatch, moment):
+    async with local_cluster(tmp_path, http=True) as cluster:
+        client, server, agent = Client(cluster.address), cluster.server, cluster.nodes["n1"]
+        config = {"command": "/bin/sh", "args": ["-c", f"echo start >> {tmp_path}/starts; exec sleep 600"]}
+        group = {"Name": "g", "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": config}]}
+        await server.ask("job.register", {"Job": {"ID": "train", "Type": "batch", "TaskGroups": [group]}})
+        await until(lambda: running(cluster) and (tmp_path / "starts").exists())
+        saved = b"".join(await asyncio.to_thread(lambda: list(client.read("/v1/operator/snapshot"))))
+        await server.ask("job.deregister", {"JobID": "train"})
+        await until(lambda: all(alloc.is_client_terminal for alloc in server.state().allocs()))
+        await until(lambda: all(runner.is_finished for runner in agent.client.runners()))
+        late = agent.client.reports()
+
+        loop, after_restore = asyncio.get_running_loop(), StateStore.after_restore
+        sent, arrived, handle = [], threading.Event(), server.handle
+
+        def restore_slowly(store, *arguments):
+            sent.append(asyncio.run_coroutine_threadsafe(agent.tell(late), loop))
+            wait_until(arrived.is_set, "the report")
+            return after_restore(store, *arguments)
+
+        async def observed(method, payload):
+            if method == "node.report":
+                loop.call_soon(arrived.set)
+            return await handle(method, payload)
+
+        if moment == "during the restore":
+            monkeypatch.setattr(server, "handle", observed)
+            monkeypatch.setattr(StateStore, "after_restore", restore_slowly)
+        if moment == "after an agent restart":
+            await cluster.nodes.pop("n1").close()
+        await asyncio.to_thread(lambda: client.put("/v1/operator/snapshot", saved))
+        if moment == "after an agent restart":
+            cluster.start_node("n1")
+        else:
+            await (asyncio.wrap_future(sent[0]) if sent else agent.tell(late))
+
+        (alloc,) = server.state().allocs()
+        assert not alloc.is_terminal
+        await until(lambda: (tmp_path / "starts").read_text() == "start\n" * 2 and running(cluster) == {"train"})
+        assert [one.id for one in server.state().allocs()] == [alloc.id]

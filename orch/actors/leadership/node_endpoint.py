@@ -10,6 +10,8 @@ import asyncio
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Protocol
 
+from msgspec.structs import replace
+
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.rejections import PlanRejections
@@ -23,6 +25,7 @@ from orch.model.command import (
     ServiceRegistrationDeleteByID,
     ServiceRegistrationUpsert,
 )
+from orch.model.command_restore import StateRestore
 from orch.model.errors import Conflict, Forbidden, NoLeader, NotFound, UserError
 from orch.model.job import Job
 from orch.model.node import ELIGIBLE, READY, DrainStrategy, Node
@@ -153,6 +156,11 @@ class NodeEndpoint:
         """Write a node's allocation and service updates."""
         self._check(request.node_id, request.secret_id, request.epoch)
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
+        if any(alloc.is_server_terminal for alloc in request.allocs):
+            if any(isinstance(command, StateRestore) for command in self._replica.unapplied.values()):
+                raise NoLeader  # the node retries, and the report is then checked against the restored state
+            if self._replica.store.restored:
+                request = replace(request, allocs=clients.without_undone_stops(snapshot, request.allocs))
         news = clients.update_allocs(
             snapshot, request.node_id, request.allocs, now=now, ids=self._ids, after_restore=request.after_restore
         )
