@@ -15,6 +15,11 @@ def test_a_run_depends_only_on_its_seed() -> None:
     assert first == second
 
 
+def test_a_job_behind_a_reservation_stays_blocked() -> None:
+    """In this run, a job is evaluated forever if its scheduler is not told of the reservation ahead."""
+    assert REGIONS.violation_of(REGIONS.draw(60)) is None
+
+
 @pytest.mark.slow
 def test_the_invariants_hold() -> None:
     assert hunt(REGIONS, range(40)).violation == ""

@@ -29,7 +29,6 @@ from orch.requests.multiregion.driver import Driver
 from orch.requests.multiregion.messages import Call, Report, arguments_of
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator
 from orch.scheduling.view import ClusterView
-from orch.state.bundles import eval_bundle
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
 from orch.watch import clients, nodes
@@ -138,7 +137,7 @@ class Region:
 
     def _evaluate(self, evaluation: Evaluation, token: str) -> None:
         now = self.clock()
-        bundle = eval_bundle(self.state, evaluation, token=token)
+        bundle = self._queues.bundle(self.state, evaluation, token)
         evaluator = Evaluator(bundle, self._current_view(), now=now, seed=token)
         request = evaluator.begin()
         while isinstance(request, Plan | CreateEvals):
