@@ -43,6 +43,7 @@ from orch.actors.messages import (
 )
 from orch.actors.rpc.leader_route import LeaderRoute
 from orch.actors.rpc.server_pool import Servers
+from orch.actors.rpc.transport import NoActor
 from orch.actors.tasks import drop_tasks, end_tasks
 from orch.model.blocks import from_blocks, to_blocks
 from orch.model.bundle import EvalBundle
@@ -144,8 +145,8 @@ class Scheduler:
                 if work.changes is None or not self._view.index:
                     await self._load_view()
                 await self._execute(work.bundles)
-            except (SystemFailure, NotHeld):
-                await asyncio.sleep(0.2)  # there is no leader, or the leader changed
+            except (SystemFailure, NotHeld, NoActor):
+                await asyncio.sleep(0.2)  # there is no leader, the leader changed, or a server was removed
             except Exception:
                 log.exception("a scheduler failed; restarting it with an empty view")
                 self._view = ClusterView()
