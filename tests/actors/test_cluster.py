@@ -111,7 +111,7 @@ async def test_three_servers_lose_their_leader(tmp_path: Path) -> None:
         del cluster.servers[old.id]
         await old.close()
         await until(lambda: any(server.replica.is_leader for server in cluster.servers.values()))
-        assert cluster.server.state().job("default", "web") is not None
+        await until(lambda: cluster.server.state().job("default", "web"))  # applied once the new term commits
         await cluster.server.ask("job.register", {"Job": sleeper("more")})
         await until(
             lambda: (

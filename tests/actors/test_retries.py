@@ -25,6 +25,7 @@ def once_written(cluster: LocalCluster, answer: Any) -> None:
 async def ask_without_answer(cluster: LocalCluster, follower: Server) -> asyncio.Task[Any]:
     """Have a follower hand on a write; the leader carries it out, and nothing that it says arrives."""
     leader = cluster.server
+    await until(lambda: follower.replica.leader == leader.id)
     cluster.peers.cut.add((f"server-{leader.id}", f"server-{follower.id}"))
     asking = asyncio.create_task(follower.ask("job.register", {"Job": sleeper("web")}))
     await until(lambda: leader.state().job("default", "web"))
