@@ -433,6 +433,8 @@ class Server:
             decision = execute(request.operation, self.state(), arguments, context)
             if not decision.commands:
                 return decision.answer(self.state().index, self.state())
+            if self.replica.core.status().successor:
+                raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
             answer = pack(decision.answer(self.replica.next_index, self.state()))
             receipt = Receipt(request_id=request.request_id, answer=answer) if request.request_id else None
             await self.replica.propose(replace(together(decision.commands), receipt=receipt))

@@ -42,17 +42,26 @@ async def test_a_server_is_added_votes_and_another_one_goes(tmp_path: Path) -> N
         new = await cluster.server.change_group(Regroup(what="add", host="h4"))
         assert new > 5, "an id is the index of the entry that added the server"
         await until(lambda: new in conf(cluster).voters)
-        assert cluster.servers[new].state().job("default", "before") is not None
+        await until(lambda: cluster.servers[new].state().job("default", "before"))
 
         leader = cluster.server.id
         await cluster.server.change_group(Regroup(what="remove", server=leader))
         await until(lambda: leader not in cluster.servers)
         await until(lambda: cluster.server.replica.is_leader)
-        assert set(conf(cluster).voters) == {1, 2, 3, new} - {leader}
+        await until(lambda: set(conf(cluster).voters) == {1, 2, 3, new} - {leader})
         await cluster.server.change_group(Regroup(what="transfer", server=new))
         await until(lambda: cluster.servers[new].replica.is_leader)
         await cluster.server.ask("job.register", {"Job": sleeper("after")})
         await until(lambda: all(one.state().job("default", "after") for one in cluster.servers.values()))
+
+
+async def test_a_write_during_a_leadership_transfer_is_retried(tmp_path: Path) -> None:
+    async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
+        leader = cluster.server
+        target = next(one for one in cluster.servers.values() if one is not leader)
+        assert leader.replica.core.transfer_leader(target.id) is None
+        await leader.ask("job.register", {"Job": sleeper("web")})
+        await until(lambda: all(one.state().job("default", "web") for one in cluster.servers.values()))
 
 
 async def test_a_leader_that_hands_over_need_not_answer(tmp_path: Path) -> None:
