@@ -25,6 +25,8 @@ class Checkers:
         self.acknowledged: dict[str, states.Stamp] = {}
         self.stopped: set[str] = set()
         """Overflow jobs for which a client has sent a stop."""
+        self.resubmitted: set[str] = set()
+        """Overflow jobs that a client has submitted more than once."""
         self._ran_in: dict[str, str] = {}
 
     def after_write(self, region: Region) -> None:
@@ -32,10 +34,23 @@ class Checkers:
         for job in region.state.jobs():
             if job.is_multiregion:
                 self._check_rollout(job, region)
-            elif self._ran_in.setdefault(job.id, region.name) != region.name:
-                raise Violation("one region", f"{job.id} is in {region.name} and in {self._ran_in[job.id]}")
-            elif not job.stop and len(region.state.allocs_by_job("default", job.id)) > job.task_groups[0].count:
-                raise Violation("one run", f"{job.id} ran twice in {region.name}")
+            else:
+                self._check_single_run(job, region)
+
+    def _check_single_run(self, job: Job, region: Region) -> None:
+        """An overflow job runs once, unless a stop has overtaken a second submission."""
+        may_run_again = job.id in self.resubmitted
+        if (other := self._ran_in.setdefault(job.id, region.name)) != region.name:
+            if may_run_again and job.stop:
+                return
+            earlier = self._regions[other].state.job("default", job.id)
+            if not (may_run_again and earlier is not None and earlier.stop):
+                raise Violation("one region", f"{job.id} is in {region.name} and in {other}")
+            self._ran_in[job.id] = region.name
+        stops = [one.version for one in region.state.job_versions("default", job.id) if one.stop and may_run_again]
+        allocs = region.state.allocs_by_job("default", job.id)
+        if not job.stop and sum(one.job_version > max(stops, default=-1) for one in allocs) > job.task_groups[0].count:
+            raise Violation("one run", f"{job.id} ran twice in {region.name}")
 
     def _statuses(self, job: Job) -> dict[str, str]:
         """The status of the first deployment of this submission in each region that has started it."""
@@ -90,7 +105,8 @@ class Checkers:
         if record.state == states.PLACED and record.holder != ran_in:
             raise Violation("location", f"{job_id} ran in {ran_in!r}, but {home} says {record.holder!r}")
         job = self._regions[ran_in].state.job("default", job_id) if ran_in else None
-        if record.state == states.STOPPED and job is not None and not job.stop:
+        is_earlier_run = job_id in self.resubmitted and not record.holder  # the stop ended a waiting submission
+        if record.state == states.STOPPED and job is not None and not job.stop and not is_earlier_run:
             raise Violation("lost write", f"{job_id} was not stopped in {ran_in}")
 
     def _check_outcome(self, rollout: RegionRollout) -> None:

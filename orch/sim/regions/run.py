@@ -187,6 +187,7 @@ class RegionsRun:
                 self._client("stop", message, _single(Call(home, overflow.STOP, message)))
                 self._batch.remove((home, job))
             else:
+                self._checkers.resubmitted.add(job["ID"])
                 self._submit(home, job)
 
     def _submit(self, home: str, document: dict[str, Any]) -> None:
