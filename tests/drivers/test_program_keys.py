@@ -91,8 +91,12 @@ def test_qemu_keys(supervisors: Supervisors, tmp_path: Path) -> None:
             monitor.settimeout(30)
             monitor.connect(f"/proc/self/fd/{local}/monitor")
             os.close(local)
-            monitor.sendall(b"info qtree\ninfo usernet\ninfo jit\nquit\n")
-            told = monitor.makefile(errors="replace").read()
+            monitor.sendall(b"info qtree\ninfo usernet\ninfo jit\n")
+            told = ""
+            while "Translation buffer" not in told:  # an early `quit` would discard unsent output
+                part = monitor.recv(1 << 16)
+                assert part, told
+                told += part.decode(errors="replace")
         for expected in ("q35-pcihost", "virtio-blk-pci", "org.qemu.guest_agent.0", f" {port} ", "Translation buffer"):
             assert expected in told
         assert " 22 " in told

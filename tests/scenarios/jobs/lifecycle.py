@@ -134,6 +134,7 @@ def task_shutdown_delay_passes_before_the_signal(run: Run) -> None:
     service = block("service", name="@JOB@", provider="nomad")
     run.group("service", task("main", serve("main"), f'shutdown_delay = "2s"\n{service}'))
     run.lines(1)
+    run.until(run.services)
     run.stop()
     run.finished()
     assert time_of(run, "main", "Terminated") - time_of(run, "main", "Waiting for shutdown delay") >= 2 * SECOND
