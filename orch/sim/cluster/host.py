@@ -280,6 +280,10 @@ class Host:
         for alloc_id in self.runs:
             self.changed(alloc_id)
 
+    def runners(self) -> list[Run]:
+        """All allocations of this host."""
+        return list(self.runs.values())
+
     def fingerprint(self) -> Node:
         """The machine's fingerprint."""
         return self._node
