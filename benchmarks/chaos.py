@@ -30,7 +30,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError, SystemFailure
 from orch.model.values import SECOND
 from tests.support.docker import PrivateDaemon, make_image
-from tests.support.group import HOSTS, Group, answers
+from tests.support.group import HOSTS, Group, is_responding
 from tests.support.ray_cluster import RayCluster
 from tests.support.wait import wait_until
 
@@ -65,8 +65,8 @@ class Users:
                 found.append(getattr(client, method)(path, *body).data)
             except SystemFailure:
                 return False
-            except OrchError as refusal:
-                say("refused:", path, " ".join(str(refusal).split()))
+            except OrchError as rejection:
+                say("refused:", path, " ".join(str(rejection).split()))
                 found.append(None)
             return True
 
@@ -249,7 +249,7 @@ def run(folder: Path, seed: int, seconds: float) -> list[str]:
         enemy.rest()
         group.ray.revive()
         up()
-        wait_until(lambda: all(map(answers, group.clients)), "all servers")
+        wait_until(lambda: all(map(is_responding, group.clients)), "all servers")
         wrong = settle(lambda: list(differences(users)))
         for job_id in users.wanted:
             users.ask("delete", f"/v1/job/{job_id}?purge=true")
@@ -276,13 +276,13 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--seconds", type=float, default=200.0)
     wanted = parser.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="orch-chaos-"))
-    folder.chmod(0o755)
-    wrong = run(folder, wanted.seed, wanted.seconds)
+    directory = Path(tempfile.mkdtemp(prefix="orch-chaos-"))
+    directory.chmod(0o755)
+    wrong = run(directory, wanted.seed, wanted.seconds)
     say(*wrong, f"{len(wrong)} thing(s) are wrong", sep="\n")
     if wrong:
         sys.exit(1)
-    shutil.rmtree(folder)
+    shutil.rmtree(directory)
 
 
 if __name__ == "__main__":

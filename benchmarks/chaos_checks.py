@@ -97,8 +97,8 @@ def _unreachable(job_id: str, version: str, alloc_ids: set[str], users: Wishes) 
     for entry in entries:
         address = f"http://{entry['Address']}:{entry['Port']}"
         try:
-            with urlopen(address, timeout=2) as answer:
-                told = answer.read().decode().strip()
+            with urlopen(address, timeout=2) as response:
+                told = response.read().decode().strip()
         except (URLError, OSError) as error:
             told = str(error)
         if told != version:
@@ -120,9 +120,9 @@ def _late(
 
 def leftovers(data: Path) -> list[str]:
     """Leftovers of stopped allocations on the hosts."""
-    folders = [*data.glob("node-*/alloc/*"), *data.glob("node-*/run/tasks/*")]
+    directories = [*data.glob("node-*/alloc/*"), *data.glob("node-*/run/tasks/*")]
     mounts = [line for line in Path("/proc/mounts").read_text().splitlines() if str(data) in line]
-    return [*map(str, folders), *mounts, *processes()]
+    return [*map(str, directories), *mounts, *processes()]
 
 
 def tracebacks(ray: RayCluster) -> Iterator[str]:

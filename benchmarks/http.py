@@ -187,16 +187,16 @@ async def waiting(server: Measured, readers: int) -> None:
         before = server.memory()
         loop, path = asyncio.get_running_loop(), f"/v1/job/watched?index={meta.index}&wait=300s"
         made = [await loop.create_connection(lambda: Waiting(path), "127.0.0.1", server.port) for _ in range(readers)]
-        answers = [reader.heard for _, reader in made]
+        responses = [reader.heard for _, reader in made]
         await asyncio.sleep(5)
         cpu, began = server.cpu(), time.monotonic()
         await asyncio.sleep(10)
         report("http.waiting.cpu", 100 * (server.cpu() - cpu) / (time.monotonic() - began), "%", readers=readers)
         report("http.waiting.memory", server.memory() - before, "MiB", readers=readers)
-        assert not any(map(asyncio.Future.done, answers)), "a blocking query returned although nothing changed"
+        assert not any(map(asyncio.Future.done, responses)), "a blocking query returned although nothing changed"
         began, cpu = time.monotonic(), server.cpu()
         await client.register_job(job("watched", count=0, Priority=70))
-        heard = await asyncio.gather(*answers)
+        heard = await asyncio.gather(*responses)
         report("http.waiting.all_woken", (max(heard) - began) * 1e3, "ms", readers=readers)
         report("http.waiting.all_woken.cpu", (server.cpu() - cpu) * 1e3, "ms", readers=readers)
         for transport, _ in made:
@@ -226,11 +226,11 @@ async def events(server: Measured, readers: int, wanted: int, topic: str, second
     print("events", wanted, seconds, topic, file=server.process.stdin, flush=True)
     began = time.monotonic()
     written = int(await asyncio.to_thread(server.process.stdout.readline))
-    news, total = time.monotonic(), 0
-    while min(count) < first + written and not cut_off and time.monotonic() - news < SILENCE:
+    updates, total = time.monotonic(), 0
+    while min(count) < first + written and not cut_off and time.monotonic() - updates < SILENCE:
         await asyncio.sleep(0.05)
         if sum(count) > total:
-            news, total = time.monotonic(), sum(count)
+            updates, total = time.monotonic(), sum(count)
     taken, heard = time.monotonic() - began, min(count) - first
     lost = 0 if cut_off else written - heard
     found = {"topic": topic, "readers": readers}
@@ -323,9 +323,18 @@ async def main() -> None:
     wanted = parser.parse_args()
     if wanted.serve:
         return await serve(Path(wanted.serve[0]), int(wanted.serve[1]), wanted.nodes)
-    with tempfile.TemporaryDirectory(prefix="orch-http-") as folder:
+    with tempfile.TemporaryDirectory(prefix="orch-http-") as directory:
         port = free_port()
-        command = [sys.executable, "-m", "benchmarks.http", "--nodes", str(wanted.nodes), "--serve", folder, str(port)]
+        command = [
+            sys.executable,
+            "-m",
+            "benchmarks.http",
+            "--nodes",
+            str(wanted.nodes),
+            "--serve",
+            directory,
+            str(port),
+        ]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
             assert process.stdout is not None and process.stdin is not None
             assert process.stdout.readline() == "ready\n", "the server did not start"

@@ -182,10 +182,10 @@ def main() -> None:
     parser.add_argument("--docker", type=int, default=0)
     given = parser.parse_args()
     processor = Processor()
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         if given.docker:
-            measure_docker(Path(folder, "docker"), given.docker)
-        node = TestNode(Path(folder))
+            measure_docker(Path(directory, "docker"), given.docker)
+        node = TestNode(Path(directory))
         node.client.fingerprint()
         try:
             measure_single(node, given.single)

@@ -65,8 +65,8 @@ def measure_up(folder: Path, tasks: int, runs: int) -> None:
 
     def up() -> None:
         place = ("--data-dir", str(folder / "data"), "--http-port", str(port))
-        answer = ray.orch("up", "--address", ray.address, "--raw-exec", *place)
-        assert answer.returncode == 0, answer.stdout + answer.stderr
+        response = ray.orch("up", "--address", ray.address, "--raw-exec", *place)
+        assert response.returncode == 0, response.stdout + response.stderr
 
     try:
         ray.start("a")
@@ -114,12 +114,12 @@ def main() -> None:
     parser.add_argument("--tasks", type=int, default=30)
     parser.add_argument("--runs", type=int, default=5)
     wanted = parser.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))  # short: Ray puts sockets there
+    directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))  # short: Ray puts sockets there
     try:
-        measure_up(folder, wanted.tasks, wanted.runs)
-        measure_dev(folder, wanted.tasks, wanted.runs)
+        measure_up(directory, wanted.tasks, wanted.runs)
+        measure_dev(directory, wanted.tasks, wanted.runs)
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 if __name__ == "__main__":

@@ -35,7 +35,7 @@ from ray.exceptions import RayError
 from benchmarks.picture import Curve, draw
 from benchmarks.support import job, report, spread
 from orch import cluster
-from orch.actors.messages import FleetCall, PollNode, RegisterNode
+from orch.actors.messages import FakeNodeCall, PollNode, RegisterNode
 from orch.actors.rpc.transport import RayPeers
 from orch.actors.supervisor import actor_names
 from orch.agent.settings import ClusterSettings, FakeNodeSettings
@@ -127,8 +127,8 @@ def burst(run: Run, name: str, *, kind: str = "service", jobs: int = 0, count: i
         document = job(f"{name}-{number}", count=count, kind=kind, NodePool=POOL)
         document["TaskGroups"][0] |= group
         began = time.monotonic()
-        answer = run.clients[number % len(run.clients)].put("/v1/jobs", {"Job": document})
-        sent[answer.data["EvalID"]] = began
+        response = run.clients[number % len(run.clients)].put("/v1/jobs", {"Job": document})
+        sent[response.data["EvalID"]] = began
 
     began, spent = time.monotonic(), processor_times()
     with ThreadPoolExecutor(CLIENTS) as workers:
@@ -168,9 +168,9 @@ def single(run: Run) -> None:
     placed, taken = Placed(run.clients[0]), []
     for number in range(run.wanted.single):
         began = time.monotonic()
-        answer = run.clients[0].put("/v1/jobs", {"Job": job(f"single-{number}", NodePool=POOL)})
-        placed.wait({answer.data["EvalID"]})
-        taken.append(placed.at[answer.data["EvalID"]] - began)
+        response = run.clients[0].put("/v1/jobs", {"Job": job(f"single-{number}", NodePool=POOL)})
+        placed.wait({response.data["EvalID"]})
+        taken.append(placed.at[response.data["EvalID"]] - began)
     spread("single.submit_to_placed", taken, **run.size._asdict())
 
 
@@ -194,12 +194,12 @@ def _started(run: Run) -> int:
 def heartbeats(run: Run, seconds: float = 5.0) -> None:
     """Heartbeats per second, with one node and with many nodes per call, and many concurrent calls (P10)."""
     nodes = [fake_node(run.size.nodes + number, pool="benchmark") for number in range(1, 501)]
-    joining = FleetCall(agent="benchmark", nodes=tuple(RegisterNode(node=node) for node in nodes))
+    joining = FakeNodeCall(agent="benchmark", nodes=tuple(RegisterNode(node=node) for node in nodes))
     cluster.ask_actor("server-1", "fleet.sync", pack(joining), timeout=60.0)
     polls = tuple(PollNode(node_id=node.id, secret_id=node.secret_id) for node in nodes)
     for name, method, payload, size in (
         ("heartbeats.single", "node.poll", pack(polls[0]), 1),
-        ("heartbeats.batched", "fleet.sync", pack(FleetCall(agent="benchmark", polls=polls)), len(polls)),
+        ("heartbeats.batched", "fleet.sync", pack(FakeNodeCall(agent="benchmark", polls=polls)), len(polls)),
     ):
         spent, began = processor_times()["server"], time.monotonic()
         number = asyncio.run(_ask_again_and_again("server-1", method, payload, seconds)) * size
@@ -298,19 +298,19 @@ def running(size: Size, address: str) -> Iterator[tuple[Client, ...]]:
         with cluster.dev(settings) as alive:
             yield (Client(alive.address),)
         return
-    with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as folder:
+    with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         raylets = None
         if not address:
             from tests.support.ray_cluster import RayCluster
 
-            raylets = RayCluster(Path(folder) / "ray", hosts=size.servers)
+            raylets = RayCluster(Path(directory) / "ray", hosts=size.servers)
             for number in range(size.servers):
                 progress(f"starting raylet {number + 1}")
                 raylets.start(f"h{number + 1}")
             os.environ.update(raylets.environment)
         try:
             cluster.connect(address or raylets.address if raylets else address)
-            data_dir = str(Path(folder) / "data") if raylets else settings.data_dir
+            data_dir = str(Path(directory) / "data") if raylets else settings.data_dir
             settings = replace(settings, data_dir=data_dir, http_host="0.0.0.0")  # each host has a server
             alive = cluster.up(settings, progress=progress)
             yield tuple(

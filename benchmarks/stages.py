@@ -177,11 +177,11 @@ def main() -> None:
     for name, default in (("nodes", 10_000), ("jobs", 50), ("count", 100), ("rounds", 3)):
         parser.add_argument(f"--{name}", type=int, default=default)
     parser.add_argument("--identical", action="store_true", help="jobs that differ only in their IDs")
-    folder = Path(tempfile.mkdtemp(prefix="orch-stages-"))
+    directory = Path(tempfile.mkdtemp(prefix="orch-stages-"))
     try:
-        asyncio.run(measure(parser.parse_args(), folder))
+        asyncio.run(measure(parser.parse_args(), directory))
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 if __name__ == "__main__":

@@ -15,8 +15,8 @@ from typing import Any, final
 @cache
 def commit() -> str:
     """The commit that is measured."""
-    answer = subprocess.run(["git", "rev-parse", "--short", "HEAD"], capture_output=True, text=True, check=False)
-    return answer.stdout.strip()
+    response = subprocess.run(["git", "rev-parse", "--short", "HEAD"], capture_output=True, text=True, check=False)
+    return response.stdout.strip()
 
 
 def report(name: str, value: float, unit: str, **config: Any) -> None:

@@ -114,15 +114,15 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=300)
     rounds = parser.parse_args().rounds
     steps, wanted = Steps(), job({"Config": {"command": "/bin/true"}}, type="batch")
-    with tempfile.TemporaryDirectory() as folder:
-        node = TestNode(Path(folder, "node"))
+    with tempfile.TemporaryDirectory() as directory:
+        node = TestNode(Path(directory, "node"))
         node.client.fingerprint()
         try:
             config = measure_node(steps, node, wanted, rounds)
         finally:
             node.close()
-        measure_database(steps, Path(folder), rounds)
-        measure_supervisor(steps, Path(folder), config, rounds)
+        measure_database(steps, Path(directory), rounds)
+        measure_supervisor(steps, Path(directory), config, rounds)
     steps.tell()
 
 

@@ -25,10 +25,10 @@ def wait_for(client: Client, eval_id: str) -> None:
     """Return when the evaluation is over."""
     path, index = f"/v1/evaluation/{eval_id}", 0
     while True:
-        answer = client.get(path, index=index or None, wait="10s")
-        if answer.data["Status"] != "pending":
+        response = client.get(path, index=index or None, wait="10s")
+        if response.data["Status"] != "pending":
             return
-        index = answer.meta.index
+        index = response.meta.index
 
 
 def single(client: Client, runs: int) -> None:
@@ -36,8 +36,8 @@ def single(client: Client, runs: int) -> None:
     placed, started, completed = [], [], []
     for number in range(runs):
         began = time.monotonic()
-        answer = client.put("/v1/jobs", {"Job": job(f"one-{number}", kind="batch", command="/bin/true")}).data
-        wait_for(client, answer["EvalID"])
+        response = client.put("/v1/jobs", {"Job": job(f"one-{number}", kind="batch", command="/bin/true")}).data
+        wait_for(client, response["EvalID"])
         placed.append(time.monotonic() - began)
         completed.append(_until(client, f"one-{number}", {"complete"}) - began)
         began = time.monotonic()
@@ -52,10 +52,10 @@ def single(client: Client, runs: int) -> None:
 def _until(client: Client, job_id: str, statuses: set[str]) -> float:
     index = 0
     while True:
-        answer = client.get(f"/v1/job/{job_id}/allocations", index=index or None, wait="10s")
-        if any(alloc["ClientStatus"] in statuses for alloc in answer.data):
+        response = client.get(f"/v1/job/{job_id}/allocations", index=index or None, wait="10s")
+        if any(alloc["ClientStatus"] in statuses for alloc in response.data):
             return time.monotonic()
-        index = answer.meta.index
+        index = response.meta.index
 
 
 def burst(client: Client, count: int, processor: Processor, rounds: int = 5) -> float:
@@ -69,10 +69,10 @@ def burst(client: Client, count: int, processor: Processor, rounds: int = 5) -> 
         began, used, index = time.monotonic(), processor.seconds(), 0
         client.put("/v1/jobs", {"Job": wanted})
         while True:
-            answer = client.get(f"/v1/job/burst-{number}/summary", index=index or None, wait="10s")
-            if answer.data["Summary"].get("g", {}).get("Complete") == count:
+            response = client.get(f"/v1/job/burst-{number}/summary", index=index or None, wait="10s")
+            if response.data["Summary"].get("g", {}).get("Complete") == count:
                 break
-            index = answer.meta.index
+            index = response.meta.index
         rates.append(count / (time.monotonic() - began))
         spent.append((processor.seconds() - used) / count)
         client.delete(f"/v1/job/burst-{number}", purge=True)

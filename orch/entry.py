@@ -71,11 +71,11 @@ def _open_server(settings: ServerSettings) -> Receiver:
     from orch.agent.ray_launcher import RayLauncher
     from orch.agent.server import open_server
 
-    fleet = unpack(settings.fleet, ClusterSettings)
-    server = open_server(settings, RayPeers(), RayLauncher(fleet, settings.cluster_id, settings.data_dir))
+    cluster = unpack(settings.fleet, ClusterSettings)
+    server = open_server(settings, RayPeers(), RayLauncher(cluster, settings.cluster_id, settings.data_dir))
     api = asyncio.create_task(listen(server, settings))
     keeper = asyncio.create_task(
-        watch_hosts(fleet, server.names, lambda: server.replica.is_leader, settings.data_dir, server.state)
+        watch_hosts(cluster, server.names, lambda: server.replica.is_leader, settings.data_dir, server.state)
     )
     server.keep([asyncio.create_task(server.blobs.run())])
     server.keep([api, keeper, *tie(server, ray.util.get_node_ip_address())])  # type: ignore[no-untyped-call]

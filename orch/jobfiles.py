@@ -90,6 +90,6 @@ class _Files:
             return None
 
     def walk(self, path: str) -> Iterable[str]:
-        for folder, _, names in os.walk(path):
+        for directory, _, names in os.walk(path):
             for name in names:
-                yield (Path(folder) / name).relative_to(path).as_posix()
+                yield (Path(directory) / name).relative_to(path).as_posix()

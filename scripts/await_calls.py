@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-FOLDER = Path(__file__).parents[1] / "orch" / "client"
+DIRECTORY = Path(__file__).parents[1] / "orch" / "client"
 RULES = (
     (
         r'\A""".*?"""',
@@ -31,10 +31,10 @@ def awaited(source: str) -> str:
         source = re.sub(pattern, replacement, source, flags=re.DOTALL)
     command = [sys.executable, "-m", "ruff"]
     for action in (["check", "--fix", "--quiet"], ["format", "--quiet"]):
-        name = ["--stdin-filename", str(FOLDER / "async_calls.py"), "-"]
+        name = ["--stdin-filename", str(DIRECTORY / "async_calls.py"), "-"]
         source = subprocess.run([*command, *action, *name], input=source, capture_output=True, text=True).stdout
     return source
 
 
 if __name__ == "__main__":
-    (FOLDER / "async_calls.py").write_text(awaited((FOLDER / "calls.py").read_text()))
+    (DIRECTORY / "async_calls.py").write_text(awaited((DIRECTORY / "calls.py").read_text()))

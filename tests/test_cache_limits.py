@@ -6,7 +6,7 @@ import weakref
 
 import pytest
 
-from orch.api.encoding.json_cache import Texts
+from orch.api.encoding.json_cache import JSONCache
 from orch.lang.text_cache import cache_short
 from orch.model import codec
 from orch.model.document import MAX_SHARED_LENGTH
@@ -31,13 +31,13 @@ def test_an_oversized_entry_stays_only_until_the_next_entry() -> None:
 
 
 def test_the_json_cache_is_bounded_and_keeps_no_job_alive() -> None:
-    texts, job = Texts(25_000), Job.trusted({"ID": "j"})
-    first = [texts.of(key, job, lambda: "x" * 10_000) for key in range(3)]
-    assert texts.of(1, job, lambda: "new") is first[1]
-    assert bytes(texts.of(0, job, lambda: "evicted")) == b'"evicted"'
+    strings, job = JSONCache(25_000), Job.trusted({"ID": "j"})
+    first = [strings.of(key, job, lambda: "x" * 10_000) for key in range(3)]
+    assert strings.of(1, job, lambda: "new") is first[1]
+    assert bytes(strings.of(0, job, lambda: "evicted")) == b'"evicted"'
     reference, job = weakref.ref(job), job.changed(name="next")
     assert reference() is None
-    assert bytes(texts.of(2, job, lambda: "changed")) == b'"changed"'
+    assert bytes(strings.of(2, job, lambda: "changed")) == b'"changed"'
 
 
 def test_long_strings_are_parsed_without_the_cache() -> None:

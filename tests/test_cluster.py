@@ -295,18 +295,18 @@ def test_a_ray_that_does_not_start_is_told_in_a_sentence(monkeypatch: pytest.Mon
 def test_up_waits_for_a_server_that_reads_a_large_state(monkeypatch: pytest.MonkeyPatch) -> None:
     """A million allocations take longer than a server has that does not start at all."""
     ready = {"leader": 1, "trouble": "", "is_open": True}
-    answers = [*[GetTimeoutError("busy")] * 10, ready | {"leader": 0}, ready]
+    responses = [*[GetTimeoutError("busy")] * 10, ready | {"leader": 0}, ready]
     now = 0.0
 
     def ask(name: str, method: str) -> object:
         nonlocal now
         now += 10.0
-        answer = answers.pop(0)
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = responses.pop(0)
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     monkeypatch.setattr(readiness, "ask_actor", ask)
     monkeypatch.setattr(readiness, "time", SimpleNamespace(monotonic=lambda: now, sleep=lambda _: None))
     readiness.wait_for_servers(("server-1",), lambda _: None)
-    assert not answers
+    assert not responses

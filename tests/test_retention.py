@@ -18,14 +18,14 @@ import pytest
 from orch.actors.leadership.node_endpoint import _Caller
 from orch.api.endpoints.event_stream import Hub
 from orch.client.sync_client import Client
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.raft.log import RaftLog
 from orch.scheduling.eval_cache import CachedEval
 from orch.state.changes import ChangeLog
 from orch.state.holding import KeyLog
 from tests.support.cluster import LocalCluster, local_cluster, until
 
-BOUNDED = (CachedEval, RaftLog, ChangeLog, KeyLog, Hub, Receipt, _Caller)
+BOUNDED = (CachedEval, RaftLog, ChangeLog, KeyLog, Hub, IdempotencyRecord, _Caller)
 """Caches and histories with a fixed limit."""
 FOREIGN = (ModuleType, type, logging.Logger, asyncio.AbstractEventLoop)
 TASK = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}, "Resources": {"CPU": 10, "MemoryMB": 16}}

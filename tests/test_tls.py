@@ -92,11 +92,11 @@ def test_command_line_and_python_speak_tls_to_a_whole_cluster(tmp_path: Path) ->
     }
 
     def run(*words: str) -> str:
-        answer = subprocess.run(
+        response = subprocess.run(
             words, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180, check=False
         )
-        assert answer.returncode == 0, answer.stdout + answer.stderr
-        return answer.stdout
+        assert response.returncode == 0, response.stdout + response.stderr
+        return response.stdout
 
     with log.open("w") as output:
         cluster = subprocess.Popen(

@@ -84,7 +84,7 @@ def read_settings(config: Mapping[str, Any] | None) -> LoginSettings:
 
 
 @lru_cache(maxsize=64)
-def keys_of_texts(texts: tuple[str, ...]) -> tuple[jwk.Key, ...]:
+def keys_of_strings(texts: tuple[str, ...]) -> tuple[jwk.Key, ...]:
     """Parse public keys or certificates in PEM form. Raises: BadRequest that names the invalid key."""
     return tuple(_key_of_text(text, number) for number, text in enumerate(texts, 1))
 

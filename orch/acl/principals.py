@@ -82,8 +82,8 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, Any]) -> Principal
     job = state.job_of(alloc)
     parent = job.parent_id if job is not None and job.parent_id else alloc.job_id
     own = Workload(alloc.namespace, parent, alloc.task_group, str(claims.get("nomad_task", "")))
-    texts = tuple(policy.rules for policy in state.acl_policies() if _is_for(policy, own))
-    return Principal(_merged(texts, own), alloc_id=alloc.id)
+    rules = tuple(policy.rules for policy in state.acl_policies() if _is_for(policy, own))
+    return Principal(_merged(rules, own), alloc_id=alloc.id)
 
 
 def _is_for(policy: ACLPolicy, own: Workload) -> bool:
@@ -96,6 +96,6 @@ def _is_for(policy: ACLPolicy, own: Workload) -> bool:
 
 
 @lru_cache(maxsize=4096)
-def _merged(texts: tuple[str, ...], workload: Workload | None = None) -> ACL:
+def _merged(rules: tuple[str, ...], workload: Workload | None = None) -> ACL:
     """Equal privileges give the same object, so streams can detect a change by identity."""
-    return ACL((read_policy(text, is_strict=False) for text in texts), workload=workload)
+    return ACL((read_policy(text, is_strict=False) for text in rules), workload=workload)

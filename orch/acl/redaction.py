@@ -24,7 +24,7 @@ REDACTED: Final = "[REDACTED]"
 MOUNT_FLAGS: Final = "mountflags"
 
 
-def redacted(record: T, rights: ACL) -> T:
+def redacted(record: T, acl: ACL) -> T:
     """The record as a caller with these privileges may see it, given that the caller may list it."""
     shown: Any = record
     match record:
@@ -35,11 +35,11 @@ def redacted(record: T, rights: ACL) -> T:
         case RootKey():
             shown = replace(record, wrapped_keys=())
         case StoredVariable():
-            shown = replace(record, data=b"", lock=record.lock if rights.is_management else None)
+            shown = replace(record, data=b"", lock=record.lock if acl.is_management else None)
         case CSIVolume():
             secrets = dict.fromkeys(record.secrets, REDACTED)
             shown = replace(record, secrets=secrets, mount_options=redacted_mount_options(record.mount_options))
-        case Job() if not rights.allows(record.namespace, "read-job"):
+        case Job() if not acl.allows(record.namespace, "read-job"):
             shown = record.changed(task_groups=(), payload=None)
     return cast(T, shown)
 

@@ -21,17 +21,17 @@ def may_submit(rights: ACL, namespace: str, job: Any, capability: str) -> bool:
     return all(_may_mount(rights, namespace, volume) for volume in _volumes(job))
 
 
-def _may_mount(rights: ACL, namespace: str, volume: Mapping[str, Any]) -> bool:
+def _may_mount(acl: ACL, namespace: str, volume: Mapping[str, Any]) -> bool:
     """A host volume is authorized by its source name, a CSI volume by a capability in the namespace."""
     kinds = set(_values(volume, "type"))
-    if "csi" in kinds and not rights.allows(namespace, "csi-mount-volume"):
+    if "csi" in kinds and not acl.allows(namespace, "csi-mount-volume"):
         return False
     if kinds == {"csi"}:
         return True
     is_read = all(value is True for value in _values(volume, "readonly")) and any(_values(volume, "readonly"))
     names = [str(name) for name in _values(volume, "source")]
     return all(
-        rights.allows_volume(name, "mount-readwrite") or (is_read and rights.allows_volume(name, "mount-readonly"))
+        acl.allows_volume(name, "mount-readwrite") or (is_read and acl.allows_volume(name, "mount-readonly"))
         for name in names
     )
 

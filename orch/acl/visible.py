@@ -90,10 +90,10 @@ class VisibleState(Snapshot):
 
     def sees(self, namespace: str) -> bool:
         """Whether jobs of the namespace are there."""
-        answer = self._spaces.get(namespace)
-        if answer is None:
-            answer = self._spaces[namespace] = self._acl.allows(namespace, *self._capabilities)
-        return answer
+        result = self._spaces.get(namespace)
+        if result is None:
+            result = self._spaces[namespace] = self._acl.allows(namespace, *self._capabilities)
+        return result
 
     def shows(self, record: Any) -> bool:
         """Whether a record is there."""

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.actors.clock import Clock
-from orch.actors.messages import FleetCall, FleetWork, PollNode, RegisterNode, ReportAllocs
+from orch.actors.messages import FakeNodeCall, FakeNodeWork, PollNode, RegisterNode, ReportAllocs
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.tasks import end_tasks
 from orch.lifecycle.fake_nodes import FakeNodes
@@ -93,20 +93,20 @@ class FakeNodeAgent:
                 log.exception("%s failed; continuing", self._name)
                 await asyncio.sleep(RETRY_SECONDS)
 
-    async def _call(self, call: FleetCall) -> FleetWork:
-        answer = await self._servers.call("fleet.sync", pack(call), timeout=30.0 + call.wait_ms / 1000)
-        return unpack(answer, FleetWork)
+    async def _call(self, call: FakeNodeCall) -> FakeNodeWork:
+        response = await self._servers.call("fleet.sync", pack(call), timeout=30.0 + call.wait_ms / 1000)
+        return unpack(response, FakeNodeWork)
 
     async def _register(self) -> None:
         """Register the unregistered nodes, in batches."""
         while self._absent:
             part = tuple(islice(self._absent, NODES_PER_CALL))
             nodes = tuple(RegisterNode(node=self._nodes[node_id], epoch=self.epoch) for node_id in part)
-            answer = await self._call(FleetCall(agent=self._name, nodes=nodes))
+            response = await self._call(FakeNodeCall(agent=self._name, nodes=nodes))
             for node_id in part:
                 del self._absent[node_id]
-                if node_id in answer.refused:  # a rejected node stops, as a real agent would
-                    log.error("node %s was rejected and stops: %s", node_id, answer.refused[node_id])
+                if node_id in response.refused:  # a rejected node stops, as a real agent would
+                    log.error("node %s was rejected and stops: %s", node_id, response.refused[node_id])
                 else:
                     self._due.put(node_id, 0)
 
@@ -119,35 +119,35 @@ class FakeNodeAgent:
             due.append(node_id)
         polls = tuple(map(self._poll, due))
         is_busy = len(due) == NODES_PER_CALL
-        call = FleetCall(
+        call = FakeNodeCall(
             agent=self._name, epoch=self._leader, index=self._index, polls=polls, wait_ms=0 if is_busy else WAIT_MS
         )
         try:
-            answer = await self._call(call)
+            response = await self._call(call)
         except OrchError:
             for node_id in due:
                 self._due.put(node_id, now)
             raise
-        self._learn(answer, due)
+        self._learn(response, due)
 
     def _poll(self, node_id: str) -> PollNode:
         secret = self._nodes[node_id].secret_id
         return PollNode(node_id=node_id, secret_id=secret, epoch=self.epoch)
 
-    def _learn(self, answer: FleetWork, spoke: Iterable[str]) -> None:
+    def _learn(self, response: FakeNodeWork, spoke: Iterable[str]) -> None:
         now = self._clock.now()
-        self._leader = answer.epoch
+        self._leader = response.epoch
         for node_id in spoke:
-            if node_id in answer.refused:
+            if node_id in response.refused:
                 self._absent[node_id] = None
             else:
-                self._due.put(node_id, now + answer.ttl_ms[node_id] * MILLISECOND)
-        if answer.is_new:  # a new leader needs one heartbeat from every node
+                self._due.put(node_id, now + response.ttl_ms[node_id] * MILLISECOND)
+        if response.is_new:  # a new leader needs one heartbeat from every node
             for node_id in self._nodes.keys() - self._absent.keys() - set(spoke):
                 self._due.put(node_id, 0)
-        if answer.work is not None:
-            self._played.sync(replace(answer.work, allocs=tuple(from_blocks(answer.allocs))), now=now)
-            self._index = answer.work.index
+        if response.work is not None:
+            self._played.sync(replace(response.work, allocs=tuple(from_blocks(response.allocs))), now=now)
+            self._index = response.work.index
             self._changed.set()
 
     async def _report(self) -> None:
@@ -174,5 +174,5 @@ class FakeNodeAgent:
             )
             for node_id, allocs in by_node.items()
         )
-        call = pack(FleetCall(agent=self._name, reports=said))
+        call = pack(FakeNodeCall(agent=self._name, reports=said))
         await self._servers.call_until("fleet.sync", call, within=300.0, timeout=30.0)

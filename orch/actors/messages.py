@@ -35,7 +35,7 @@ class Dequeue(Record):
     """Tokens of the evaluations in progress. Any other evaluation sent to this run was lost in transit."""
 
 
-class Lifeline(Record):
+class LivenessCall(Record):
     """A call that a scheduler completes when this run exits, and periodically to show that it is alive."""
 
     run: str
@@ -192,7 +192,7 @@ class ReportAllocs(Record):
     after_restore: bool = False
 
 
-class FleetCall(Record):
+class FakeNodeCall(Record):
     """The combined messages of one agent's fake nodes.
 
     The leader responds at once if the call has messages or there are changes, and otherwise within `wait_ms`. `index`
@@ -208,8 +208,8 @@ class FleetCall(Record):
     wait_ms: int = 0
 
 
-class FleetWork(Record):
-    """The response to a `FleetCall`: its nodes' allocations that are new or changed since the call's `index`.
+class FakeNodeWork(Record):
+    """The response to a `FakeNodeCall`: its nodes' allocations that are new or changed since the call's `index`.
 
     `ttl_ms` is the time until the next heartbeat of each node in the call. `refused` has the errors by node. `is_new`:
     this leader does not know the agent yet, and needs a heartbeat from all its nodes.
@@ -264,7 +264,7 @@ class Tell(Record):
     """Namespace and path of the variable, and the lock's id."""
 
 
-class Regroup(Record):
+class MembershipChange(Record):
     """An operator's membership change: `add` a server on a host, `remove` or `promote` a server, or `transfer`
     leadership.
 

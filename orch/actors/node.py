@@ -215,10 +215,10 @@ class NodeAgent:
         node = replace(node, attributes={**node.attributes, AGENT_ATTRIBUTE: self._name, **parked})
         is_back = self.client.has_left
         request = RegisterNode(node=node, epoch=self._epoch, is_back=is_back)
-        answer = await self._servers.call("node.register", pack(request))
+        response = await self._servers.call("node.register", pack(request))
         if is_back:
             await asyncio.to_thread(self.client.note_leaving, False)
-        log.info("node %s is registered (index %d)", node.id, unpack(answer, NodeResponse).index)
+        log.info("node %s is registered (index %d)", node.id, unpack(response, NodeResponse).index)
         self._registered.set()
 
     def _notice_host(self) -> None:
@@ -275,13 +275,13 @@ class NodeAgent:
         )
         self._ttl_ms = 0  # do not block again until a server has responded
         try:
-            answer = await self._servers.call("node.poll", pack(request), timeout=wait_ms / 1000 + self._grace)
+            response = await self._servers.call("node.poll", pack(request), timeout=wait_ms / 1000 + self._grace)
         except Timeout as error:
             log.info("trying another server: %s", error)
             self._grace = min(2 * self._grace, WAIT_MS / 1000)
             await asyncio.sleep(RETRY_SECONDS)
             return
-        work = unpack(answer, NodeWork)
+        work = unpack(response, NodeWork)
         self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
         self._has_polled = True
         if work.allocs is not None:

@@ -31,7 +31,7 @@ from orch.actors.leadership.scheduler_liveness import HEARTBEAT_SECONDS
 from orch.actors.messages import (
     Dequeue,
     EndDelivery,
-    Lifeline,
+    LivenessCall,
     LoadView,
     PlanResponse,
     Proposal,
@@ -102,10 +102,10 @@ class Scheduler:
         self._has_frozen_view = False
         self._expected = InflightPlans()
         self._seeds = count()
-        self._done = self._refused = 0
+        self._done = self._rejected = 0
         self.open: set[str] = set()
         """Tokens of the evaluations in progress."""
-        self._room = asyncio.Event()
+        self._has_capacity = asyncio.Event()
         self._life = f"{name}/{self._clock.now()}"
         self._is_over = asyncio.Event()
         self._under_way: set[asyncio.Task[None]] = set()
@@ -123,9 +123,9 @@ class Scheduler:
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Respond to `ping` with statistics, and to `lifeline` with whether this run is alive."""
         if method == "lifeline":
-            return pack(await self._lives_on(unpack(payload, Lifeline).run))
+            return pack(await self._lives_on(unpack(payload, LivenessCall).run))
         facts = {"name": self._name, "pid": os.getpid(), "view_index": self._view.index}
-        return pack({**facts, "evaluations": self._done, "refused_plans": self._refused})
+        return pack({**facts, "evaluations": self._done, "refused_plans": self._rejected})
 
     async def _lives_on(self, run: str) -> bool:
         """Whether `run` is the current run and is still alive after the liveness interval."""
@@ -139,8 +139,8 @@ class Scheduler:
         while True:
             try:
                 while len(self.open) >= MAX_OPEN:
-                    self._room.clear()
-                    await self._room.wait()
+                    self._has_capacity.clear()
+                    await self._has_capacity.wait()
                 work = await self._dequeue()
                 if work.changes is None or not self._view.index:
                     await self._load_view()
@@ -166,8 +166,8 @@ class Scheduler:
         )
         return self._learn(await self._servers.call("eval.dequeue", pack(request), timeout=WAIT_MS / 1000 + 5))
 
-    def _learn(self, answer: bytes) -> Work:
-        work = unpack(answer, Work)
+    def _learn(self, response: bytes) -> Work:
+        work = unpack(response, Work)
         try:
             _catch_up(work, into=self._view)
         except ViewDrift as error:
@@ -238,7 +238,7 @@ class Scheduler:
             self._under_way.discard(task)
             self.open -= tokens
             self._done += len(tokens)
-            self._room.set()
+            self._has_capacity.set()
 
         task = asyncio.create_task(work)
         self._under_way.add(task)
@@ -274,31 +274,33 @@ class Scheduler:
     async def _submit(self, sent: tuple[_Sent, ...]) -> None:
         """Submit plans; an evaluation whose plan is not fully accepted continues step by step."""
         try:
-            answers = await self._ask_leader(tuple(item.proposal for item in sent))
-            for item, answer in zip(sent, answers, strict=True):
-                self._expected.end(item.proposal.plan, None if answer.is_whole else answer.result or NOTHING)
+            responses = await self._ask_leader(tuple(item.proposal for item in sent))
+            for item, response in zip(sent, responses, strict=True):
+                self._expected.end(item.proposal.plan, None if response.is_whole else response.result or NOTHING)
         except OrchError as error:
             log.warning("%d plans got no response; their evaluations will be redelivered: %s", len(sent), error)
             return
         finally:
             for item in sent:
                 self._expected.end(item.proposal.plan, NOTHING)  # if there was no response
-        refused = [(item.bundle, answer) for item, answer in zip(sent, answers, strict=True) if not answer.is_whole]
-        for bundle, answer in refused:
-            if answer.is_held:
-                await self._again(bundle, answer)
+        rejected = [
+            (item.bundle, response) for item, response in zip(sent, responses, strict=True) if not response.is_whole
+        ]
+        for bundle, response in rejected:
+            if response.is_held:
+                await self._again(bundle, response)
 
     async def _ask_leader(self, proposals: Iterable[Proposal]) -> tuple[PlanResponse, ...]:
         """Submit plans, with their allocations as columns."""
         request = SubmitPlans(proposals=tuple(map(_in_columns, proposals)))
-        answer = await self._servers.call("plan.submit", pack(request), timeout=PLAN_SECONDS)
-        answers = unpack(answer, tuple[PlanResponse, ...])
-        self._refused += sum(bool(one.refusal or (one.result and one.result.refresh_index)) for one in answers)
-        return answers
+        response = await self._servers.call("plan.submit", pack(request), timeout=PLAN_SECONDS)
+        responses = unpack(response, tuple[PlanResponse, ...])
+        self._rejected += sum(bool(one.refusal or (one.result and one.result.refresh_index)) for one in responses)
+        return responses
 
-    async def _again(self, bundle: EvalBundle, answer: PlanResponse) -> None:
+    async def _again(self, bundle: EvalBundle, response: PlanResponse) -> None:
         """Retry an evaluation on the leader's latest state."""
-        index = answer.result.refresh_index if answer.result is not None else 0
+        index = response.result.refresh_index if response.result is not None else 0
         try:
             bundle = await self._refresh(bundle, index)
         except OrchError as error:
@@ -362,8 +364,8 @@ class Scheduler:
                     continue
             match request:
                 case Plan():
-                    answer = await self._commit(bundle, request)
-                    request = _measured(partial(evaluator.resume, answer))
+                    response = await self._commit(bundle, request)
+                    request = _measured(partial(evaluator.resume, response))
                 case CreateEvals(evals=evals):
                     await self._write(update(evals=evals))
                     request = _measured(evaluator.resume)
@@ -376,25 +378,25 @@ class Scheduler:
 
     async def _commit(self, bundle: EvalBundle, plan: Plan) -> Committed:
         """Submit a plan; after a partial rejection, catch up with the leader's state."""
-        (answer,) = await self._ask_leader((Proposal(plan=plan),))
-        if not answer.is_held:
-            raise NotHeld(answer.refusal)
-        if answer.refusal:
-            raise UserError(answer.refusal)
-        if answer.is_whole:
+        (response,) = await self._ask_leader((Proposal(plan=plan),))
+        if not response.is_held:
+            raise NotHeld(response.refusal)
+        if response.refusal:
+            raise UserError(response.refusal)
+        if response.is_whole:
             return Committed(
                 result=PlanResult(
                     node_update=plan.node_update,
                     node_allocation=plan.node_allocation,
                     deployment=plan.deployment,
                     deployment_updates=plan.deployment_updates,
-                    alloc_index=answer.alloc_index,
+                    alloc_index=response.alloc_index,
                 )
             )
-        assert answer.result is not None, "a partial rejection comes with the accepted part"
-        if not answer.result.refresh_index:
-            return Committed(result=answer.result)
-        return Committed(result=answer.result, bundle=await self._refresh(bundle, answer.result.refresh_index))
+        assert response.result is not None, "a partial rejection comes with the accepted part"
+        if not response.result.refresh_index:
+            return Committed(result=response.result)
+        return Committed(result=response.result, bundle=await self._refresh(bundle, response.result.refresh_index))
 
 
 def _catch_up(work: Work, *, into: ClusterView) -> None:

@@ -95,10 +95,10 @@ class Secrets:
         Raises: Forbidden for a variable that the task may not read; submitting a job must not reveal every secret.
         """
         _check_node(request.node_id, request.secret_id, state)
-        rights = self._acl_of(request, state) if self._has_acl else MANAGEMENT
+        acl = self._acl_of(request, state) if self._has_acl else MANAGEMENT
         if request.path:
             found = state.variable(request.namespace, request.path)
-            is_allowed = rights.allows_variable(request.namespace, request.path, "read")
+            is_allowed = acl.allows_variable(request.namespace, request.path, "read")
             if found is not None or not is_allowed:
                 self._record(request, found.modify_index if found and is_allowed else None)
             if not is_allowed:
@@ -106,7 +106,7 @@ class Secrets:
                 raise Forbidden(f'task "{request.task}" may not read variable {where}: give its job a policy for it')
             return None if found is None else self.items(found, state)
         paths = [one.path for one in state.variables(request.namespace) if one.path.startswith(request.prefix)]
-        return sorted(path for path in paths if rights.allows_variable(request.namespace, path, "list"))
+        return sorted(path for path in paths if acl.allows_variable(request.namespace, path, "list"))
 
     def _record(self, request: ReadVariables, version: int | None) -> None:
         """Audit a task's first read of each version of a variable; templates poll. `version` is None for a denial."""

@@ -24,7 +24,7 @@ from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_
 from orch.actors.leadership.check_and_set import settle
 from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.leadership.leader import Leader
-from orch.actors.leadership.membership import Fleet
+from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.leadership.term import Term
 from orch.actors.messages import (
     AllocPlace,
@@ -32,18 +32,18 @@ from orch.actors.messages import (
     ClaimVolume,
     Dequeue,
     EndDelivery,
+    FakeNodeCall,
     FindAlloc,
     FindServices,
-    FleetCall,
     Forwarded,
     LeaveNode,
     LoadView,
+    MembershipChange,
     Nothing,
     PollNode,
     ReadVariables,
     Refresh,
     RegisterNode,
-    Regroup,
     ReportAllocs,
     SignIdentity,
     SubmitPlans,
@@ -65,7 +65,7 @@ from orch.model.command import (
     Command,
     Event,
 )
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout, UserError
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.raft.membership import members
@@ -137,12 +137,12 @@ class Server:
             "node.leave": (LeaveNode, lambda m: self._leading.nodes.leave(m)),
             "node.poll": (PollNode, lambda m: self._leading.nodes.poll(m)),
             "node.report": (ReportAllocs, lambda m: self._leading.nodes.report(m)),
-            ENCRYPTED: (EncryptedCall, self._answer_encrypted),
-            "fleet.sync": (FleetCall, lambda m: self._leading.fake_nodes.sync(m)),
+            ENCRYPTED: (EncryptedCall, self._handle_encrypted),
+            "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
             "ask": (Ask, self._execute),
             "tell": (Tell, lambda m: self._leader_state.told(m)),
-            "group.change": (Regroup, lambda m: self._leading.membership.change(m)),
+            "group.change": (MembershipChange, lambda m: self._leading.membership.change(m)),
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
         }
         self.replica: Replica
@@ -151,7 +151,7 @@ class Server:
         self.multiregion = Multiregion(self)
         self.tunnels = TunnelEnds(f"server-{server_id}")
         """Connections of tasks to the API of this process."""
-        self.fleet: Fleet | None = None
+        self.fleet: ServerLauncher | None = None
         """Starts and stops servers on other hosts, where that is possible."""
 
     def keep(self, tasks: list[asyncio.Task[None]]) -> None:
@@ -276,15 +276,15 @@ class Server:
         if method == "catalog.alloc":
             return pack(self._place_of(unpack(payload, FindAlloc).alloc_id))
         if method == ENCRYPTED and (call := unpack(payload, EncryptedCall)).method != "volume.claim":
-            return pack(await self._answer_encrypted(call))
+            return pack(await self._handle_encrypted(call))
         if method.startswith("blob."):
             return await self.blobs.handle(method, payload)
         if method.startswith("tunnel."):
             return await self.tunnels.handle(method, payload)
         if method == "server.facts":
-            trouble = self.trouble or self.replica.writes_refused
+            problem = self.trouble or self.replica.writes_refused
             status = self.replica.core.status()
-            facts = server_facts(self.settings, status, since=self._since, trouble=trouble, watched_at=self.watched_at)
+            facts = server_facts(self.settings, status, since=self._since, trouble=problem, watched_at=self.watched_at)
             return pack(facts)
         if method == "regions.status":
             return pack(self.regions.duties.status())
@@ -295,7 +295,7 @@ class Server:
             return pack({**known, "pid": os.getpid(), "is_open": self.tunnels.is_open})
         return await self._lead_or_forward(method, payload, 0)
 
-    async def _answer_encrypted(self, call: EncryptedCall) -> EncryptedReply:
+    async def _handle_encrypted(self, call: EncryptedCall) -> EncryptedReply:
         """The calls of nodes whose responses hold secrets. They have no unencrypted form."""
         if call.method == "volume.claim":
             response: Any = await self._leader_state.volumes.claim(unpack(call.payload, ClaimVolume))
@@ -313,7 +313,7 @@ class Server:
         return AllocPlace(agent=node.attributes.get(AGENT_ATTRIBUTE, ""), has_ended=alloc.is_client_terminal)
 
     async def _lead_or_forward(self, method: str, payload: bytes, hops: int) -> bytes:
-        """Have the leader serve a request. A request with an ID is idempotent (`model.command.Receipt`), so it is
+        """Have the leader serve a request. A request with an ID is idempotent (`IdempotencyRecord`), so it is
         retried when the leader is lost.
         """
         if method not in self._lead:
@@ -346,16 +346,16 @@ class Server:
     async def _forward(self, leader: int, request: Forwarded) -> bytes:
         """Forward a request, and give up when the leader changes, since a dead leader never responds."""
         call = self._peers.call(f"server-{leader}", "forward", pack(request), timeout=FORWARD_SECONDS)
-        answer, loss = asyncio.ensure_future(call), asyncio.ensure_future(self.replica.loss_of(leader))
+        response, loss = asyncio.ensure_future(call), asyncio.ensure_future(self.replica.loss_of(leader))
         try:
-            await asyncio.wait((answer, loss), return_when=asyncio.FIRST_COMPLETED)
-            if not answer.done():
+            await asyncio.wait((response, loss), return_when=asyncio.FIRST_COMPLETED)
+            if not response.done():
                 raise Timeout(f"server {leader} lost leadership before it responded; the outcome is unknown")
-            return answer.result()
+            return response.result()
         except NoActor as error:
             raise NoLeader from error
         finally:
-            answer.cancel()
+            response.cancel()
             loss.cancel()
 
     async def _find_leader(self) -> int:
@@ -389,15 +389,15 @@ class Server:
         try:
             facts = unpack(await self.ask_server(server_id, "server.facts"), ServerFacts)
         except OrchError as error:
-            trouble = "" if isinstance(error, NotFound | Timeout) else str(error)
+            problem = "" if isinstance(error, NotFound | Timeout) else str(error)
             is_voter = server_id in self.replica.core.status().conf.voters
             name, host = f"server-{server_id}", self._hosts.get(server_id, "")
-            down = ServerFacts(id=server_id, name=name, host=host, is_alive=False, is_voter=is_voter, trouble=trouble)
+            down = ServerFacts(id=server_id, name=name, host=host, is_alive=False, is_voter=is_voter, trouble=problem)
             return replace(down, region=self.regions.name)
         self._hosts[server_id] = facts.host
         return facts
 
-    async def change_group(self, request: Regroup) -> int:
+    async def change_group(self, request: MembershipChange) -> int:
         """Have the leader change the peer set; returns the server's ID. A leader transfers leadership before its
         removal.
 
@@ -435,12 +435,12 @@ class Server:
                 return decision.answer(self.state().index, self.state())
             if self.replica.core.status().successor:
                 raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
-            answer = pack(decision.answer(self.replica.next_index, self.state()))
-            receipt = Receipt(request_id=request.request_id, answer=answer) if request.request_id else None
-            await self.replica.propose(replace(together(decision.commands), receipt=receipt))
+            response = pack(decision.answer(self.replica.next_index, self.state()))
+            record = IdempotencyRecord(request_id=request.request_id, answer=response) if request.request_id else None
+            await self.replica.propose(replace(together(decision.commands), receipt=record))
             # a concurrent duplicate's record, if the request was in flight twice
             written = self.state().receipt(request.request_id)
-            return unpack(answer if written is None else written.answer, Any)
+            return unpack(response if written is None else written.answer, Any)
 
     # --- replica callbacks --------------------------------------------------------------------------------------------
 
@@ -472,7 +472,7 @@ class Server:
                 self._peers,
                 sources=self._sources,
                 settings=self.settings,
-                fleet=self.fleet,
+                launcher=self.fleet,
                 facts_of=self.facts_of,
             )
             for command in tuple(bootstrap(self.state(), now=self.clock.now(), ids=self.ids)):

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from orch.actors.rpc.batching import Sessions
-from orch.actors.rpc.transport import PULSE, RAY_NAMESPACE, Receiver, answer_in_envelope, pulse
+from orch.actors.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
 from orch.model.codec import pack
 from orch.model.errors import OrchError, SystemFailure
 from orch.model.record import Record
@@ -92,16 +92,16 @@ class Waiting:
     """Stands in for a receiver that cannot start: every call returns the reason."""
 
     def __init__(self, trouble: str) -> None:
-        self._trouble = trouble
+        self._error = trouble
 
     def __str__(self) -> str:
-        return self._trouble
+        return self._error
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Report the reason."""
         if method == "ping":
-            return pack({"pid": os.getpid(), "leader": 0, "is_open": False, "trouble": self._trouble})
-        raise SystemFailure(self._trouble)
+            return pack({"pid": os.getpid(), "leader": 0, "is_open": False, "trouble": self._error})
+        raise SystemFailure(self._error)
 
 
 class Shell:
@@ -139,12 +139,12 @@ class Shell:
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Handle one message; the result or the error is returned as bytes."""
         if method == DESCRIBE:
-            return await answer_in_envelope(_Constant(self._description), method, payload)
-        return await answer_in_envelope(self._receiver, method, payload)
+            return await respond_in_envelope(_Constant(self._description), method, payload)
+        return await respond_in_envelope(self._receiver, method, payload)
 
     async def pulse(self) -> bytes:
         """A liveness check, served by its own thread however busy the receiver is."""
-        return pulse()
+        return liveness_response()
 
 
 class OrchServer(Shell):
@@ -189,7 +189,7 @@ def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:
 
     declare: Any = ray.remote  # Ray's type hints lack concurrency groups
     role = OrchFakeNodes if entry.endswith(":make_fake_nodes") else _ROLES.get(name.partition("-")[0], Shell)
-    remote = declare(concurrency_groups={PULSE: 1})(role).options(
+    remote = declare(concurrency_groups={LIVENESS_METHOD: 1})(role).options(
         name=f"orch-{name}",
         namespace=RAY_NAMESPACE,
         lifetime="detached",

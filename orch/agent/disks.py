@@ -22,9 +22,9 @@ from orch.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from orch.storage.data_dir import (
     IDENTITY_FILE,
     Identity,
-    claim_folder,
-    lock_folder,
-    own_folder,
+    claim_directory,
+    lock_directory,
+    own_directory,
     read_identity,
     write_file,
 )
@@ -35,7 +35,7 @@ FOUNDING_FILE: Final = "founding"
 """Exists in the first server's directory until all servers of a new cluster are prepared."""
 END_SECONDS: Final = 10.0
 """How long a server that was stopped may still lock its log."""
-LOOK_AGAIN: Final = 0.02
+POLL_INTERVAL: Final = 0.02
 
 
 class Found(Record):
@@ -46,7 +46,7 @@ class Found(Record):
     was_node: bool = False
 
 
-def look(server_dir: str, node_dir: str) -> Found:
+def inspect_directories(server_dir: str, node_dir: str) -> Found:
     """Inspect this host's directories. Raises: StorageError for a damaged identity file."""
     directory = Path(server_dir)
     return Found(
@@ -61,8 +61,8 @@ def prepare(server_dir: str, identity: Identity, is_founder: bool = False) -> Id
 
     The first server's directory decides which of two concurrently created clusters wins.
     """
-    directory = own_folder(server_dir, mode=0o700)
-    lock = lock_folder(directory)
+    directory = own_directory(server_dir, mode=0o700)
+    lock = lock_directory(directory)
     try:
         existing = read_identity(directory)
         if existing is not None:
@@ -88,7 +88,7 @@ def finish_founding(server_dir: str) -> None:
     disk.sync_directory(directory)
 
 
-def put_aside(server_dir: str, patience: float = END_SECONDS) -> str:
+def archive_directory(server_dir: str, patience: float = END_SECONDS) -> str:
     """Rename a removed server's directory, and return the new name. Nothing is deleted.
 
     Raises: StorageError when the server still runs after `patience` seconds.
@@ -99,27 +99,27 @@ def put_aside(server_dir: str, patience: float = END_SECONDS) -> str:
     if not directory.exists():
         return ""
     name = f"{directory.name}.left-{identity.server_id if identity else 'unknown'}"
-    aside = directory.with_name(name)
+    archived = directory.with_name(name)
     number = 1
-    while aside.exists():
+    while archived.exists():
         number += 1
-        aside = directory.with_name(f"{name}-{number}")
-    directory.rename(aside)
+        archived = directory.with_name(f"{name}-{number}")
+    directory.rename(archived)
     disk.sync_directory(directory.parent)
-    return str(aside)
+    return str(archived)
 
 
-def _wait_until_free(log: Path, patience: float) -> None:
+def _wait_until_free(log: Path, timeout: float) -> None:
     """Wait until a stopped server has released its log. Raises: StorageError."""
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout
     while log.exists():
         try:
-            os.close(lock_folder(log))
+            os.close(lock_directory(log))
             return
         except StorageError:
             if time.monotonic() > deadline:
                 raise
-            time.sleep(LOOK_AGAIN)
+            time.sleep(POLL_INTERVAL)
 
 
 def recover(server_dir: str, server_id: int, conf: ConfState) -> tuple[int, int]:
@@ -160,7 +160,7 @@ def check_prepared(server_dir: str, server_id: int, cluster_id: str) -> Identity
             f"the directory {directory} of server {server_id} is empty: its disk was lost, or is not mounted. "
             "It must not vote under its old id; a new server will replace it on this host"
         )
-    return claim_folder(directory, Identity(server_id=server_id, cluster_id=cluster_id))
+    return claim_directory(directory, Identity(server_id=server_id, cluster_id=cluster_id))
 
 
 class DiskLost(StorageError):

@@ -27,7 +27,7 @@ RETRY_SECONDS: Final = 1.0
 RESET_SECONDS: Final = 0.01
 NOTICE_SECONDS: Final = 0.03
 """Time for the other followers to notice: a follower that still has a leader grants no vote."""
-TURN_SECONDS: Final = 0.2
+STAGGER_SECONDS: Final = 0.2
 """Time between the campaigns of two servers, which avoids split votes."""
 ROUNDS: Final = 5
 
@@ -116,15 +116,15 @@ async def _succeed(leader: int, replica: Replica) -> None:
     if replica.leader != leader or core.config.id not in voters:
         return
     term = core.status().term
-    turn = voters.index(core.config.id)
-    pause = NOTICE_SECONDS + TURN_SECONDS * turn
+    position = voters.index(core.config.id)
+    pause = NOTICE_SECONDS + STAGGER_SECONDS * position
     for _ in range(ROUNDS):
         if await _has_successor(leader, term, replica, within=pause):
             return
         if not core.member.awaits_votes:
             core.campaign()
             replica.wake()
-        pause = TURN_SECONDS * (len(voters) + turn)  # unequal, so that servers that split the vote drift apart
+        pause = STAGGER_SECONDS * (len(voters) + position)  # unequal, so that servers that split the vote drift apart
 
 
 async def _has_successor(leader: int, term: int, replica: Replica, *, within: float) -> bool:

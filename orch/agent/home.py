@@ -20,7 +20,7 @@ from typing import Final
 from orch.actors.rpc.transport import LocalPeers
 from orch.agent.settings import NodeSettings
 from orch.model.errors import OrchError, StorageError
-from orch.storage.data_dir import LOCK_FILE, lock_folder
+from orch.storage.data_dir import LOCK_FILE, lock_directory
 
 log: Final = logging.getLogger("orch.home")
 
@@ -38,7 +38,7 @@ def _parent() -> Path:
 def temporary_home() -> Iterator[Path]:
     """A directory that this process owns, removed at the end."""
     home = Path(tempfile.mkdtemp(prefix=PREFIX, dir=_parent()))
-    lock = lock_folder(home)
+    lock = lock_directory(home)
     try:
         home.chmod(0o711)  # tasks of other users must reach their directories
         yield home
@@ -51,7 +51,7 @@ def clear_homes(node_options: Mapping[str, str]) -> None:
     """Remove abandoned homes and stop their tasks."""
     for file in _parent().glob(f"{PREFIX}*/{LOCK_FILE}"):
         try:
-            lock = lock_folder(file.parent)
+            lock = lock_directory(file.parent)
         except StorageError:  # it is in use, or another user's
             continue
         try:

@@ -92,14 +92,14 @@ def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
         from orch.api.server.tls import check_files
 
         check_files(settings.server_options)
-    check_port(settings.http_host, settings.http_port if needs_port else 0, patience=RELEASE_SECONDS)
+    check_port(settings.http_host, settings.http_port if needs_port else 0, timeout=RELEASE_SECONDS)
 
 
-def check_port(host: str, port: int, *, patience: float = 0.0) -> None:
+def check_port(host: str, port: int, *, timeout: float = 0.0) -> None:
     """Check that the API can listen at an address; port 0 checks only the host. Raises: UserError."""
     if not 0 <= port <= MAX_PORT:
         raise UserError(f"the HTTP API cannot listen on port {port}: ports are numbers up to {MAX_PORT}")
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout
     while True:
         try:
             with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:

@@ -19,7 +19,7 @@ def addresses_of(networks: Iterable[HostNetwork]) -> tuple[NodeNetwork, ...]:
         for device, entries in sorted(psutil.net_if_addrs().items()):
             if network.interface not in ("", device):
                 continue
-            texts = [
+            strings = [
                 one.address.partition("%")[0] for one in entries if one.family in (socket.AF_INET, socket.AF_INET6)
             ]
             addresses = tuple(
@@ -29,7 +29,7 @@ def addresses_of(networks: Iterable[HostNetwork]) -> tuple[NodeNetwork, ...]:
                     address=str(address),
                     reserved_ports=network.reserved_ports,
                 )
-                for address in map(ipaddress.ip_address, texts)
+                for address in map(ipaddress.ip_address, strings)
                 if not (address.version == 6 and address.is_link_local)
                 and (not network.cidr or address in ipaddress.ip_network(network.cidr, strict=False))
             )

@@ -63,7 +63,7 @@ class HostWatcher:
     async def run(self, leads: Callable[[], bool]) -> None:
         """Runs until it is cancelled."""
         while True:
-            await asyncio.sleep(ray_launcher.FLEET_SECONDS)
+            await asyncio.sleep(ray_launcher.HOST_POLL_SECONDS)
             if not leads():
                 self._due.clear()
                 continue

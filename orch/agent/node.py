@@ -18,7 +18,7 @@ from orch.drivers.catalog import open_client
 from orch.integrations.vault import open_vaults
 from orch.runtime.config import ClientConfig
 from orch.runtime.node_identity import node_identity
-from orch.storage.data_dir import lock_folder, own_folder
+from orch.storage.data_dir import lock_directory, own_directory
 
 
 def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
@@ -43,8 +43,8 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
         options=settings.options,
     )
     config = replace(config, **limits(settings.options))
-    own_folder(config.data_dir, mode=0o711)  # other users' tasks must reach their directories, but not list this one
-    lock = lock_folder(config.data_dir)
+    own_directory(config.data_dir, mode=0o711)  # other users' tasks must reach their directories, but not list this one
+    lock = lock_directory(config.data_dir)
     try:
         agent = NodeAgent(settings.actor, Servers(settings.servers, peers))
         servers = agent.for_tasks(*node_identity(config.data_dir))

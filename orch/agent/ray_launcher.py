@@ -30,13 +30,13 @@ from orch.storage.data_dir import Identity
 
 log: Final = logging.getLogger("orch.hosts")
 
-FLEET_SECONDS: Final = 2.0
+HOST_POLL_SECONDS: Final = 2.0
 """How often the leader looks for Ray nodes without an agent."""
 EVERYWHERE: Final = ("0.0.0.0", "::")
 """The wildcard listen addresses."""
 STOP_SECONDS: Final = 120.0
 """How long the tasks of a node may take to stop."""
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 """How often a stopping node is checked for being alive."""
 
 ActorSettings = TypeVar("ActorSettings", ServerSettings, NodeSettings)
@@ -139,19 +139,19 @@ def stop_tasks_of(agent: str) -> str:
 
     label = agent.removeprefix("node-")
     deadline = time.monotonic() + STOP_SECONDS
-    answer: Any = None
+    response: Any = None
     while time.monotonic() < deadline:
         try:
-            answer = answer or ray.get_actor(f"orch-{agent}", namespace=RAY_NAMESPACE).handle.remote(
+            response = response or ray.get_actor(f"orch-{agent}", namespace=RAY_NAMESPACE).handle.remote(
                 "node.stop_tasks", b""
             )
-            open_envelope(ray.get(answer, timeout=LOOK_SECONDS))
+            open_envelope(ray.get(response, timeout=POLL_SECONDS))
             return ""
         except ray.exceptions.GetTimeoutError:
             pass
         except ray.exceptions.ActorUnavailableError:  # the agent or its host has just died
-            answer = None
-            time.sleep(LOOK_SECONDS)
+            response = None
+            time.sleep(POLL_SECONDS)
         except (OrchError, ValueError, ray.exceptions.RayError) as error:
             return f"the tasks of {label} may still be running, because its agent failed: {last_line(error)}"
         if label not in [host.label for host in supervisor.hosts()]:
@@ -204,7 +204,7 @@ def host_settings(
 
 
 class RayLauncher:
-    """Starts and stops servers for the leader (implements `actors.leadership.membership.Fleet`)."""
+    """Starts and stops servers for the leader (implements `actors.leadership.membership.ServerLauncher`)."""
 
     def __init__(self, settings: ClusterSettings, cluster_id: str, directory: str = "") -> None:
         """`directory` is the leader's own, which has the stored settings."""
@@ -246,7 +246,7 @@ class RayLauncher:
             directory = server_dir(settings.data_dir, host)
             if report.disk.server is not None:
                 _end_actors(report.disk.server.server_id)
-                on_hosts([(host, disks.put_aside, (directory,))])
+                on_hosts([(host, disks.archive_directory, (directory,))])
             identity = Identity(server_id=server_id, cluster_id=self._cluster_id, is_reader=is_reader)
             on_hosts([(host, disks.prepare, (directory, identity))])
             if self._directory and (stored := read_settings(self._directory)):
@@ -266,7 +266,7 @@ class RayLauncher:
             data_dir = to_settings(cluster_layer(self._settings, self._directory)).data_dir
             report = survey([host], data_dir).reports.get(host)
             if report and report.disk.server is not None and report.disk.server.server_id == server_id:
-                on_hosts([(host, disks.put_aside, (server_dir(report.data_dir, host),))])
+                on_hosts([(host, disks.archive_directory, (server_dir(report.data_dir, host),))])
 
 
 def with_port(settings: ClusterSettings, host: Host, hosts: tuple[Host, ...]) -> ClusterSettings:

@@ -9,7 +9,7 @@ from typing import Final
 from orch.actors.clock import Sources
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import tick_seconds
-from orch.actors.leadership.membership import Fleet
+from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.rpc.transport import Peers
 from orch.actors.server import Server
 from orch.agent.disks import check_prepared, prepare
@@ -19,7 +19,7 @@ from orch.raft.core import RaftCore
 from orch.raft.messages import Snapshot
 from orch.state.archive import load
 from orch.state.store import StateStore
-from orch.storage.data_dir import Identity, own_folder
+from orch.storage.data_dir import Identity, own_directory
 from orch.storage.keyring import Keyring, read_master
 from orch.storage.snapshots import SnapshotStore
 from orch.storage.wal import WriteAheadLog
@@ -29,7 +29,7 @@ ELECTION_TICKS: Final = 7
 
 
 def open_server(
-    settings: ServerSettings, peers: Peers, fleet: Fleet | None = None, *, sources: Sources | None = None
+    settings: ServerSettings, peers: Peers, fleet: ServerLauncher | None = None, *, sources: Sources | None = None
 ) -> Server:
     """Start a server from its directory. `fleet` lets it start other servers while it is the leader.
 
@@ -38,7 +38,7 @@ def open_server(
     if settings.voters:
         prepare(settings.data_dir, Identity(server_id=settings.id, voters=settings.voters))
     identity = check_prepared(settings.data_dir, settings.id, settings.cluster_id)
-    directory = own_folder(settings.data_dir, mode=0o700)
+    directory = own_directory(settings.data_dir, mode=0o700)
     log = WriteAheadLog(directory / "log")
     try:
         return _serve_from(directory, log, identity, settings, peers, fleet, sources or Sources())
@@ -53,7 +53,7 @@ def _serve_from(
     identity: Identity,
     settings: ServerSettings,
     peers: Peers,
-    fleet: Fleet | None,
+    launcher: ServerLauncher | None,
     sources: Sources,
 ) -> Server:
     keyring = Keyring(read_master(settings.options.get("keyring_file", "")))
@@ -71,7 +71,7 @@ def _serve_from(
         keyring=keyring,
         sources=sources,
     )
-    server.fleet = fleet
+    server.fleet = launcher
     replica = Replica(
         core,
         store,

@@ -145,7 +145,7 @@ def report(packed_host: bytes, data_dir: str) -> bytes:
     data_dir = layer["data_dir"].value if "data_dir" in layer else data_dir or remembered or DEFAULT_DATA_DIR
     own = server_dir(data_dir, host)
     try:
-        disk = disks.look(own, node_dir(data_dir, host))
+        disk = disks.inspect_directories(own, node_dir(data_dir, host))
         servers = (str(file.parent) for file in Path(data_dir).glob("server-*/identity.json"))
         others = tuple(sorted(one for one in servers if one != own and ".left-" not in Path(one).name))
     except OSError as error:

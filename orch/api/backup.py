@@ -15,7 +15,7 @@ from typing import IO, Any, Final, NamedTuple
 from orch.state.archive import dump
 from orch.state.backup import LENGTH
 from orch.state.store import StateStore
-from orch.storage.snapshots import in_turns
+from orch.storage.snapshots import with_pauses
 
 FORMAT: Final = 1
 IN_MEMORY: Final = 16 << 20
@@ -33,7 +33,7 @@ class Backup(NamedTuple):
 def pack_snapshot(store: StateStore, *, index: int, term: int) -> Callable[[], Backup]:
     """Capture the current state. The returned function writes the snapshot, and may run in any thread."""
     parts = dump(store)
-    return lambda: pack_parts(in_turns(parts()), index=index, term=term)
+    return lambda: pack_parts(with_pauses(parts()), index=index, term=term)
 
 
 def pack_parts(parts: Iterable[bytes], *, index: int, term: int) -> Backup:

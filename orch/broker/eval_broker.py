@@ -210,9 +210,9 @@ class EvalBroker(Deliveries[E]):
 
     def validate(self) -> None:
         """Assert the broker's invariants, for tests and the simulator."""
-        census = self.census()
-        census.validate()
-        counts = census.counts()
+        counters = self.census()
+        counters.validate()
+        counts = counters.counts()
         known = counts.ready + counts.unacked + counts.pending + counts.waiting
         assert known == len(self._deliveries), "an evaluation is lost"
         assert self._deadlines.keys() <= self._out.keys(), "a nack timer has no evaluation"

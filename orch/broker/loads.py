@@ -41,7 +41,7 @@ class _Footprint(Struct, frozen=True, gc=False):
     is_plain: bool
 
 
-NO_ROOM: Final = Usage()
+NO_CAPACITY: Final = Usage()
 NO_PORTS: Final = PortsInUse(Node())
 _resources_of: Final = attrgetter("node_resources", "reserved_resources")
 NOTHING: Final = _Footprint(0, 0, 0, (), True)
@@ -75,7 +75,7 @@ class _Load:
     clashes: int = 0
     special: set[str] = field(default_factory=set)
     node: Node | None = None  # for which the following were worked out
-    capacity: Usage = NO_ROOM
+    capacity: Usage = NO_CAPACITY
     reserved: PortsInUse | None = None
 
     def add(self, footprint: _Footprint, sign: int) -> None:

@@ -33,7 +33,7 @@ ByNode = Mapping[str, tuple[Allocation, ...]]
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class NodeResult:
     """Whether a plan's part on one node is accepted, and why not."""
 
     fits: bool
@@ -41,7 +41,7 @@ class Verdict:
 
 
 TOO_MANY_ALLOCS: Final = "the plan puts more allocations on a node than the node allows"
-FITS: Final = Verdict(True)
+FITS: Final = NodeResult(True)
 
 
 def verify_plan(
@@ -56,14 +56,14 @@ def verify_plan(
         ahead = InflightPlans(ahead)
     nodes = dict.fromkeys((*plan.node_update, *plan.node_allocation))
     group_of = _group_finder(snapshot)
-    verdicts = {
+    results = {
         node_id: FITS
         if loads is not None
         and _is_plain(snapshot, plan, node_id, ahead=ahead.on(node_id), loads=loads, group_of=group_of)
         else check_node(snapshot, plan, node_id, ahead=ahead.on(node_id), group_of=group_of)
         for node_id in nodes
     }
-    rejected = tuple(node_id for node_id, verdict in verdicts.items() if not verdict.fits)
+    rejected = tuple(node_id for node_id, result in results.items() if not result.fits)
     if not rejected and not plan.node_preemptions:
         return PlanResult(
             node_update=plan.node_update,
@@ -76,7 +76,7 @@ def verify_plan(
     refresh_index = snapshot.table_index("nodes", "allocs")
     if plan.all_at_once:
         return PlanResult(rejected_nodes=rejected[:1], refresh_index=refresh_index)
-    accepted = _accept(snapshot, plan, (node_id for node_id in nodes if verdicts[node_id].fits), ahead=ahead)
+    accepted = _accept(snapshot, plan, (node_id for node_id in nodes if results[node_id].fits), ahead=ahead)
     return replace(
         accepted,
         deployment=_placed_canaries_only(accepted),
@@ -175,7 +175,7 @@ def check_node(
     *,
     ahead: tuple[PlanResult, ...] = (),
     group_of: GroupOf | None = None,
-) -> Verdict:
+) -> NodeResult:
     """Whether the plan's allocations for one node are acceptable (R-728); stops always are.
 
     Raises: Conflict when the node's limit of allocations is exceeded.
@@ -186,34 +186,34 @@ def check_node(
     group_of = group_of or _group_finder(snapshot)
     node = snapshot.node(node_id)
     if node is None:
-        return Verdict(False, "the node is unknown")
+        return NodeResult(False, "the node is unknown")
     if node.status != node_words.READY:
         return _check_absent_node(node, wanted, group_of)
     existing = _live_allocs(snapshot, node_id, ahead)
     if all(alloc.id in existing for alloc in wanted):
         return FITS  # in-place updates need no new capacity, and are allowed on an ineligible node too
     if node.scheduling_eligibility == node_words.INELIGIBLE:
-        return Verdict(False, "the node is ineligible")
+        return NodeResult(False, "the node is ineligible")
     proposed = _without(existing, plan.node_update, plan.node_preemptions, node_id=node_id)
     proposed |= {alloc.id: alloc for alloc in wanted}
     fit = allocs_fit(node, proposed.values(), check_devices=True, group_of=group_of)
     if fit.fails_plan:
         raise Conflict(TOO_MANY_ALLOCS)
-    return FITS if fit.fits else Verdict(False, fit.dimension)
+    return FITS if fit.fits else NodeResult(False, fit.dimension)
 
 
-def _check_absent_node(node: Node, wanted: tuple[Allocation, ...], group_of: GroupOf) -> Verdict:
+def _check_absent_node(node: Node, wanted: tuple[Allocation, ...], group_of: GroupOf) -> NodeResult:
     """On a node that is down or disconnected, a plan may only update the status of allocations."""
     if node.status == node_words.DISCONNECTED:
         valid = all(alloc.client_status == UNKNOWN for alloc in wanted)
-        return FITS if valid else Verdict(False, "a disconnected node takes only unknown allocations")
+        return FITS if valid else NodeResult(False, "a disconnected node takes only unknown allocations")
     if node.status == node_words.DOWN:
         valid = all(
             alloc.client_status == LOST or (alloc.client_status == UNKNOWN and not _is_replaced(group_of(alloc)))
             for alloc in wanted
         )
-        return FITS if valid else Verdict(False, "a down node takes only lost or unknown allocations")
-    return Verdict(False, "the node is not ready")
+        return FITS if valid else NodeResult(False, "a down node takes only lost or unknown allocations")
+    return NodeResult(False, "the node is not ready")
 
 
 def _is_replaced(group: TaskGroup | None) -> bool:

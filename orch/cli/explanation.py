@@ -34,16 +34,16 @@ def _parts(group: Json) -> Iterator[str]:
         yield _indented(_ranking(group["Candidates"]).splitlines())
     if missing and group["Fits"]:
         yield f"  {group['Fits']} of {nodes} nodes could take one more, but not all that are missing"
-    obstacles = group["Obstacles"] or []
-    if obstacles and (missing or not placed):
-        rows = [(line["Count"], "; ".join(line["Obstacles"]), _some(line)) for line in obstacles[:MOST_LINES]]
+    reasons = group["Obstacles"] or []
+    if reasons and (missing or not placed):
+        rows = [(line["Count"], "; ".join(line["Obstacles"]), _some(line)) for line in reasons[:MOST_LINES]]
         lines = table((("Nodes", "Reason", "Examples"), *rows)).splitlines()
-        if len(obstacles) > MOST_LINES:
-            rest = sum(line["Count"] for line in obstacles[MOST_LINES:])
+        if len(reasons) > MOST_LINES:
+            rest = sum(line["Count"] for line in reasons[MOST_LINES:])
             lines.append(f"and {rest} more nodes, for other reasons")
         yield _indented(lines)
     if group["Remedies"]:
-        yield _indented(["Suggestions:", *(_remedy(one, missing) for one in group["Remedies"])])
+        yield _indented(["Suggestions:", *(_suggestion(one, missing) for one in group["Remedies"])])
 
 
 def _ranking(candidates: Iterable[Json]) -> str:
@@ -63,7 +63,7 @@ def _some(line: Json) -> str:
     return ", ".join(names[:3]) + (", ..." if line["Count"] > min(len(names), 3) else "")
 
 
-def _remedy(one: Json, missing: int) -> str:
+def _suggestion(one: Json, missing: int) -> str:
     places = (
         "then all can be placed" if one["Places"] >= missing else f"then {one['Places']} of {missing} can be placed"
     )

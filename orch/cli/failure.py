@@ -13,11 +13,11 @@ class Failure(OrchError):
         super().__init__(text)
 
 
-def has_answered(error: OrchError) -> bool:
+def has_responded(error: OrchError) -> bool:
     """Whether the error is a server's response, as opposed to a connection failure."""
     return isinstance(error, NoLeader) or ("status" in vars(error) and type(error) is not SystemFailure)
 
 
 def said(error: OrchError) -> str:
     """An error's message. API errors have the form that scripts for Nomad match on."""
-    return f"Unexpected response code: {error.status} ({error})" if has_answered(error) else str(error)
+    return f"Unexpected response code: {error.status} ({error})" if has_responded(error) else str(error)

@@ -89,13 +89,13 @@ def integer(name: str, text: str) -> int:
 
 
 def _option(number: int, flag: Flag) -> click.Option:
-    def convert(context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]) -> Any:
-        if not texts or isinstance(flag.default, tuple):
-            return texts or None
+    def convert(context: click.Context, parameter: click.Parameter, strings: tuple[str, ...]) -> Any:
+        if not strings or isinstance(flag.default, tuple):
+            return strings or None
         if isinstance(flag.default, int):
             read = boolean if isinstance(flag.default, bool) else integer
-            return [read(flag.name, text) for text in texts][-1]
-        return texts[-1]
+            return [read(flag.name, text) for text in strings][-1]
+        return strings[-1]
 
     return click.Option([f"--{flag.name}", f"flag_{number}"], multiple=True, type=click.UNPROCESSED, callback=convert)
 

@@ -70,8 +70,8 @@ def _source(where: str) -> bytes:
     import urllib.request
 
     try:
-        with urllib.request.urlopen(where, timeout=FETCH_SECONDS) as answer:
-            return take_text(answer, where)
+        with urllib.request.urlopen(where, timeout=FETCH_SECONDS) as response:
+            return take_text(response, where)
     except (OSError, ValueError) as error:
         raise NoJobFile(where, str(error)) from None
 

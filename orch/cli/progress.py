@@ -41,14 +41,14 @@ def draw(call: Call, deployment: Json, mark: str) -> list[str]:
     status = deployment["Status"]
     if not mark:
         mark = call.colour("✓", "32") if status == "successful" else call.colour("!", "31")
-    room = shutil.get_terminal_size().columns
+    width = shutil.get_terminal_size().columns
     lines = [f"  {mark} Deployment {short(deployment['ID'])}: {deployment['StatusDescription']}"]
     groups = sorted((deployment["TaskGroups"] or {}).items())
     widest = max((len(name) for name, _ in groups), default=0)
-    return lines + [f"    {name.ljust(widest)}  {_bar(call, state, room - widest - 6)}" for name, state in groups]
+    return lines + [f"    {name.ljust(widest)}  {_bar(call, state, width - widest - 6)}" for name, state in groups]
 
 
-def _bar(call: Call, state: Json, room: int) -> str:
+def _bar(call: Call, state: Json, width: int) -> str:
     """A bar of healthy, unhealthy and placed allocations out of the desired total."""
     wanted = max(state["DesiredTotal"], state["DesiredCanaries"], 1)
     cells = {name: min(state[f"{name}Allocs"], wanted) * WIDTH // wanted for name in ("Healthy", "Unhealthy", "Placed")}
@@ -60,4 +60,4 @@ def _bar(call: Call, state: Json, room: int) -> str:
     text += f", {state['UnhealthyAllocs']} unhealthy" if state["UnhealthyAllocs"] else ""
     left = (nanoseconds(state["RequireProgressBy"]) - time.time_ns()) // 10**9
     text += f", {duration(left)} left" if left > 0 and state["HealthyAllocs"] < state["DesiredTotal"] else ""
-    return str(bar) + text[: max(room - WIDTH, 0)]
+    return str(bar) + text[: max(width - WIDTH, 0)]

@@ -94,8 +94,8 @@ def showing_places(call: Call, found: JobFile) -> Iterator[None]:
     try:
         yield
     except OrchError as error:
-        answer = str(error.__cause__ or error)  # without the command's own prefix
-        problems = located(answer, found) if call.program != "nomad" else ()
+        result = str(error.__cause__ or error)  # without the command's own prefix
+        problems = located(result, found) if call.program != "nomad" else ()
         if not problems:
             raise
         raise Failure(told(call, problems, found.name)) from error

@@ -28,7 +28,7 @@ from orch.platform import WINDOWS
 DEFAULT_ADDRESS: Final = "http://127.0.0.1:4646"
 WAIT_SECONDS: Final = 300
 """The longest wait of a blocking query."""
-ANSWER_SECONDS: Final = 30
+RESPONSE_SECONDS: Final = 30
 """The timeout of other requests."""
 NEEDS_TLS: Final = 426
 """The status of a response to plain HTTP on a TLS port."""
@@ -122,7 +122,7 @@ class Caller:
         region: str = "",
         *,
         tls: TLS | None = None,
-        timeout: float = ANSWER_SECONDS,
+        timeout: float = RESPONSE_SECONDS,
     ) -> None:
         """Raises: BadRequest when the address is none."""
         self.address = address.rstrip("/") if "://" in address else f"http://{address}"

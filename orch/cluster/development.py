@@ -20,7 +20,7 @@ from orch.agent.settings import ClusterSettings
 from orch.cluster.changes import Changes
 from orch.cluster.shutdown import down
 from orch.cluster.startup import Running, up
-from orch.storage.data_dir import own_folder
+from orch.storage.data_dir import own_directory
 
 
 @contextmanager
@@ -39,7 +39,7 @@ def dev(settings: ClusterSettings | None = None, *, data_dir: str = "") -> Itera
     clear_homes(_for_dev(settings, Path()).node_options)
     address = {name: Setting(value=str(getattr(settings, name)), source="dev") for name in ("http_host", "http_port")}
     with temporary_home() as home:
-        settings = _for_dev(settings, own_folder(Path(data_dir or home / DATA).absolute(), mode=0o711))
+        settings = _for_dev(settings, own_directory(Path(data_dir or home / DATA).absolute(), mode=0o711))
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         ray_dir = home / "ray"
         ray_dir.mkdir(0o700)

@@ -86,34 +86,34 @@ def wait_for_servers(servers: tuple[str, ...], progress: Callable[[str], None]) 
     import ray
 
     begun = time.monotonic()
-    troubles: dict[str, str] = {}
-    trouble_since, deadline = math.inf, begun + READY_SECONDS
+    problems: dict[str, str] = {}
+    failing_since, deadline = math.inf, begun + READY_SECONDS
     while time.monotonic() < deadline:
-        answers: dict[str, Any] = {}
+        responses: dict[str, Any] = {}
         for name in servers:
             try:
-                answers[name] = ask_actor(name, "ping")
-                troubles[name] = answers[name]["trouble"]
+                responses[name] = ask_actor(name, "ping")
+                problems[name] = responses[name]["trouble"]
             except ray.exceptions.GetTimeoutError:
                 deadline = min(time.monotonic() + READY_SECONDS, begun + LOADING_SECONDS)
-                troubles[name] = "it does not respond yet"
+                problems[name] = "it does not respond yet"
                 progress(f"{name} is still starting")
             except (ray.exceptions.RayError, ValueError) as error:
-                troubles[name] = last_line(error)
-        errors = [f"{name}: {trouble}" for name, trouble in troubles.items() if trouble]
-        is_complete = len(answers) == len(servers) or time.monotonic() > begun + UNREACHABLE_SECONDS
-        serving = tuple(name for name, answer in answers.items() if answer["is_open"])
-        is_open = serving and all(answer["is_open"] or answer["trouble"] for answer in answers.values())
-        if is_complete and is_open and any(answer["leader"] for answer in answers.values()):
+                problems[name] = last_line(error)
+        errors = [f"{name}: {problem}" for name, problem in problems.items() if problem]
+        is_complete = len(responses) == len(servers) or time.monotonic() > begun + UNREACHABLE_SECONDS
+        serving = tuple(name for name, response in responses.items() if response["is_open"])
+        is_open = serving and all(response["is_open"] or response["trouble"] for response in responses.values())
+        if is_complete and is_open and any(response["leader"] for response in responses.values()):
             for line in errors:
                 progress(line)
             return serving
-        if len([name for name in answers if answers[name]["trouble"]]) <= len(servers) // 2:
-            trouble_since = math.inf
-        elif (trouble_since := min(trouble_since, time.monotonic())) < time.monotonic() - ERROR_SECONDS:
+        if len([name for name in responses if responses[name]["trouble"]]) <= len(servers) // 2:
+            failing_since = math.inf
+        elif (failing_since := min(failing_since, time.monotonic())) < time.monotonic() - ERROR_SECONDS:
             raise UserError("\n".join(errors))
         time.sleep(POLL_SECONDS)
-    reason = "; ".join(f"{name}: {trouble}" for name, trouble in troubles.items() if trouble)
+    reason = "; ".join(f"{name}: {problem}" for name, problem in problems.items() if problem)
     raise SystemFailure(
         f"no leader was elected in {time.monotonic() - begun:.0f} s "
         f"({reason or f'{len(servers)} server(s) are running'}): a quorum of the servers' hosts must have joined Ray"

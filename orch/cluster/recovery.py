@@ -46,6 +46,6 @@ def recover(
     directories = {server: server_dir(found.reports[host].data_dir, host) for server, host in known.items()}
     kept = [one for one in survivors if one.is_kept]
     ends = on_hosts([(known[one.id], disks.recover, (directories[one.id], one.id, conf)) for one in kept])
-    on_hosts([(known[one.id], disks.put_aside, (directories[one.id],)) for one in survivors if not one.is_kept])
+    on_hosts([(known[one.id], disks.archive_directory, (directories[one.id],)) for one in survivors if not one.is_kept])
     last = dict(zip([one.id for one in kept], ends, strict=True))
     return tuple(replace(one, last=last.get(one.id, one.last)) for one in survivors)

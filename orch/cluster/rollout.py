@@ -56,11 +56,13 @@ def server_names(plan: Plan) -> tuple[str, ...]:
 
 def check_servers_reachable(plan: Plan) -> None:
     """A server that misses a change would come back with the old settings. Raises: UserError."""
-    silent = sorted(name for name in plan.found.actors - plan.found.descriptions.keys() if name.startswith("server-"))
-    if silent:
+    unreachable = sorted(
+        name for name in plan.found.actors - plan.found.descriptions.keys() if name.startswith("server-")
+    )
+    if unreachable:
         raise UserError(
-            f"cannot apply new settings while {', '.join(silent)} is unreachable: start Ray on its host, remove it "
-            "with `orch operator raft remove-peer`, or run `orch down` first"
+            f"cannot apply new settings while {', '.join(unreachable)} is unreachable: start Ray on its host, "
+            "remove it with `orch operator raft remove-peer`, or run `orch down` first"
         )
 
 

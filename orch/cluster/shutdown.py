@@ -23,8 +23,8 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
     if stop_tasks and nodes:
         progress("stopping all tasks")
         with ThreadPoolExecutor(min(len(nodes), 32)) as pool:  # a silent agent must not delay the others
-            for trouble in filter(None, pool.map(stop_tasks_of, nodes)):
-                progress(trouble)
+            for problem in filter(None, pool.map(stop_tasks_of, nodes)):
+                progress(problem)
     close_ledgers(nodes)
     for name in sorted(names, key=lambda name: (name.startswith("server-"), name)):
         supervisor.end_actor(name)

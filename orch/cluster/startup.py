@@ -76,7 +76,9 @@ def up(
     is_changed = stored is None or under(stored.values, "") != under(plan.layer, "")
     if is_changed or any(one.is_server for one in pending):
         rollout.check_servers_reachable(plan)
-    silent = sorted({f"node-{host.label}" for host in plan.nodes} & plan.found.actors - plan.found.descriptions.keys())
+    unreachable = sorted(
+        {f"node-{host.label}" for host in plan.nodes} & plan.found.actors - plan.found.descriptions.keys()
+    )
     if plan.founding:
         progress(f"creating a new cluster in {plan.settings[plan.places[0][1]].data_dir}")
         plan = replace(plan, places=found_cluster(plan.founding, plan.found, plan.settings))
@@ -89,8 +91,10 @@ def up(
     if pending:
         rollout.roll(pending, progress, lambda: _store(plan, _revised(stored, (stored or current).values, 2), warn))
     running = _wait(plan, progress, warn)
-    if silent and is_changed:
-        raise SystemFailure(f"{', '.join(silent)} did not respond in time to get the new settings: run `orch up` again")
+    if unreachable and is_changed:
+        raise SystemFailure(
+            f"{', '.join(unreachable)} did not respond in time to get the new settings: run `orch up` again"
+        )
     return running
 
 

@@ -90,8 +90,8 @@ class Cloud:
     def look(self) -> bool:
         """Query the metadata services, which may take seconds. Returns whether the attributes changed."""
         with ThreadPoolExecutor(len(CLOUDS), "cloud") as workers:
-            answers = list(workers.map(self._ask, self._urls))
-        found = next(filter(None, answers), {})
+            responses = list(workers.map(self._ask, self._urls))
+        found = next(filter(None, responses), {})
         is_new = found != self.attributes
         self.attributes = found
         return is_new
@@ -113,11 +113,11 @@ def _get(url: str, headers: Mapping[str, str], *, method: str = "GET", proof: st
     request = urllib.request.Request(url, headers=dict(headers), method=method)
     # no proxy: the metadata address is local to this host
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(request, timeout=TIMEOUT) as answer:
+    with opener.open(request, timeout=TIMEOUT) as response:
         name, _, value = proof.partition(": ")
-        if proof and answer.headers.get(name) != value:
+        if proof and response.headers.get(name) != value:
             raise ValueError(f"{url} is not the expected cloud metadata service")
-        text: str = answer.read(MAX_RESPONSE).decode()
+        text: str = response.read(MAX_RESPONSE).decode()
         return text
 
 

@@ -34,7 +34,7 @@ def measure(
     data_dir: Path, *, interface: str = "", address: str = "", cpu_total_mhz: int = 0, root: Path = Path("/")
 ) -> Host:
     """Fingerprint this host. `interface` and `address` select the network; "" means that of the default route."""
-    cpu, processors, cpu_attributes = _processors(root, cpu_total_mhz)
+    cpu, processors, cpu_attributes = _cpus(root, cpu_total_mhz)
     memory = memory_limit(root)
     disk = psutil.disk_usage(str(data_dir))
     networks, node_networks, network_attributes = _networks(interface, address)
@@ -74,7 +74,7 @@ def _system(root: Path) -> dict[str, str]:
     }
 
 
-def _processors(root: Path, total_mhz: int) -> tuple[NodeCPU, Processors, dict[str, str]]:
+def _cpus(root: Path, total_mhz: int) -> tuple[NodeCPU, Processors, dict[str, str]]:
     cores = _allowed_cores(root)
     reservable = cores if LINUX else ()  # reserving a core needs a cpuset
     speed = host.cpu_mhz(root) or DEFAULT_MHZ

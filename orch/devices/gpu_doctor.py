@@ -51,8 +51,8 @@ def check_gpus(client: Calls, image: str = IMAGE) -> Iterator[Result]:
             passed, detail = _outcome(client, job["ID"])
         finally:
             client.stop_job(job["ID"], purge=True)
-        verdict = {True: "CUDA works with", False: "CUDA fails with", None: "CUDA was not checked with"}[passed]
-        yield Result(passed, f"{verdict} {where}{detail and ': '}{detail}")
+        result = {True: "CUDA works with", False: "CUDA fails with", None: "CUDA was not checked with"}[passed]
+        yield Result(passed, f"{result} {where}{detail and ': '}{detail}")
 
 
 def _has_gpus(node: Mapping[str, Any]) -> bool:

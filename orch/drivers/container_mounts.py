@@ -90,7 +90,7 @@ def _host_path(path: str, task: TaskConfig, policy: ContainerPolicy) -> str:
     """A relative path starts at the task directory."""
     full = Path(os.path.realpath(Path(task.task_dir) / path))
     own = (Path(task.task_dir).resolve(), Path(task.alloc_dir).resolve())
-    if not any(full.is_relative_to(folder) for folder in own) and not policy.allows_host_volumes:
+    if not any(full.is_relative_to(directory) for directory in own) and not policy.allows_host_volumes:
         raise DriverError(policy.volumes_disabled(f'mount host path "{path}"'))
     return str(full)
 
@@ -121,14 +121,14 @@ def _mount(mount: Mapping[str, Any], task: TaskConfig, policy: ContainerPolicy) 
     return made | {"Source": source}
 
 
-def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, folder: Path) -> dict[str, Any]:
-    """`Binds` and `Mounts` with each source below the shared directory replaced by a pin in `folder`.
+def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, directory: Path) -> dict[str, Any]:
+    """`Binds` and `Mounts` with each source below the shared directory replaced by a pin in `directory`.
 
     The daemon resolves a source after the policy check. In between, a sibling task could swap the source for a symlink
     to the host. Raises: DriverError.
     """
     shared = Confined(os.path.realpath(task.alloc_dir), follow=False)
-    targets: Iterator[Path] = (folder / str(number) for number in range(1 << 30))
+    targets: Iterator[Path] = (directory / str(number) for number in range(1 << 30))
 
     def pinned(source: str, target: str, *, create: bool) -> str:
         if not source.startswith(f"{shared.root}/") or target == LOGS or not (LINUX and users.is_root()):

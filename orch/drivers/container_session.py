@@ -20,9 +20,9 @@ from orch.platform import LINUX, WINDOWS, processes, sockets
 
 HEAD: Final = 8
 READ_SIZE: Final = 64 * 1024
-START_PATIENCE: Final = 10.0
+START_TIMEOUT: Final = 10.0
 """Seconds to wait for the process of a command that is cancelled while it starts."""
-LOOK_AGAIN: Final = 0.05
+POLL_INTERVAL: Final = 0.05
 
 
 @final
@@ -36,11 +36,11 @@ class ContainerSession:
         self._id = client.exec_create(
             container, command, stdin=True, tty=tty, environment={"TERM": "xterm"} if tty else None
         )["Id"]
-        answer: Any = client.exec_start(self._id, tty=tty, socket=True)
-        self._answer = answer
-        self._socket: socket.socket = getattr(answer, "_sock", answer)
+        response: Any = client.exec_start(self._id, tty=tty, socket=True)
+        self._response = response
+        self._socket: socket.socket = getattr(response, "_sock", response)
         if sys.platform == "win32" and not isinstance(self._socket, socket.socket):  # a named pipe
-            self._socket = sockets.as_socket(answer.dup().detach().Detach())
+            self._socket = sockets.as_socket(response.dup().detach().Detach())
         self._socket.settimeout(None)
 
     def write(self, data: bytes) -> None:
@@ -66,7 +66,7 @@ class ContainerSession:
 
     def _receive(self, size: int) -> bytes:
         try:
-            while WINDOWS and not select.select([self._socket], [], [], LOOK_AGAIN)[0]:
+            while WINDOWS and not select.select([self._socket], [], [], POLL_INTERVAL)[0]:
                 if self._is_killed:  # there `shutdown` does not wake a thread that is reading
                     return b""
             return self._socket.recv(size)
@@ -97,19 +97,19 @@ class ContainerSession:
     def close(self) -> None:
         self._socket.close()
         with contextlib.suppress(OSError):
-            self._answer.close()
+            self._response.close()
         if LINUX and not self._has_ended:  # elsewhere the command runs in the daemon's virtual machine
             self._end_command()
 
     def _end_command(self) -> None:
         """Kill the command, which the daemon only detaches from. A process on another host cannot be killed."""
         with contextlib.suppress(APIError, requests.RequestException, OSError):
-            deadline = time.monotonic() + START_PATIENCE
+            deadline = time.monotonic() + START_TIMEOUT
             while True:
                 found = self._client.exec_inspect(self._id)
                 is_beginning = not found["Pid"] and (found["Running"] or found["ExitCode"] is None)
                 if not is_beginning or time.monotonic() > deadline:
                     break
-                time.sleep(LOOK_AGAIN)  # the daemon responds before it starts the command
+                time.sleep(POLL_INTERVAL)  # the daemon responds before it starts the command
             if found["Running"] and found["ContainerID"] in Path(f"/proc/{found['Pid']}/cgroup").read_text():
                 processes.kill_tree(found["Pid"])

@@ -20,7 +20,7 @@ from docker import APIClient, auth
 from orch.model.errors import DriverError
 from orch.runtime.supervisor.follow import connect_daemon
 
-LOOK_PERIOD: Final = 0.2
+POLL_INTERVAL: Final = 0.2
 """Seconds between checks for cancellation."""
 READ_SIZE: Final = 1 << 16
 
@@ -62,7 +62,7 @@ def _lines(connection: socket.socket, seconds: float, cancellation: threading.Ev
         check(cancellation)
         if time.monotonic() > deadline:
             raise TimeoutError(f"it took longer than {seconds:g} s")
-        if select.select([connection], [], [], LOOK_PERIOD)[0]:
+        if select.select([connection], [], [], POLL_INTERVAL)[0]:
             data = connection.recv(READ_SIZE)
             if not data:
                 break

@@ -15,7 +15,7 @@ import requests
 from docker.credentials.errors import StoreError
 from docker.errors import APIError, DockerException, ImageNotFound, NotFound
 
-from orch.drivers.download import LOOK_PERIOD, check, download, login_header
+from orch.drivers.download import POLL_INTERVAL, check, download, login_header
 from orch.drivers.schema import is_true, merged
 from orch.model.errors import DriverError
 from orch.model.values import SECOND
@@ -63,7 +63,7 @@ class Images:
         with self._guard:
             lock = self._locks[name]
             self._users[name] += 1
-        while not lock.acquire(timeout=LOOK_PERIOD):
+        while not lock.acquire(timeout=POLL_INTERVAL):
             check(cancellation)
         try:
             if config.get("load"):
@@ -229,9 +229,9 @@ def split_image(name: str) -> tuple[str, str]:
     if "@" in name:
         repository, _, digest = name.partition("@")
         return repository, digest
-    folder, slash, last = name.rpartition("/")
+    directory, slash, last = name.rpartition("/")
     last, _, tag = last.partition(":")
-    return folder + slash + last, tag or "latest"
+    return directory + slash + last, tag or "latest"
 
 
 def explain(error: APIError) -> str:

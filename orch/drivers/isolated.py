@@ -90,7 +90,7 @@ class IsolatedDriver(SupervisedDriver):
     ) -> None:
         self._policy = policy or IsolationPolicy()
         super().__init__(supervisors, cores=cores, denied_users=self._policy.denied_users)
-        self._folder = folder
+        self._directory = folder
         self._shown = tuple(shown)
         self._runtime: str | None = None
         self._looking = threading.Lock()
@@ -120,42 +120,42 @@ class IsolatedDriver(SupervisedDriver):
 
     def _try(self, runtime: str) -> str:
         """Run `true` as a task. Returns an error message, or ""."""
-        folder, probe = self._folder / f".probe-{self.name}", f"probe-{self.name}-{os.getpid()}"
+        directory, probe = self._directory / f".probe-{self.name}", f"probe-{self.name}-{os.getpid()}"
         try:
-            self._forget_probe(runtime, folder)  # an earlier agent may have been killed during its probe
+            self._remove_probe(runtime, directory)  # an earlier agent may have been killed during its probe
             for inner in ("alloc/logs", "local", "secrets", "private", "tmp", "rootfs"):
-                (folder / inner).mkdir(parents=True)
-            (folder / "rootfs").chmod(0o755)
+                (directory / inner).mkdir(parents=True)
+            (directory / "rootfs").chmod(0o755)
             logs = LogFiles(folder="", name="")
             task = TaskConfig(
                 id=probe,
                 alloc_id="",
                 task_name="probe",
-                task_dir=str(folder),
-                alloc_dir=f"{folder}/alloc",
+                task_dir=str(directory),
+                alloc_dir=f"{directory}/alloc",
                 logs=logs,
                 resources=TaskResources(memory=MemoryShare(memory_mb=64)),
             )
             group = f"/{cgroups.PARENT}/{probe}"
             user = user_identity(DEFAULT_USER)
-            config = bundle_config(task, ["/bin/true"], user, folder / "rootfs", group, self._shown)
-            (folder / "config.json").write_text(json.dumps(config))
-            done = _run([runtime, "--root", f"{folder}/state", "run", "--bundle", str(folder), probe])
+            config = bundle_config(task, ["/bin/true"], user, directory / "rootfs", group, self._shown)
+            (directory / "config.json").write_text(json.dumps(config))
+            done = _run([runtime, "--root", f"{directory}/state", "run", "--bundle", str(directory), probe])
             return "" if done.returncode == 0 else f"does not work here: {_runtime_message(done.stderr)[-300:]}"
         except subprocess.TimeoutExpired:
             return f"did not finish its probe within {PROBE_TIMEOUT} s"
         finally:
-            self._forget_probe(runtime, folder)
+            self._remove_probe(runtime, directory)
             _remove_groups(probe)
 
     @staticmethod
-    def _forget_probe(runtime: str, folder: Path) -> None:
+    def _remove_probe(runtime: str, directory: Path) -> None:
         """Remove the containers and files that a probe left."""
-        for left in (folder / "state").glob("*"):
+        for left in (directory / "state").glob("*"):
             with contextlib.suppress(subprocess.TimeoutExpired):
-                _run([runtime, "--root", f"{folder}/state", "delete", "--force", left.name])
+                _run([runtime, "--root", f"{directory}/state", "delete", "--force", left.name])
             _remove_groups(left.name)
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
     def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
         if problems := super().validate(config):
@@ -175,10 +175,10 @@ class IsolatedDriver(SupervisedDriver):
 
     def find_inside(self, command: str, task: TaskConfig) -> str:
         """A program's path as the task sees it: in the task's directories, /alloc, a volume, or a shown directory."""
-        for folder, inside in ((f"{task.task_dir}/local", "/local"), (task.task_dir, "")):
+        for directory, inside in ((f"{task.task_dir}/local", "/local"), (task.task_dir, "")):
             relative = command.lstrip("/")
-            if Path(folder, relative).is_file():
-                make_executable(Path(folder, relative), task.task_dir)
+            if Path(directory, relative).is_file():
+                make_executable(Path(directory, relative), task.task_dir)
                 return f"{inside}/{relative}"
         if _mounted(command, task) is not None:
             return f"/{relative}"
@@ -202,8 +202,8 @@ class IsolatedDriver(SupervisedDriver):
         self._remove_bundle(task.id)
         rootfs, memory = bundle / "rootfs", bundle / "memory"
         rootfs.mkdir(parents=True)
-        for folder in (self._folder, bundle, rootfs):
-            folder.chmod(0o755)
+        for directory in (self._directory, bundle, rootfs):
+            directory.chmod(0o755)
         user, group = user_identity(task.user or DEFAULT_USER), f"/{cgroups.PARENT}/{task.id}"
         caps = self._policy.allowed_caps
         config = bundle_config(
@@ -235,7 +235,7 @@ class IsolatedDriver(SupervisedDriver):
             self._delete(task_id)
             _remove_groups(task_id)
             mounts.unmount(bundle / "memory")
-            Confined(self._folder).remove(task_id)
+            Confined(self._directory).remove(task_id)
 
     def exec_session(self, handle: TaskHandle, command: Sequence[str], tty: bool) -> ExecSession:
         if not command:
@@ -244,7 +244,7 @@ class IsolatedDriver(SupervisedDriver):
         return SupervisedSession(self._supervisors, handle.id, {**self._runtime_spec(handle.id, arguments), "tty": tty})
 
     def _bundle(self, task_id: str) -> Path:
-        return self._folder / task_id
+        return self._directory / task_id
 
     def _require_runtime(self) -> str:
         """The path of the container runtime, which is probed on first use. Raises: DriverError."""
@@ -258,14 +258,14 @@ class IsolatedDriver(SupervisedDriver):
         """The launch of the container runtime for one task's container."""
         runtime = self._require_runtime()
         memory = self._bundle(task_id) / "memory"
-        state = memory / "state" if memory.exists() else self._folder / ".state"
+        state = memory / "state" if memory.exists() else self._directory / ".state"
         argv = [runtime, "--root", str(state), *arguments]
         return {"argv": argv, "path": runtime, "env": {"PATH": SYSTEM_PATH}, "cwd": "/"}
 
     def reap(self, is_known: Callable[[str], bool]) -> None:
         """Remove the containers of unknown tasks, which stay behind when the runtime hangs."""
         with contextlib.suppress(DriverError):  # the runtime still hangs
-            for bundle in self._folder.glob("[!.]*"):
+            for bundle in self._directory.glob("[!.]*"):
                 if not is_known(bundle.name):
                     self.clean_up(TaskHandle(driver=self.name, id=bundle.name))
 
@@ -304,8 +304,11 @@ class JavaDriver(IsolatedDriver):
 def _mounted(path: str, task: TaskConfig) -> Path | None:
     """The host file behind a path in /alloc or in a volume, if that file exists."""
     inside = Path("/", path)
-    for place, folder in (("/alloc", task.alloc_dir), *((mount.task_path, mount.host_path) for mount in task.mounts)):
-        if inside.is_relative_to(place) and (file := Path(folder, inside.relative_to(place))).is_file():
+    for place, directory in (
+        ("/alloc", task.alloc_dir),
+        *((mount.task_path, mount.host_path) for mount in task.mounts),
+    ):
+        if inside.is_relative_to(place) and (file := Path(directory, inside.relative_to(place))).is_file():
             return file
     return None
 

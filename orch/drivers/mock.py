@@ -92,8 +92,8 @@ class MockDriver:
         text = str(task.config.get("stdout_string") or "")
         if text and not task.logs.disabled:
             times = int(task.config.get("stdout_repeat") or 0) + 1
-            parent, _, folder = task.logs.folder.rpartition("/")
-            Confined(parent, follow=False).write(f"{folder}/{task.logs.name}.stdout.0", text * times)
+            parent, _, directory = task.logs.folder.rpartition("/")
+            Confined(parent, follow=False).write(f"{directory}/{task.logs.name}.stdout.0", text * times)
 
     def recover_task(self, handle: TaskHandle) -> bool:
         if "config" not in handle.state:
@@ -135,13 +135,13 @@ class MockDriver:
             raise DriverError(str(task.config["signal_error"]))
 
     def exec(self, handle: TaskHandle, command: Sequence[str], timeout: float) -> ExecResult:
-        self._refuse_exec()
+        self._reject_exec()
 
     def exec_session(self, handle: TaskHandle, command: Sequence[str], tty: bool) -> ExecSession:
-        self._refuse_exec()
+        self._reject_exec()
 
     @staticmethod
-    def _refuse_exec() -> NoReturn:
+    def _reject_exec() -> NoReturn:
         raise DriverError("a task of the mock driver has nothing to run commands in")
 
     def _task(self, handle: TaskHandle) -> _MockTask:

@@ -61,9 +61,9 @@ class PodmanDriver(ContainerDriver):
 
     def facts(self, daemon: Any) -> dict[str, str]:
         """The version, from a header of the response to a ping."""
-        answer = daemon.get(f"{daemon.base_url}/_ping", timeout=daemon.timeout)
-        answer.raise_for_status()
-        return {"version": answer.headers.get("Libpod-API-Version", ""), "os_type": "linux"}
+        response = daemon.get(f"{daemon.base_url}/_ping", timeout=daemon.timeout)
+        response.raise_for_status()
+        return {"version": response.headers.get("Libpod-API-Version", ""), "os_type": "linux"}
 
     def _gpu_settings(self, gpus: Sequence[str], runtime: str) -> dict[str, Any]:
         version = self.facts(self._client)["version"]

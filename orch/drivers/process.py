@@ -77,8 +77,8 @@ def _chosen_groups(config: Mapping[str, Any]) -> tuple[str, ...]:
             f"{controller}/{path.removeprefix(f'{cgroups.ROOT}/{controller}/')}"
             for controller, path in config.get("cgroup_v1_override", {}).items()
         ]
-    folders = [os.path.normpath(f"{cgroups.ROOT}/{name}") for name in names if name]
-    for folder in folders:
-        if not folder.startswith(f"{cgroups.ROOT}/") or not Path(folder, "cgroup.procs").exists():
-            raise DriverError(f"there is no cgroup {folder} on this node; create it before the task starts")
-    return tuple(folders)
+    directories = [os.path.normpath(f"{cgroups.ROOT}/{name}") for name in names if name]
+    for directory in directories:
+        if not directory.startswith(f"{cgroups.ROOT}/") or not Path(directory, "cgroup.procs").exists():
+            raise DriverError(f"there is no cgroup {directory} on this node; create it before the task starts")
+    return tuple(directories)

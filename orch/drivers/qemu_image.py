@@ -55,5 +55,5 @@ def _format(path: str, name: str, image_paths: Sequence[str]) -> str:
     return next((kind for (at, magic), kind in SELF_CONTAINED.items() if head.startswith(magic, at)), "raw")
 
 
-def _is_below(path: str, folders: Sequence[str]) -> bool:
-    return any(Path(path).is_relative_to(Path(folder).resolve()) for folder in folders)
+def _is_below(path: str, directories: Sequence[str]) -> bool:
+    return any(Path(path).is_relative_to(Path(directory).resolve()) for directory in directories)

@@ -113,10 +113,10 @@ class SupervisedSession:
 
     def wait(self) -> int:
         if self._exit_code is None:
-            answer = self._start if "error" in self._start else self._receive()
-            if "error" in answer:
-                raise DriverError(str(answer["error"]))
-            self._exit_code = exit_result(answer["exited"]).exit_code
+            response = self._start if "error" in self._start else self._receive()
+            if "error" in response:
+                raise DriverError(str(response["error"]))
+            self._exit_code = exit_result(response["exited"]).exit_code
         return self._exit_code
 
     def kill(self) -> None:

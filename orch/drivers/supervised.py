@@ -131,12 +131,12 @@ class SupervisedDriver(WatchedDriver, ABC):
         cgroups.remove((*groups, cgroups.cpuset_group(handle.id)))
 
     def inspect(self, handle: TaskHandle) -> TaskStatus:
-        folder = self._supervisors.run_folder(handle.id)
-        state = read_state(folder)
+        directory = self._supervisors.run_folder(handle.id)
+        state = read_state(directory)
         started = int(state.get("time", 0))
-        if is_alive(state) or is_supervised(folder):
+        if is_alive(state) or is_supervised(directory):
             return TaskStatus(state="running", started_at=started, attributes={"pid": str(state["pid"])})
-        return TaskStatus(state="exited", started_at=started, exit=read_exit(folder))
+        return TaskStatus(state="exited", started_at=started, exit=read_exit(directory))
 
     def stats(self, handle: TaskHandle) -> TaskUsage:
         state = read_state(self._supervisors.run_folder(handle.id))
@@ -180,11 +180,11 @@ def check_log_directory(task: TaskConfig) -> None:
     """Restore the log directory if a task has removed it, or replaced it with a symlink or a file."""
     if not task.alloc_dir:
         return
-    folder = f"{task.alloc_dir}/logs"
+    directory = f"{task.alloc_dir}/logs"
     with contextlib.suppress(FileNotFoundError):
-        if stat.S_ISDIR(os.lstat(folder).st_mode):
+        if stat.S_ISDIR(os.lstat(directory).st_mode):
             return
-        os.unlink(folder)  # noqa: PTH108
+        os.unlink(directory)  # noqa: PTH108
     with Confined(task.alloc_dir, follow=False).directory("logs", create=True):
         return
 
@@ -202,8 +202,8 @@ def host_process(task: TaskConfig, limits: cgroups.Limits | None) -> dict[str, A
 
 def search_path(*first: str) -> str:
     """The absolute directories of the given PATH values, of the agent's PATH and of the system's, in this order."""
-    folders = os.pathsep.join((*first, os.environ.get("PATH", ""), SYSTEM_PATH)).split(os.pathsep)
-    return os.pathsep.join(dict.fromkeys(filter(os.path.isabs, folders)))
+    directories = os.pathsep.join((*first, os.environ.get("PATH", ""), SYSTEM_PATH)).split(os.pathsep)
+    return os.pathsep.join(dict.fromkeys(filter(os.path.isabs, directories)))
 
 
 def make_executable(file: Path, task_dir: str) -> None:
@@ -216,12 +216,12 @@ def make_executable(file: Path, task_dir: str) -> None:
 
 def find_program(command: str, task_dir: str, path: str = "") -> str:
     """The file that a command names: in `local`, the task directory, the host, `path` or the agent's PATH."""
-    folders = (f"{task_dir}/local", task_dir) if task_dir else ()
+    directories = (f"{task_dir}/local", task_dir) if task_dir else ()
     if sys.platform == "win32":
-        if program := processes.find_program(command.lstrip("/"), folders or ("/",), search_path(path)):
+        if program := processes.find_program(command.lstrip("/"), directories or ("/",), search_path(path)):
             return program
-    for folder in folders:
-        inside = f"{folder}/{command.lstrip('/')}"
+    for directory in directories:
+        inside = f"{directory}/{command.lstrip('/')}"
         if os.path.isfile(inside):  # noqa: PTH113  # on the path of every task start
             make_executable(Path(inside), task_dir)
             return inside

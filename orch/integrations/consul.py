@@ -155,8 +155,8 @@ class ConsulAgent:
     def login(self, identity: str, *, is_service: bool) -> str:
         """Exchange the workload identity of a service or task for a token."""
         method = self._service_method if is_service else self._task_method
-        answer = self._request("POST", "acl/login", {}, {"AuthMethod": method, "BearerToken": identity}, "", TIMEOUT)
-        secret = answer.value.get("SecretID") if isinstance(answer.value, dict) else None
+        response = self._request("POST", "acl/login", {}, {"AuthMethod": method, "BearerToken": identity}, "", TIMEOUT)
+        secret = response.value.get("SecretID") if isinstance(response.value, dict) else None
         if not isinstance(secret, str) or not secret:
             raise SystemFailure(f"Consul at {self._name} returned no token for the auth method {method}")
         return secret

@@ -81,12 +81,12 @@ class CsiPlugin:
             response_deserializer=find_message(f"{method}Response").FromString,
         )
         try:
-            answer = ask(find_message(f"{method}Request")(**request), timeout=timeout)
+            response = ask(find_message(f"{method}Request")(**request), timeout=timeout)
         except grpc.RpcError as error:
             raise self._explain(method, error, request.get("secrets") or {}) from None
         except ValueError as error:  # the channel was closed meanwhile
             raise SystemFailure(f'CSI plugin "{self._name}" has exited: {error}') from None
-        return _plain(answer)
+        return _plain(response)
 
     def look(self, *, is_controller: bool, is_node: bool) -> StorageFacts:
         """Probe the plugin and read its capabilities. Raises: OrchError while it is not ready."""
@@ -159,9 +159,9 @@ def _is_list(value: Any) -> bool:
     return hasattr(value, "extend")
 
 
-def _kinds(answer: Mapping[str, Any], of: str) -> frozenset[int]:
+def _kinds(response: Mapping[str, Any], of: str) -> frozenset[int]:
     """The capability numbers in a response."""
-    return frozenset(one[of].get("type", 0) for one in answer.get("capabilities", ()) if of in one)
+    return frozenset(one[of].get("type", 0) for one in response.get("capabilities", ()) if of in one)
 
 
 def _node_info(info: Mapping[str, Any], abilities: frozenset[int]) -> CSINodeInfo:

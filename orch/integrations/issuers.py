@@ -18,7 +18,7 @@ import aiohttp
 import msgspec
 from joserfc import jwk
 
-from orch.acl.identities import Head, LoginSettings, keys_of_set, keys_of_texts, suits
+from orch.acl.identities import Head, LoginSettings, keys_of_set, keys_of_strings, suits
 from orch.model.errors import SystemFailure, Unauthorized
 
 DEADLINE: Final = 8.0
@@ -60,16 +60,16 @@ class Issuers:
         Raises: SystemFailure when the issuer is unreachable, Unauthorized when the issuer does not have the key.
         """
         if settings.public_keys:
-            return keys_of_texts(settings.public_keys)
-        address, authorities = settings.jwks_url, settings.jwks_ca
+            return keys_of_strings(settings.public_keys)
+        address, ca_certificates = settings.jwks_url, settings.jwks_ca
         if not address:
             provider = await self.provider(settings)
-            address, authorities = str(provider.get("jwks_uri", "")), "\n".join(settings.discovery_ca)
+            address, ca_certificates = str(provider.get("jwks_uri", "")), "\n".join(settings.discovery_ca)
 
         def fitting(known: _Known) -> tuple[jwk.Key, ...]:
             return tuple(key for key in known.keys if suits(key, head))
 
-        keys = fitting(await self._describe(address, authorities, lambda known: bool(fitting(known))))
+        keys = fitting(await self._describe(address, ca_certificates, lambda known: bool(fitting(known))))
         if not keys:
             raise Unauthorized(
                 f"the login token is signed by a key that {address} does not know: {head.key_id[:100]!r}"
@@ -87,17 +87,17 @@ class Issuers:
             )
         return found
 
-    async def _describe(self, address: str, authorities: str, is_enough: Callable[[_Known], bool]) -> _Known:
+    async def _describe(self, address: str, ca_certificates: str, is_enough: Callable[[_Known], bool]) -> _Known:
         if len(self._known) >= MAX_KNOWN:
             self._known.clear()
-        known = self._known.setdefault((address, authorities), _Known())
+        known = self._known.setdefault((address, ca_certificates), _Known())
         if self._is_new(known) and is_enough(known):
             return known
         async with known.turn:  # a concurrent request may have filled the cache meanwhile
             if self._is_new(known) and is_enough(known):
                 return known
             if self._clock() - known.tried >= PAUSE:
-                await self._ask_again(known, address, authorities)
+                await self._ask_again(known, address, ca_certificates)
         if known.answer is None or self._clock() - known.answered > LONGEST:
             raise SystemFailure(known.failure)
         return known
@@ -105,9 +105,9 @@ class Issuers:
     def _is_new(self, known: _Known) -> bool:
         return known.answer is not None and self._clock() - known.answered < USUAL
 
-    async def _ask_again(self, known: _Known, address: str, authorities: str) -> None:
+    async def _ask_again(self, known: _Known, address: str, ca_certificates: str) -> None:
         try:
-            known.answer = await ask("GET", address, authorities)
+            known.answer = await ask("GET", address, ca_certificates)
             known.keys, known.answered = keys_of_set(known.answer), self._clock()
         except (SystemFailure, Unauthorized) as error:
             known.failure = str(error)
@@ -127,10 +127,10 @@ async def ask(
         async with (
             asyncio.timeout(DEADLINE),
             aiohttp.ClientSession(trust_env=True) as session,
-            session.request(method, address, data=form, headers=headers, ssl=trust, max_redirects=3) as answer,
+            session.request(method, address, data=form, headers=headers, ssl=trust, max_redirects=3) as response,
         ):
             data = b""
-            async for piece in answer.content.iter_chunked(64 << 10):
+            async for piece in response.content.iter_chunked(64 << 10):
                 data += piece
                 if len(data) > MAX_RESPONSE:
                     raise SystemFailure(f"the response from {address} is larger than {MAX_RESPONSE >> 20} MiB")
@@ -142,17 +142,17 @@ async def ask(
         found = msgspec.json.decode(data)
     except (ValueError, RecursionError):
         found = None
-    if answer.status >= 400:
+    if response.status >= 400:
         said = found if isinstance(found, dict) else {}
         reason = " ".join(str(said[name])[:200] for name in ("error", "error_description") if name in said)
-        kind = Unauthorized if answer.status < 500 and form is not None else SystemFailure
-        raise kind(f"the issuer responded with status {answer.status}{reason and ': '}{reason} ({address})")
+        kind = Unauthorized if response.status < 500 and form is not None else SystemFailure
+        raise kind(f"the issuer responded with status {response.status}{reason and ': '}{reason} ({address})")
     if not isinstance(found, dict):
         raise SystemFailure(f"the response from {address} is not a JSON object; check the issuer's URL")
     return found
 
 
-def _tls_context(authorities: str) -> ssl.SSLContext:
-    context = ssl.create_default_context(cadata=authorities)
+def _tls_context(ca_certificates: str) -> ssl.SSLContext:
+    context = ssl.create_default_context(cadata=ca_certificates)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
     return context

@@ -17,7 +17,7 @@ from orch.spec.durations import format_duration
 CheckStatus = Literal["pending", "success", "failure"]
 
 
-class Verdict(NamedTuple):
+class HealthResult(NamedTuple):
     """The health result. `reasons` explain, for each task, why the allocation is unhealthy."""
 
     healthy: bool
@@ -43,20 +43,20 @@ class HealthTracker:
         """When the result may change without any event."""
         return min(self._end, self._end if self._healthy_since is None else self._healthy_since + self._min_healthy)
 
-    def observe(self, states: Mapping[str, TaskState], checks: Sequence[CheckStatus], now: int) -> Verdict | None:
+    def observe(self, states: Mapping[str, TaskState], checks: Sequence[CheckStatus], now: int) -> HealthResult | None:
         """The result, or None while it is undecided."""
         if any(self._is_failed(task, states[task.name]) for task in self._group.tasks):
-            return Verdict(False, self._reasons(states, checks))
+            return HealthResult(False, self._reasons(states, checks))
         if self._is_fine(states, checks):
             started = max((states[task.name].started_at for task in self._group.tasks), default=now)
             if self._healthy_since is None:
                 self._healthy_since = now if self._uses_checks and checks else min(started, now)
             self._healthy_since = max(self._healthy_since, started)
             if now >= self._healthy_since + self._min_healthy:
-                return Verdict(True, {})
+                return HealthResult(True, {})
         else:
             self._healthy_since = None
-        return Verdict(False, self._reasons(states, checks)) if now >= self._end else None
+        return HealthResult(False, self._reasons(states, checks)) if now >= self._end else None
 
     @staticmethod
     def _is_failed(task: Task, state: TaskState) -> bool:

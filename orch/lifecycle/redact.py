@@ -47,10 +47,10 @@ class Redactor:
         if event.type in FIXED_TEXT:
             return event
         fields = {name: getattr(event, name) for name in event.__struct_fields__ if name != "type"}
-        texts = {name: self.text(value) for name, value in fields.items() if value and isinstance(value, str)}
+        strings = {name: self.text(value) for name, value in fields.items() if value and isinstance(value, str)}
         if event.details:
             event = replace(event, details={key: self.text(value) for key, value in event.details.items()})
-        return replace(event, **texts)
+        return replace(event, **strings)
 
 
 def _forms(value: str) -> Iterator[str]:

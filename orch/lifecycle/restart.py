@@ -41,13 +41,13 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
         return self.exit_code == 0 and self.signal == 0 and not self.error
 
 
-Verdict = Literal["", "Restarting", "Not Restarting", "Terminated", "Killed"]
+RestartDecision = Literal["", "Restarting", "Not Restarting", "Terminated", "Killed"]
 
 
 class Decision(NamedTuple):
     """The restart decision. `delay`, in ns, applies to a restart."""
 
-    verdict: Verdict
+    verdict: RestartDecision
     reason: str = ""
     delay: int = 0
 

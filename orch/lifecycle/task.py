@@ -205,8 +205,8 @@ class TaskMachine:
 
     def _decide(self, now: int) -> list[Effect]:
         was_running = self.phase == "running"
-        verdict, reason, delay = self._restarts.decide(now=now, fraction=self._draw())
-        match verdict:
+        decision, reason, delay = self._restarts.decide(now=now, fraction=self._draw())
+        match decision:
             case "Restarting":
                 self.note(events.restarting(reason, delay), now)
                 restarts = self.state.restarts + 1

@@ -51,15 +51,15 @@ class AllocBlock(Record):
 
 def to_blocks(allocs: Iterable[Allocation]) -> tuple[AllocBlock, ...]:
     """The same allocations in the same order, as columns."""
-    return tuple([_block(tuple(alike)) for _, alike in groupby(allocs, key=_likeness)])
+    return tuple([_block(tuple(similar)) for _, similar in groupby(allocs, key=_likeness)])
 
 
 def _likeness(alloc: Allocation) -> tuple[Any, Any]:
     return _common(astuple(alloc)), None if alloc.metrics is None else _common_metrics(astuple(alloc.metrics))
 
 
-def _block(alike: tuple[Allocation, ...]) -> AllocBlock:
-    first, rest = alike[0], alike[1:]
+def _block(similar: tuple[Allocation, ...]) -> AllocBlock:
+    first, rest = similar[0], similar[1:]
     if not rest:
         return AllocBlock(first=first)
     held = [alloc.allocated_resources for alloc in rest]

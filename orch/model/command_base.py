@@ -5,7 +5,7 @@ from __future__ import annotations
 from orch.model.record import Record
 
 
-class Receipt(Record, gc=False):
+class IdempotencyRecord(Record, gc=False):
     """An idempotency record: a request's response (MessagePack), which a retry gets instead of a second write.
 
     `index` is the index of the write.
@@ -22,7 +22,7 @@ class Command(Record, kw_only=True):
     `receipt` is the request's idempotency record. A command whose request was already applied changes nothing.
     """
 
-    receipt: Receipt | None = None
+    receipt: IdempotencyRecord | None = None
 
 
 class Together(Command):

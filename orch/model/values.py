@@ -58,11 +58,11 @@ class FrozenMap(dict[K, V], Generic[K, V]):
 
     __slots__ = ()
 
-    def _refuse(self, *_: object, **__: object) -> NoReturn:
+    def _reject(self, *_: object, **__: object) -> NoReturn:
         raise TypeError("this map is immutable: create a new map, as in FrozenMap({**old, key: value})")
 
-    __setitem__ = __delitem__ = __ior__ = _refuse
-    clear = pop = popitem = setdefault = update = _refuse
+    __setitem__ = __delitem__ = __ior__ = _reject
+    clear = pop = popitem = setdefault = update = _reject
 
     def __hash__(self) -> int:  # type: ignore[override]  # dict has none; a frozen one may
         return hash(frozenset(self.items()))

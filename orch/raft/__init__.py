@@ -26,7 +26,7 @@ The rules are Raft's, with the refinements of its authors and of etcd:
   down (check-quorum), so a partitioned server does not disrupt the cluster.
 - A follower is first probed with one append at a time, then receives pipelined appends within count and byte limits. It
   gets a snapshot when the entries that it needs have been compacted.
-- A request that cannot be accepted is rejected with a value (`Refusal`), never with an exception.
+- A request that cannot be accepted is rejected with a value (`Rejection`), never with an exception.
 
 Reading order: `messages` (the types), `core` (the shell's interface), `member` (terms, votes, following), `leader`,
 then `log`, `progress`, `quorum`, `membership`, `reads` and `outbox`. `config` has every limit.

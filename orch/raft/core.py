@@ -25,8 +25,8 @@ from orch.raft.messages import (
     Message,
     MessageKind,
     Ready,
-    Refusal,
-    RefusalReason,
+    Rejection,
+    RejectionReason,
     Role,
     Snapshot,
     SnapshotMeta,
@@ -117,26 +117,28 @@ class RaftCore:
 
     # Requests.
 
-    def propose(self, *data: bytes) -> Accepted | Refusal:
+    def propose(self, *data: bytes) -> Accepted | Rejection:
         """Propose entries atomically, in one append. A batch costs little more than a single entry."""
         limit = self.config.max_entry_bytes
         if too_large := next((item for item in data if len(item) > limit), None):
-            return Refusal(
-                RefusalReason.TOO_LARGE,
+            return Rejection(
+                RejectionReason.TOO_LARGE,
                 f"the write has {len(too_large)} bytes, and at most {limit} are allowed; split it",
             )
         return self._propose([(EntryKind.NORMAL, item) for item in data])
 
-    def propose_conf_change(self, change: ConfChange, kind: EntryKind = EntryKind.CONF_CHANGE_V2) -> Accepted | Refusal:
+    def propose_conf_change(
+        self, change: ConfChange, kind: EntryKind = EntryKind.CONF_CHANGE_V2
+    ) -> Accepted | Rejection:
         """Propose a membership change. An empty change leaves the joint configuration."""
         leadership = self.member.leadership
         if leadership is not None and self.config.validate_conf_changes:
             problem = leadership.conf_change_problem(change)
             if problem is not None:
-                return Refusal(RefusalReason.MEMBERSHIP, problem, self.config.id)
+                return Rejection(RejectionReason.MEMBERSHIP, problem, self.config.id)
         return self._propose([(kind, encode_conf_change(change))])
 
-    def read_index(self, context: bytes) -> Refusal | None:
+    def read_index(self, context: bytes) -> Rejection | None:
         """Request an index at which a read is linearizable. The result is a `ReadState` with the same `context`.
 
         The result can be lost with a leader or a message. Retry after a timeout, with a context that was never used
@@ -150,7 +152,7 @@ class RaftCore:
         self.member.outbox.send(msgspec.structs.replace(request, to=self.member.leader))
         return None
 
-    def transfer_leader(self, successor: int) -> Refusal | None:
+    def transfer_leader(self, successor: int) -> Rejection | None:
         """Transfer leadership to `successor`. Naming the leader itself cancels a transfer."""
         member = self.member
         if member.leadership is not None:
@@ -275,22 +277,24 @@ class RaftCore:
 
     # Details.
 
-    def _propose(self, proposals: list[tuple[EntryKind, bytes]]) -> Accepted | Refusal:
+    def _propose(self, proposals: list[tuple[EntryKind, bytes]]) -> Accepted | Rejection:
         member = self.member
         if member.leadership is not None:
             return member.leadership.propose(proposals)
         if member.leader == NOBODY:
             return self._no_leader()
         if not self.config.forward_proposals:
-            return Refusal(
-                RefusalReason.NOT_LEADER, f"server {member.leader} is the leader; send the request there", member.leader
+            return Rejection(
+                RejectionReason.NOT_LEADER,
+                f"server {member.leader} is the leader; send the request there",
+                member.leader,
             )
         entries = tuple(Entry(0, 0, kind, data) for kind, data in proposals)
         member.outbox.send(Message(MessageKind.PROPOSE, to=member.leader, sender=self.config.id, entries=entries))
         return Accepted(member.term, 0)
 
-    def _no_leader(self) -> Refusal:
-        return Refusal(RefusalReason.NO_LEADER, "No cluster leader")
+    def _no_leader(self) -> Rejection:
+        return Rejection(RejectionReason.NO_LEADER, "No cluster leader")
 
     def _must_sync(self, new: HardState, committed: tuple[Entry, ...]) -> bool:
         known = self._known_hard_state

@@ -20,8 +20,8 @@ from orch.raft.messages import (
     EntryKind,
     Message,
     MessageKind,
-    Refusal,
-    RefusalReason,
+    Rejection,
+    RejectionReason,
     Snapshot,
     decode_conf_change,
 )
@@ -66,20 +66,20 @@ class Leadership:
 
     # Proposals.
 
-    def propose(self, proposals: Sequence[tuple[EntryKind, bytes]]) -> Accepted | Refusal:
+    def propose(self, proposals: Sequence[tuple[EntryKind, bytes]]) -> Accepted | Rejection:
         """Append `proposals` to the log and replicate them."""
         if self._id not in self._progress:
-            return Refusal(RefusalReason.NOT_A_MEMBER, "this server was removed from the Raft peer set")
+            return Rejection(RejectionReason.NOT_A_MEMBER, "this server was removed from the Raft peer set")
         if self.successor:
-            return Refusal(
-                RefusalReason.TRANSFERRING,
+            return Rejection(
+                RejectionReason.TRANSFERRING,
                 f"leadership is being transferred to server {self.successor}; try again",
                 self.successor,
             )
         size = sum(len(data) for _, data in proposals)
         if size and self._uncommitted_bytes and self._uncommitted_bytes + size > self._max_uncommitted:
-            return Refusal(
-                RefusalReason.QUEUE_FULL,
+            return Rejection(
+                RejectionReason.QUEUE_FULL,
                 f"{self._uncommitted_bytes} bytes of writes wait for a quorum, and at most"
                 f" {self._max_uncommitted} may; try again later",
                 self._id,
@@ -116,7 +116,7 @@ class Leadership:
         if self._conf.voters_outgoing and not is_leave(change):
             return f"the membership is joint ({describe(self._conf)}) and must be left first"
         outcome = apply_change(self._conf, change)
-        return f"{outcome.message} ({describe(self._conf)})" if isinstance(outcome, Refusal) else None
+        return f"{outcome.message} ({describe(self._conf)})" if isinstance(outcome, Rejection) else None
 
     def take_forwarded(self, entries: Sequence[Entry]) -> None:
         """Append forwarded proposals.
@@ -152,8 +152,8 @@ class Leadership:
         if message.reject:
             self._on_rejected_append(message, progress)
             return
-        is_probe_answer = progress.state is ProgressState.PROBE and progress.match == message.index
-        if not progress.accepted(message.index) and not is_probe_answer:
+        is_probe_response = progress.state is ProgressState.PROBE and progress.match == message.index
+        if not progress.accepted(message.index) and not is_probe_response:
             if self._is_retired:
                 self._call_successor(message.sender, progress)
             return
@@ -255,12 +255,12 @@ class Leadership:
 
     # Leadership transfer.
 
-    def transfer(self, successor: int) -> Refusal | None:
+    def transfer(self, successor: int) -> Rejection | None:
         """Bring `successor` up to date, then let it campaign at once."""
         progress = self._progress.get(successor)
         if progress is None or successor in self._conf.learners:
-            return Refusal(
-                RefusalReason.NOT_A_MEMBER,
+            return Rejection(
+                RejectionReason.NOT_A_MEMBER,
                 f"server {successor} cannot be the leader: it is not a voter ({describe(self._conf)})",
                 self._id,
             )
@@ -301,10 +301,10 @@ class Leadership:
 
     # Reads.
 
-    def read(self, request: Message) -> Refusal | None:
+    def read(self, request: Message) -> Rejection | None:
         """Reply to `request` with an index at which a read is linearizable, once leadership is confirmed."""
         if len(self._reads) + len(self._early_reads) >= self._config.max_waiting_reads:
-            return Refusal(RefusalReason.QUEUE_FULL, "too many reads wait for a quorum; try again", self._id)
+            return Rejection(RejectionReason.QUEUE_FULL, "too many reads wait for a quorum; try again", self._id)
         if self._log.matches(self._log.commit, self._term):
             self._prove_read(request)
         else:

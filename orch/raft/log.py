@@ -207,8 +207,8 @@ class RaftLog:
         """Committed entries that were not yet passed to the shell, within the byte limit."""
         if not self.has_to_apply(unsaved_too=unsaved_too):
             return ()
-        room = self._max_apply_bytes - self._applying_bytes
-        return self.take(self.applying + 1, self._may_apply(unsaved_too), room)
+        budget = self._max_apply_bytes - self._applying_bytes
+        return self.take(self.applying + 1, self._may_apply(unsaved_too), budget)
 
     def has_to_apply(self, *, unsaved_too: bool) -> bool:
         if self._apply_is_paused or self.received is not None:

@@ -20,7 +20,7 @@ from orch.raft.messages import (
     HardState,
     Message,
     MessageKind,
-    Refusal,
+    Rejection,
     Role,
     Snapshot,
     SoftState,
@@ -299,7 +299,7 @@ class Member:
     def _accept_term(self, message: Message) -> bool:
         """Adopt a higher term or reject a lower term. Returns whether `message` needs further handling."""
         if message.term < self.term:
-            self._answer_old_term(message)
+            self._respond_to_old_term(message)
             return False
         if message.term == self.term:
             return True
@@ -310,12 +310,12 @@ class Member:
                 return True
         if message.kind is MessageKind.PRE_VOTE_REPLY and not message.reject:
             return True  # the pre-vote's proposed term
-        silence = self.silent_ticks
+        elapsed = self.silent_ticks
         self._become_follower(message.term, message.sender if message.kind in _LEADER_SPEAKS else NOBODY)
         if message.kind is MessageKind.VOTE and not self._is_voter:
             # A candidate that cannot win, because it lacks entries that only this server has, must not delay this
             # server's own election forever.
-            self.silent_ticks = silence
+            self.silent_ticks = elapsed
         return True
 
     @property
@@ -326,7 +326,7 @@ class Member:
         is_fresh = self.silent_ticks < self.config.election_ticks
         return self.config.check_quorum and self.leader != NOBODY and is_fresh
 
-    def _answer_old_term(self, message: Message) -> None:
+    def _respond_to_old_term(self, message: Message) -> None:
         kind = message.kind
         if kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):
             if self.config.check_quorum or self.config.pre_vote:
@@ -424,12 +424,12 @@ class Member:
 
     # Leading and applying.
 
-    def transfer(self, leadership: Leadership, successor: int) -> Refusal | None:
+    def transfer(self, leadership: Leadership, successor: int) -> Rejection | None:
         """Transfer leadership to `successor`, which has one election timeout to take over."""
-        refusal = leadership.transfer(successor)
-        if refusal is None:
+        rejection = leadership.transfer(successor)
+        if rejection is None:
             self.silent_ticks = 0
-        return refusal
+        return rejection
 
     def forget_leader(self) -> None:
         """Clear the known leader, so that this server can vote for another server at once."""
@@ -442,7 +442,7 @@ class Member:
             if entry.kind is EntryKind.NORMAL or entry.index <= self._conf_index:
                 continue  # a snapshot installed meanwhile already includes the change
             changed = apply_change(self.conf, decode_conf_change(entry.data))
-            assert not isinstance(changed, Refusal), (
+            assert not isinstance(changed, Rejection), (
                 f"committed membership change {entry.term}/{entry.index} does not fit {describe(self.conf)}:"
                 f" {changed.message}"
             )

@@ -15,8 +15,8 @@ from orch.raft.messages import (
     ChangeKind,
     ConfChange,
     ConfState,
-    Refusal,
-    RefusalReason,
+    Rejection,
+    RejectionReason,
     Transition,
 )
 
@@ -46,7 +46,7 @@ def is_leave(change: ConfChange) -> bool:
     return not change.changes and change.transition is Transition.AUTO
 
 
-def apply_change(conf: ConfState, change: ConfChange) -> Changed | Refusal:
+def apply_change(conf: ConfState, change: ConfChange) -> Changed | Rejection:
     """The membership after `change`, using the transition that the change specifies."""
     if is_leave(change):
         return leave_joint(conf)
@@ -55,7 +55,7 @@ def apply_change(conf: ConfState, change: ConfChange) -> Changed | Refusal:
     return simple(conf, change.changes)
 
 
-def simple(conf: ConfState, changes: Iterable[Change]) -> Changed | Refusal:
+def simple(conf: ConfState, changes: Iterable[Change]) -> Changed | Rejection:
     """Apply changes that add or remove at most one voter, and any number of learners."""
     if conf.voters_outgoing:
         return _reject("can't apply simple config change in joint config")
@@ -68,7 +68,7 @@ def simple(conf: ConfState, changes: Iterable[Change]) -> Changed | Refusal:
     return draft.freeze(auto_leave=False)
 
 
-def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool) -> Changed | Refusal:
+def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool) -> Changed | Rejection:
     """Keep the current voters as the outgoing half, and apply `changes` to the incoming half."""
     if conf.voters_outgoing:
         return _reject("config is already joint")
@@ -82,7 +82,7 @@ def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool)
     return draft.freeze(auto_leave=auto_leave)
 
 
-def leave_joint(conf: ConfState) -> Changed | Refusal:
+def leave_joint(conf: ConfState) -> Changed | Rejection:
     """Drop the outgoing half. Its voters that were demoted become learners."""
     if not conf.voters_outgoing:
         return _reject("can't leave a non-joint config")
@@ -161,8 +161,8 @@ class _Draft:
         self.learners_next.discard(server)
 
 
-def _reject(message: str) -> Refusal:
-    return Refusal(RefusalReason.MEMBERSHIP, message)
+def _reject(message: str) -> Rejection:
+    return Rejection(RejectionReason.MEMBERSHIP, message)
 
 
 def _ids(servers: tuple[int, ...]) -> str:

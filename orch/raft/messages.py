@@ -227,7 +227,7 @@ class Ready(msgspec.Struct, frozen=True, gc=False):
     """Whether the write must be synced before continuing. Otherwise it may wait for the next synced write."""
 
 
-class RefusalReason(IntEnum):
+class RejectionReason(IntEnum):
     """Why the core rejected a request."""
 
     NO_LEADER = 1
@@ -239,10 +239,10 @@ class RefusalReason(IntEnum):
     MEMBERSHIP = 7
 
 
-class Refusal(msgspec.Struct, frozen=True, gc=False):
+class Rejection(msgspec.Struct, frozen=True, gc=False):
     """A rejected request, which changed nothing. `reason` determines whether and where to retry."""
 
-    reason: RefusalReason
+    reason: RejectionReason
     message: str
     leader: int = NOBODY
     """The leader to retry with, if known."""

@@ -9,7 +9,7 @@ Writes are visible
 ------------------
 Every call shows what it changes, and `tests/tidy/test_mutation.py` enforces that:
 
-- Values are frozen. A step that narrows a set returns the rest: `kept = stop_surplus(stock, ...)`.
+- Values are frozen. A step that narrows a set returns the rest: `kept = stop_surplus(classified, ...)`.
 - Decisions are written to one ledger, `Changes`, which steps receive as `into=` and cannot read.
 - So `=` narrows, `into=` writes, and a bare name is only read. `grep -rn "into=" orch/reconcile` lists all writes.
 
@@ -57,7 +57,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   cancelUnneededServiceDeployments | rollout.open_rollout | job deployment | -
   filterServerTerminalAllocs | alloc_status.drop_stopped | allocs view | -
   handleStop | cluster.stop_all | allocs view | stop count_stopped
-  filterOldTerminalAllocs | alloc_status.set_aside_old_results | allocs view | ignore
+  filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | ignore
   cancelUnneededCanaries | alloc_status.cancel_unneeded_canaries | allocs view rollout | stop give_up_canaries
   filterByTainted | classify.classify | allocs view | -
   filterByRescheduleable | reschedule.tell_reschedulable | allocs view is_disconnecting | -

@@ -66,7 +66,7 @@ def drop_stopped(allocs: AllocSet, view: GroupView) -> AllocSet:
     ]
 
 
-def set_aside_old_results(allocs: AllocSet, view: GroupView, *, into: Changes) -> AllocSet:
+def ignore_old_results(allocs: AllocSet, view: GroupView, *, into: Changes) -> AllocSet:
     """Ignore the terminal allocations of a batch job's older versions, and return the others (R-210/4)."""
     job = view.job
     if not view.is_batch or job is None:
@@ -116,7 +116,7 @@ def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> Clas
     into.ignore(buckets.ignored, because="it needs no action")
     failed = tell_reschedulable(buckets.untainted, view)
     moved = tell_reschedulable(buckets.migrating, view)
-    stock = ClassifiedAllocs(
+    classified = ClassifiedAllocs(
         untainted=steady.joined(failed.stay),
         migrating=buckets.migrating,
         lost=buckets.lost,
@@ -125,16 +125,16 @@ def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> Clas
         waiting=failed.later + moved.later,
     )
     if buckets.reconnecting:
-        stock = reconcile_reconnecting(stock, buckets.reconnecting, allocs, view, into=into)
-    stock = replace(stock, lost=stock.lost | buckets.expired)
-    if stock.disconnecting:
-        stock = reconcile_disconnecting(stock, view, into=into)
-    if stock.lost:
-        stock = await_client_stops(stock, view, into=into)
-    if stock.waiting:
-        stock = reschedule_later(stock, allocs, view, into=into)
-    into.mark_unknown(stock.silent)
-    return stock
+        classified = reconcile_reconnecting(classified, buckets.reconnecting, allocs, view, into=into)
+    classified = replace(classified, lost=classified.lost | buckets.expired)
+    if classified.disconnecting:
+        classified = reconcile_disconnecting(classified, view, into=into)
+    if classified.lost:
+        classified = await_client_stops(classified, view, into=into)
+    if classified.waiting:
+        classified = reschedule_later(classified, allocs, view, into=into)
+    into.mark_unknown(classified.silent)
+    return classified
 
 
 def reconcile_reconnecting(
@@ -168,15 +168,15 @@ def reconcile_disconnecting(stock: ClassifiedAllocs, view: GroupView, *, into: C
         [Due(alloc=alloc, at=view.now + lost_after(view.group_of(alloc))) for alloc in stock.disconnecting], view
     )
     into.follow_up(timeouts.evals)
-    silent = disconnecting_updates(stock.disconnecting, timeouts.eval_of, view.now)
+    disconnected = disconnecting_updates(stock.disconnecting, timeouts.eval_of, view.now)
     due = stock.due | told.now
     into.count_reschedules(now=len(due))
     return replace(
         stock,
         untainted=stock.untainted | told.stay,
-        due=due.updated(silent),
+        due=due.updated(disconnected),
         waiting=stock.waiting + told.later,
-        silent=silent,
+        silent=disconnected,
         followup_of=timeouts.eval_of,
     )
 

@@ -22,7 +22,7 @@ from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.facts import (
     is_canary,
     is_expired,
-    is_replaced_when_silent,
+    is_replaced_on_disconnect,
     lost_after,
     needs_to_reconnect,
 )
@@ -131,12 +131,12 @@ RULES: Final = (
     Rule(
         UNTAINTED,
         "its node is down, and its group waits for it",
-        lambda s: s.is_node(DOWN) and not is_replaced_when_silent(s.group) and s.status == UNKNOWN,
+        lambda s: s.is_node(DOWN) and not is_replaced_on_disconnect(s.group) and s.status == UNKNOWN,
     ),
     Rule(
         DISCONNECTING,
         "its node went down, and its group waits for it",
-        lambda s: s.is_node(DOWN) and not is_replaced_when_silent(s.group) and s.status == RUNNING,
+        lambda s: s.is_node(DOWN) and not is_replaced_on_disconnect(s.group) and s.status == RUNNING,
     ),
     Rule(LOST, "its node is down", lambda s: s.is_node(DOWN)),
     Rule(UNTAINTED, "its draining node is still starting", lambda s: True),
@@ -161,7 +161,7 @@ NO_BUCKETS: Final = Buckets()
 def rule_for(alloc: Allocation, view: GroupView) -> Rule:
     """The first rule of the table that holds."""
     returns = alloc.client_status in (UNKNOWN, RUNNING, FAILED) and needs_to_reconnect(alloc)
-    sight = RuleInput(
+    rule_input = RuleInput(
         alloc=alloc,
         group=view.group_of(alloc),
         is_tainted=alloc.node_id in view.tainted,
@@ -169,7 +169,7 @@ def rule_for(alloc: Allocation, view: GroupView) -> Rule:
         now=view.now,
         returns=returns,
     )
-    return next(rule for rule in RULES if rule.holds(sight))
+    return next(rule for rule in RULES if rule.holds(rule_input))
 
 
 def tell_steady(allocs: AllocSet, view: GroupView) -> tuple[AllocSet, AllocSet]:

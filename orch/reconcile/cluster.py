@@ -16,7 +16,7 @@ from orch.model.deployment import INITIALIZING, DeploymentStatusUpdate
 from orch.model.job import is_stopped
 from orch.model.record import Record
 from orch.reconcile import descriptions
-from orch.reconcile.alloc_status import cancel_unneeded_canaries, classify_allocs, drop_stopped, set_aside_old_results
+from orch.reconcile.alloc_status import cancel_unneeded_canaries, classify_allocs, drop_stopped, ignore_old_results
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
 from orch.reconcile.changes import Changes, GroupResult, Reason, ReconcileResult
 from orch.reconcile.classify import classify, rule_for
@@ -108,11 +108,11 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
         stop_all(allocs, view, into=changes)
         return GroupOutcome(result=changes.freeze(place_at_most=0), rollout=rollout)
 
-    allocs = set_aside_old_results(allocs, view, into=changes)
+    allocs = ignore_old_results(allocs, view, into=changes)
     allocs, canaries = cancel_unneeded_canaries(allocs, view, rollout, into=changes)
-    stock = classify_allocs(allocs, view, into=changes)
+    classified = classify_allocs(allocs, view, into=changes)
     progress = progress_of(group, rollout)
-    kept = stop_surplus(stock, canaries, group, view, is_canarying=progress.is_canarying, into=changes)
+    kept = stop_surplus(classified, canaries, group, view, is_canarying=progress.is_canarying, into=changes)
 
     updates = update_outdated(kept.untainted, group, view, into=changes)
     if progress.is_canarying:
@@ -123,12 +123,12 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
 
     is_held = rollout.is_held or progress.is_canarying
     owed = find_owed(view) if is_held else NOTHING  # otherwise everything missing is placed, whatever the cause
-    missing, names = find_missing(group, kept, stock, owed, is_canarying=progress.is_canarying)
+    missing, names = find_missing(group, kept, classified, owed, is_canarying=progress.is_canarying)
     if is_held:
-        place_urgent(missing, stock, view, rollout, into=changes)
+        place_urgent(missing, classified, view, rollout, into=changes)
         limit = 0
     else:
-        place_all(missing, kept, stock, into=changes)
+        place_all(missing, kept, classified, into=changes)
         changing = len(updates.destructive) + len(kept.migrating)
         limit = update_limit(group, kept.untainted, changing, rollout)
         limit = max(0, min(limit, group.count) - len(missing))
@@ -140,7 +140,7 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     progress = progress.joining_with(min(total, group.count))
     rollout = joined(view, progress, allocs, rollout, is_updating=changed > 0)
     result = changes.freeze(place_at_most=group.count)
-    is_settled = not (changed or result.places or kept.migrating or stock.due or stock.waiting)
+    is_settled = not (changed or result.places or kept.migrating or classified.due or classified.waiting)
     return GroupOutcome(
         result=result,
         rollout=rollout,

@@ -61,8 +61,8 @@ def is_canary(alloc: Allocation) -> bool:
 
 def is_asked_to_move(alloc: Allocation) -> bool:
     """Whether the allocation is marked for migration or rescheduling."""
-    wish = alloc.desired_transition
-    return bool(wish.migrate or wish.reschedule or wish.force_reschedule)
+    transition = alloc.desired_transition
+    return bool(transition.migrate or transition.reschedule or transition.force_reschedule)
 
 
 def ran_successfully(alloc: Allocation) -> bool:
@@ -110,7 +110,7 @@ def lost_after(group: TaskGroup | None) -> int:
     return group.disconnect.lost_after if group is not None and group.disconnect is not None else 0
 
 
-def is_replaced_when_silent(group: TaskGroup | None) -> bool:
+def is_replaced_on_disconnect(group: TaskGroup | None) -> bool:
     """Whether a replacement may start while the node is disconnected (R-120)."""
     return group is None or group.disconnect is None or group.disconnect.replace is not False
 

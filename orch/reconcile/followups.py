@@ -33,8 +33,8 @@ def plan_reschedules(dues: Iterable[Due], view: GroupView, *, trigger: str) -> F
 
 def plan_timeouts(dues: Iterable[Due], view: GroupView) -> FollowUps:
     """Evaluations for the time when disconnected allocations become lost (R-228)."""
-    texts = (MAX_DISCONNECT_TIMEOUT, descriptions.DISCONNECT_TIMEOUT)
-    return _plan(dues, view, "timeout", texts, texts)
+    strings = (MAX_DISCONNECT_TIMEOUT, descriptions.DISCONNECT_TIMEOUT)
+    return _plan(dues, view, "timeout", strings, strings)
 
 
 def _plan(

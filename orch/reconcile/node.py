@@ -26,7 +26,7 @@ from orch.reconcile.node_rules import (
     RECONNECT,
     STOP,
     UPDATE,
-    Fleet,
+    SystemAllocs,
     judge,
     rule_for,
 )
@@ -60,44 +60,44 @@ def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> NodeR
 
     `explain` also fills `reasons`: for each allocation the rule that decided about it.
     """
-    fleet = survey(view)
-    concerned = fleet.ready | {alloc.node_id for alloc in fleet.live}
+    system = survey(view)
+    concerned = system.ready | {alloc.node_id for alloc in system.live}
     rollout = open_system_rollout(view.job, view.deployment, len(concerned))
 
-    judged = judge(fleet)
-    gaps = find_gaps(fleet, concerned)
+    judged = judge(system)
+    gaps = find_gaps(system, concerned)
     outdated = judged[UPDATE].joined(gaps.outdated)
     tried = {group.name for group in view.job.task_groups if tries_canaries(group, rollout)}
     updates = tuple(
-        NodeUpdate(alloc=alloc, group=fleet.wanted[alloc.name], is_canary=fleet.wanted[alloc.name].name in tried)
+        NodeUpdate(alloc=alloc, group=system.wanted[alloc.name], is_canary=system.wanted[alloc.name].name in tried)
         for alloc in outdated
     )
-    rollout = join_rollout(fleet, gaps.places, outdated, rollout)
+    rollout = join_rollout(system, gaps.places, outdated, rollout)
     rollout = without_false_start(rollout, view, judged[IGNORE])
-    verdicts = {**judged, UPDATE: outdated, IGNORE: judged[IGNORE].joined(gaps.done)}
+    results = {**judged, UPDATE: outdated, IGNORE: judged[IGNORE].joined(gaps.done)}
     return NodeReconcileResult(
         places=gaps.places,
         updates=updates,
-        migrates=verdicts.get(MIGRATE, NOTHING),
-        stops=verdicts.get(STOP, NOTHING),
-        ignores=verdicts[IGNORE],
-        lost=verdicts.get(LOST, NOTHING),
-        disconnecting=disconnecting_updates(verdicts.get(DISCONNECT, NOTHING), {}, view.now),
+        migrates=results.get(MIGRATE, NOTHING),
+        stops=results.get(STOP, NOTHING),
+        ignores=results[IGNORE],
+        lost=results.get(LOST, NOTHING),
+        disconnecting=disconnecting_updates(results.get(DISCONNECT, NOTHING), {}, view.now),
         reconnecting=AllocSet(
-            [with_status_noted(alloc, alloc.client_status, view.now) for alloc in verdicts.get(RECONNECT, NOTHING)]
+            [with_status_noted(alloc, alloc.client_status, view.now) for alloc in results.get(RECONNECT, NOTHING)]
         ),
         current_deployment=rollout.current,
         old_deployment=rollout.old,
         deployment_updates=rollout.updates,
-        desired_updates=count(verdicts, gaps.places),
-        reasons=_reasons(fleet) if explain else (),
+        desired_updates=count(results, gaps.places),
+        reasons=_reasons(system) if explain else (),
     )
 
 
-def survey(view: NodeReconcileInput) -> Fleet:
+def survey(view: NodeReconcileInput) -> SystemAllocs:
     """Split the allocations into live and terminal (R-301)."""
     ended = [alloc for alloc in view.allocs if alloc.desired_status != RUN or alloc.client_status in CLIENT_TERMINAL]
-    return Fleet(
+    return SystemAllocs(
         view=view,
         wanted=wanted_names(view.job),
         live=AllocSet(view.allocs) - ended,
@@ -113,7 +113,7 @@ def wanted_names(job: Job) -> Mapping[str, TaskGroup]:
     return {alloc_name(job.name, group.name, index): group for group in job.task_groups for index in range(group.count)}
 
 
-def find_gaps(fleet: Fleet, concerned: frozenset[str]) -> Gaps:
+def find_gaps(fleet: SystemAllocs, concerned: frozenset[str]) -> Gaps:
     """Find the nodes that lack a required name, and decide what to do there (R-312).
 
     A sysbatch allocation that finished on a node counts as done until the job changes. Everything else is placed again
@@ -157,11 +157,11 @@ def count(verdicts: Mapping[str, AllocSet], places: Iterable[NodePlacement]) -> 
     }
 
 
-def _reasons(fleet: Fleet) -> tuple[Reason, ...]:
-    rules = [(alloc, rule_for(alloc, fleet)) for alloc in fleet.live]
+def _reasons(system: SystemAllocs) -> tuple[Reason, ...]:
+    rules = [(alloc, rule_for(alloc, system)) for alloc in system.live]
     living = (
         Reason(alloc_id=alloc.id, group=alloc.task_group, rule=rule.because, decisions=(rule.outcome,))
         for alloc, rule in rules
     )
-    ended = (Reason(alloc_id=alloc.id, group=alloc.task_group, rule="it ended") for alloc in fleet.ended)
+    ended = (Reason(alloc_id=alloc.id, group=alloc.task_group, rule="it ended") for alloc in system.ended)
     return (*living, *ended)

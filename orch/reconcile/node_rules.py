@@ -24,7 +24,7 @@ UPDATE: Final = "gets the new version"
 """The outcomes, as shown to users."""
 
 
-class Fleet(Record):
+class SystemAllocs(Record):
     """The job's allocations and nodes, sorted once for all steps."""
 
     view: NodeReconcileInput
@@ -97,11 +97,11 @@ RULES: Final = (
 )
 
 
-def rule_for(alloc: Allocation, fleet: Fleet) -> NodeRule:
+def rule_for(alloc: Allocation, fleet: SystemAllocs) -> NodeRule:
     """The first rule of the table that holds (R-311)."""
     view, node_id = fleet.view, alloc.node_id
     version = version_of(alloc, view.job, view.versions)
-    sight = NodeRuleInput(
+    rule_input = NodeRuleInput(
         alloc=alloc,
         is_wanted=alloc.name in fleet.wanted,
         is_outdated=is_outdated(alloc, view.job, view.versions),
@@ -113,30 +113,30 @@ def rule_for(alloc: Allocation, fleet: Fleet) -> NodeRule:
         is_node_ready=node_id in fleet.ready,
         is_node_closed=node_id in view.not_ready,
     )
-    return next(rule for rule in RULES if rule.holds(sight))
+    return next(rule for rule in RULES if rule.holds(rule_input))
 
 
-def judge(fleet: Fleet) -> Mapping[str, AllocSet]:
+def judge(fleet: SystemAllocs) -> Mapping[str, AllocSet]:
     """The live allocations, by outcome."""
     steady = _steady(fleet)
     outdated = steady.where(lambda alloc: is_outdated(alloc, fleet.view.job, fleet.view.versions))
-    verdicts = {UPDATE: [*outdated], IGNORE: [*(steady - outdated)]}
+    results = {UPDATE: [*outdated], IGNORE: [*(steady - outdated)]}
     for alloc in fleet.live - steady:
-        verdicts.setdefault(rule_for(alloc, fleet).outcome, []).append(alloc)
-    return {outcome: AllocSet(allocs) for outcome, allocs in verdicts.items()}
+        results.setdefault(rule_for(alloc, fleet).outcome, []).append(alloc)
+    return {outcome: AllocSet(allocs) for outcome, allocs in results.items()}
 
 
-def _steady(fleet: Fleet) -> AllocSet:
+def _steady(system: SystemAllocs) -> AllocSet:
     """The many allocations that run normally. Only their version matters, so the table can be skipped."""
-    usable = fleet.open_nodes - fleet.view.not_ready
+    usable = system.open_nodes - system.view.not_ready
     return AllocSet(
         [
             alloc
-            for alloc in fleet.live
+            for alloc in system.live
             if alloc.client_status == RUNNING
             and alloc.desired_transition is NO_TRANSITION
             and not alloc.alloc_states
             and alloc.node_id in usable
-            and alloc.name in fleet.wanted
+            and alloc.name in system.wanted
         ]
     )

@@ -133,7 +133,7 @@ def place_urgent(
     the list, where the failures are, so with both present it replaces failures twice and lost allocations never.
     """
     into.place([place for place in missing if place.is_lost])
-    silent = stock.silent.ids
+    disconnected = stock.silent.ids
     for placement in missing:
         previous = placement.previous
         if previous is None or not placement.is_reschedule:
@@ -141,7 +141,7 @@ def place_urgent(
         if rollout.current is not None and rollout.has_failed and previous.deployment_id == rollout.current.id:
             continue
         into.place((placement,))
-        if previous.id not in silent:
+        if previous.id not in disconnected:
             into.stop((previous,), because=descriptions.RESCHEDULED)
 
 

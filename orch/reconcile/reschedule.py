@@ -22,7 +22,7 @@ from orch.model.record import Record
 from orch.model.values import SECOND
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.facts import (
-    is_replaced_when_silent,
+    is_replaced_on_disconnect,
     last_event_time,
     last_reschedule_failed,
     last_unknown,
@@ -119,14 +119,19 @@ def _fate_in_service(alloc: Allocation) -> str:
 
 def when_due(alloc: Allocation, view: GroupView, *, is_disconnecting: bool) -> int | None:
     """When it is to be replaced: `view.now` or a later time; None: not by this evaluation (R-215)."""
-    wish = alloc.desired_transition
+    transition = alloc.desired_transition
     deployment = view.deployment
-    if deployment is not None and deployment.is_active and alloc.deployment_id == deployment.id and not wish.reschedule:
+    if (
+        deployment is not None
+        and deployment.is_active
+        and alloc.deployment_id == deployment.id
+        and not transition.reschedule
+    ):
         return None  # the deployment watcher decides on its own failures, and marks those to reschedule
-    if wish.force_reschedule and alloc.is_client_terminal:
+    if transition.force_reschedule and alloc.is_client_terminal:
         return view.now
     group = view.group_of(alloc)
-    if is_disconnecting and not is_replaced_when_silent(group):
+    if is_disconnecting and not is_replaced_on_disconnect(group):
         return None
     policy = group.reschedule_policy if group is not None else None
     if is_disconnecting:

@@ -17,7 +17,7 @@ from orch.model.record import Record
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import NodePlacement
-from orch.reconcile.node_rules import Fleet
+from orch.reconcile.node_rules import SystemAllocs
 from orch.reconcile.rollout import cancelled, first_state, is_held, is_rolling, new_deployment, with_group
 from orch.reconcile.view import NodeReconcileInput
 
@@ -61,7 +61,7 @@ def tries_canaries(group: TaskGroup, rollout: SystemRollout) -> bool:
 
 
 def join_rollout(
-    fleet: Fleet, places: Iterable[NodePlacement], outdated: AllocSet, rollout: SystemRollout
+    fleet: SystemAllocs, places: Iterable[NodePlacement], outdated: AllocSet, rollout: SystemRollout
 ) -> SystemRollout:
     """The rollout with the groups that have changes, creating the deployment if necessary (R-313, R-314).
 

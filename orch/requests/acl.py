@@ -36,7 +36,7 @@ EXPIRED_GC_AFTER: Final = HOUR
 EXPIRED_GC_BATCH: Final = 100
 
 
-def refuse(what: str, problems: Iterable[str]) -> None:
+def reject(what: str, problems: Iterable[str]) -> None:
     """Raises: BadRequest that lists the problems, if there are any."""
     found = tuple(problems)
     if found:
@@ -92,14 +92,14 @@ def upsert_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Cont
     if is_upload and not wanted.secret_id:
         raise BadRequest(f"ACL token {wanted.accessor_id} does not exist: see `orch acl token list`")
     if is_upload:
-        refuse("token", _upload_problems(wanted, snapshot))
+        reject("token", _upload_problems(wanted, snapshot))
     if existing is not None:
-        refuse("token", _update_problems(wanted, existing))
+        reject("token", _update_problems(wanted, existing))
     token = replace(wanted, roles=tuple(_roles(wanted, snapshot)), policies=tuple(dict.fromkeys(wanted.policies)))
     if existing is not None:
         kept = ("secret_id", "create_time", "expiration_time", "expiration_ttl", "is_global")
         token = replace(token, **{name: getattr(existing, name) for name in kept})
-    refuse("token", _token_problems(token, context, is_new=existing is None))
+    reject("token", _token_problems(token, context, is_new=existing is None))
     if existing is None:
         token = new_token(token, context)
     if is_upload:
@@ -230,7 +230,7 @@ def exchange_one_time(snapshot: Snapshot, arguments: Mapping[str, Any], context:
 def upsert_policy(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Create or update a policy. Arguments: `Policy`: the packed record."""
     policy = unpack(arguments["Policy"], ACLPolicy)
-    refuse("policy", _policy_problems(policy))
+    reject("policy", _policy_problems(policy))
     return Decision((ACLPolicyUpsert(policies=(with_hash(policy),)),))
 
 

@@ -21,7 +21,7 @@ from orch.model.command_access import (
 from orch.model.errors import BadRequest, UserError
 from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLRole, ACLToken
 from orch.model.values import SECOND
-from orch.requests.acl import MAX_DESCRIPTION, NAME, delete_expired, new_token, refuse, with_hash, written
+from orch.requests.acl import MAX_DESCRIPTION, NAME, delete_expired, new_token, reject, with_hash, written
 from orch.requests.base import Context, Decision, operation
 from orch.spec.durations import format_duration, parse_duration
 from orch.state.snapshot import Snapshot
@@ -35,7 +35,7 @@ def upsert_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
     role = unpack(arguments["Role"], ACLRole)
     if role.id and snapshot.acl_role(role.id) is None:
         raise BadRequest(f"ACL role {role.id} does not exist: see `orch acl role list`")
-    refuse("role", _role_problems(role))
+    reject("role", _role_problems(role))
     for link in role.policies:
         if snapshot.acl_policy(link.get("Name", "")) is None:
             raise BadRequest(f"ACL policy {link.get('Name', '')} does not exist: see `orch acl policy list`")
@@ -71,7 +71,7 @@ def delete_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
 def upsert_method(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
     """Create or update an auth method. Arguments: `Method`: the packed record."""
     method = unpack(arguments["Method"], ACLAuthMethod)
-    refuse("auth method", _method_problems(method, context))
+    reject("auth method", _method_problems(method, context))
     existing = snapshot.acl_auth_method(method.name)
     method = replace(method, token_name_format=method.token_name_format or USUAL_NAME)
     method = with_hash(
@@ -116,7 +116,7 @@ def upsert_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
     existing = snapshot.acl_binding_rule(rule.id) if rule.id else None
     if rule.id and existing is None:
         raise BadRequest(f"ACL binding rule {rule.id} does not exist: see `orch acl binding-rule list`")
-    refuse("binding rule", _rule_problems(rule))
+    reject("binding rule", _rule_problems(rule))
     if snapshot.acl_auth_method(rule.auth_method) is None:
         raise BadRequest(f"ACL auth method {rule.auth_method} not found")
     rule = with_hash(

@@ -38,11 +38,11 @@ def _problems(volume: CSIVolume, *, is_new: bool) -> Iterator[str]:
         yield "set external_id to the storage provider's ID of the volume"
     if not volume.requested_capabilities:
         yield "add a capability block"
-    for wish in volume.requested_capabilities:
-        if wish.attachment_mode not in (FILE_SYSTEM, BLOCK_DEVICE):
-            yield f'attachment_mode takes {FILE_SYSTEM} or {BLOCK_DEVICE}, not "{wish.attachment_mode}"'
-        if wish.access_mode not in ACCESS_MODES:
-            yield f'access_mode takes one of {", ".join(ACCESS_MODES)}, not "{wish.access_mode}"'
+    for capability in volume.requested_capabilities:
+        if capability.attachment_mode not in (FILE_SYSTEM, BLOCK_DEVICE):
+            yield f'attachment_mode takes {FILE_SYSTEM} or {BLOCK_DEVICE}, not "{capability.attachment_mode}"'
+        if capability.access_mode not in ACCESS_MODES:
+            yield f'access_mode takes one of {", ".join(ACCESS_MODES)}, not "{capability.access_mode}"'
     if volume.snapshot_id and volume.clone_id:
         yield "set either snapshot_id or clone_id, not both"
     if volume.requested_capacity_max and volume.requested_capacity_min > volume.requested_capacity_max:

@@ -30,13 +30,13 @@ def stop(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> 
     if alloc is None or job is None:
         raise NotFound("allocation not found: check the ID; finished allocations are garbage-collected")
     evaluation = replace(evaluation_of(job, words.ALLOC_STOP, context), job_modify_index=job.job_modify_index)
-    wish = DesiredTransition(
+    transition = DesiredTransition(
         migrate=True,
         reschedule=bool(arguments.get("Reschedule")),
         no_shutdown_delay=bool(arguments.get("NoShutdownDelay")),
     )
     return Decision(
-        (AllocUpdateDesiredTransition(allocs={alloc.id: wish}, evals=(evaluation,)),),
+        (AllocUpdateDesiredTransition(allocs={alloc.id: transition}, evals=(evaluation,)),),
         lambda index, _: {"EvalID": evaluation.id, "Index": index},
     )
 

@@ -22,7 +22,7 @@ from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
 from orch.requests.base import Context, Decision, operation
 from orch.requests.replies import evaluation_of, job_reply
 from orch.requests.sources import source_of, source_warning
-from orch.requests.type_errors import first_misfit
+from orch.requests.type_errors import first_type_error
 from orch.spec.diff import update_problem
 from orch.spec.durations import parse_duration
 from orch.spec.faults import Fault
@@ -103,7 +103,7 @@ def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
     document = checked.document
     prepared = checked.prepared if checked.settings == settings else prepare(document, settings)
     if prepared.unreadable:
-        raise BadRequest(first_misfit(document) or prepared.error)
+        raise BadRequest(first_type_error(document) or prepared.error)
     if not prepared.is_accepted:
         raise UserError(prepared.error)
     return prepared

@@ -76,12 +76,12 @@ def _resize(job: Job, group: TaskGroup, event: ScalingEvent, context: Context) -
     changed = job.changed(task_groups=groups, submit_time=context.now)
     register = JobRegister(job=changed, namespace=job.namespace, eval=evaluation)
 
-    def answer(index: int, state: Snapshot) -> dict[str, Any]:
+    def respond(index: int, state: Snapshot) -> dict[str, Any]:
         stored = state.eval(evaluation.id) if evaluation else None
         written = stored.create_index if stored else index
         return job_reply(index, evaluation, job_index=written, eval_index=written) | {"KnownLeader": True}
 
-    return Decision((register, _event_of(job, group, noted)), answer)
+    return Decision((register, _event_of(job, group, noted)), respond)
 
 
 def _event_of(job: Job, group: TaskGroup, event: ScalingEvent) -> ScalingEventRegister:

@@ -28,8 +28,8 @@ def source_warning(given: Mapping[str, Any] | None) -> str:
     if not given:
         return ""
     flags = (given.get("VariableFlags") or {}).items()
-    texts = (given.get("Source") or "", given.get("Variables") or "", *(text for pair in flags for text in pair))
-    size = sum(len(text.encode()) for text in texts)
+    strings = (given.get("Source") or "", given.get("Variables") or "", *(text for pair in flags for text in pair))
+    size = sum(len(text.encode()) for text in strings)
     if size <= MAX_SOURCE:
         return ""
     return f"the job file is not stored with the job: it has {_shown(size)}, and the limit is {_shown(MAX_SOURCE)}"

@@ -20,7 +20,7 @@ _KINDS: Final[Mapping[type, str]] = {
 }  # fmt: skip
 
 
-def first_misfit(document: Any) -> str:
+def first_type_error(document: Any) -> str:
     """The first value of a job that is not of its field's type; empty if all are."""
     if not isinstance(document, Mapping):
         return wrong_type(document, "Job", "an object")

@@ -31,11 +31,11 @@ def check_volume(volume: HostVolume) -> HostVolume:
     problems = []
     if not volume.name:
         problems.append("set name")
-    for wish in volume.requested_capabilities:
-        if wish.attachment_mode not in ATTACHMENTS:
-            problems.append(f'attachment_mode cannot be "{wish.attachment_mode}"')
-        elif wish.access_mode not in ACCESSES:
-            problems.append(f'access_mode cannot be "{wish.access_mode}"')
+    for capability in volume.requested_capabilities:
+        if capability.attachment_mode not in ATTACHMENTS:
+            problems.append(f'attachment_mode cannot be "{capability.attachment_mode}"')
+        elif capability.access_mode not in ACCESSES:
+            problems.append(f'access_mode cannot be "{capability.access_mode}"')
     least, most = volume.requested_capacity_min_bytes, volume.requested_capacity_max_bytes
     if most and least > most:
         problems.append(f"capacity_max ({most}) must not be below capacity_min ({least})")

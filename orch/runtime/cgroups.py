@@ -21,7 +21,7 @@ from orch.runtime.supervisor.kill import read_control, write_control
 
 ROOT: Final = Path("/sys/fs/cgroup")
 PARENT: Final = "orch"
-REMOVE_PATIENCE: Final = 2.0
+REMOVE_TIMEOUT: Final = 2.0
 TASK_SHARE: Final = 4
 """By default a task may have one in this many of the host's process ids."""
 SUPERVISORS: Final = "supervisors"
@@ -254,16 +254,16 @@ def kill_members(name: str) -> None:
 
 def remove(folders: tuple[str, ...]) -> None:
     """Remove a cgroup whose processes have exited; retries briefly while the kernel releases them."""
-    deadline = time.monotonic() + REMOVE_PATIENCE
-    for folder in folders if LINUX else ():
+    deadline = time.monotonic() + REMOVE_TIMEOUT
+    for directory in folders if LINUX else ():
         while True:
             try:
-                os.rmdir(folder)  # noqa: PTH106
+                os.rmdir(directory)  # noqa: PTH106
                 break
             except (FileNotFoundError, PermissionError):
                 break
             except OSError:
-                if time.monotonic() > deadline or not os.access(folder, os.W_OK):
+                if time.monotonic() > deadline or not os.access(directory, os.W_OK):
                     break
                 time.sleep(0.002)
 

@@ -100,7 +100,7 @@ class Client:
         self._measure = measure
         self._remove_orphans = remove_orphans
         self._retire = retire
-        self._look_far = look_far
+        self._poll_remote = look_far
         self._next_search = 0.0
         self._is_complete = False
         """Whether the servers have sent the full list of this node's allocations."""
@@ -185,11 +185,11 @@ class Client:
         self.storage.on_change = changed
         HostWatch(self._shared, DeviceWatch(self.runners), changed, period)
 
-        def look_far() -> None:
-            if self._look_far():
+        def poll_remote() -> None:
+            if self._poll_remote():
                 changed()
 
-        self._shared.workers.submit(look_far)
+        self._shared.workers.submit(poll_remote)
         self._shared.vaults.watch(self._shared, changed)
         for consul in self._shared.consuls.values():
             consul.upkeep.when_changed(changed)

@@ -65,7 +65,7 @@ class AllocContext:
 
     def workload(self, task: Task | None) -> Workload:
         """The inputs of an environment that do not depend on task hooks."""
-        folders = TaskDirs(alloc=str(self.folders.shared))
+        directories = TaskDirs(alloc=str(self.folders.shared))
         return Workload(
             node=self.shared.node(),
             alloc=self.alloc,
@@ -73,8 +73,8 @@ class AllocContext:
             group=self.group,
             task=task,
             region=self.shared.config.region,
-            inside=folders,
-            outside=folders,
+            inside=directories,
+            outside=directories,
             network=self.network_status,
         )
 

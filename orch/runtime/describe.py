@@ -108,7 +108,7 @@ def _links(attributes: Mapping[str, str]) -> dict[str, str]:
 def probe_drivers(shared: Shared) -> dict[str, DriverInfo]:
     """Fingerprint all drivers in parallel, each with a timeout."""
     probes = {name: shared.workers.submit(_probe_driver, driver) for name, driver in shared.drivers.items()}
-    return {name: _driver_answer(name, probe) for name, probe in probes.items()}
+    return {name: _driver_result(name, probe) for name, probe in probes.items()}
 
 
 def probe_devices(shared: Shared) -> tuple[tuple[DeviceGroup, ...], dict[Device, str]]:
@@ -121,7 +121,7 @@ def probe_devices(shared: Shared) -> tuple[tuple[DeviceGroup, ...], dict[Device,
     groups: list[DeviceGroup] = []
     failed: dict[Device, str] = {}
     for plugin, probe in probes.items():
-        found = _device_answer(plugin, probe)
+        found = _device_result(plugin, probe)
         if isinstance(found, str):
             failed[plugin] = found
             known = shared.node().node_resources.devices
@@ -144,14 +144,14 @@ def _probe_driver(driver: Driver) -> DriverInfo:
     return replace(info, update_time=time.time_ns())
 
 
-def _driver_answer(name: str, probe: Future[DriverInfo]) -> DriverInfo:
+def _driver_result(name: str, probe: Future[DriverInfo]) -> DriverInfo:
     try:
-        answer: DriverInfo | None = probe.result(PROBE_TIMEOUT)
+        result: DriverInfo | None = probe.result(PROBE_TIMEOUT)
         text = f"the {name} driver failed inside orch; the log of the node's agent has the details"
     except TimeoutError:
-        answer = None
+        result = None
         text = f"the {name} driver did not respond within {PROBE_TIMEOUT:g} s"
-    return answer or DriverInfo(detected=False, healthy=False, health_description=text, update_time=time.time_ns())
+    return result or DriverInfo(detected=False, healthy=False, health_description=text, update_time=time.time_ns())
 
 
 def _probe_device(plugin: Device) -> tuple[DeviceGroup, ...] | str:
@@ -161,13 +161,13 @@ def _probe_device(plugin: Device) -> tuple[DeviceGroup, ...] | str:
         return str(error)
 
 
-def _device_answer(plugin: Device, probe: Future[tuple[DeviceGroup, ...] | str]) -> tuple[DeviceGroup, ...] | str:
+def _device_result(plugin: Device, probe: Future[tuple[DeviceGroup, ...] | str]) -> tuple[DeviceGroup, ...] | str:
     """The plugin's devices, or why the plugin failed."""
     try:
-        answer: tuple[DeviceGroup, ...] | str | None = probe.result(PROBE_TIMEOUT)
+        result: tuple[DeviceGroup, ...] | str | None = probe.result(PROBE_TIMEOUT)
     except TimeoutError:
         return f"the {plugin.name} plugin did not respond within {PROBE_TIMEOUT:g} s"
-    return f"internal error in the {plugin.name} plugin; see the node agent's log" if answer is None else answer
+    return f"internal error in the {plugin.name} plugin; see the node agent's log" if result is None else result
 
 
 def _unknown(group: DeviceGroup, reason: str) -> DeviceGroup:

@@ -35,13 +35,13 @@ class DeviceWatch:
 
 
 def _failures(
-    runner: AllocRunner, groups: Sequence[DeviceGroup], silent: Collection[Device]
+    runner: AllocRunner, groups: Sequence[DeviceGroup], unresponsive: Collection[Device]
 ) -> Iterable[tuple[str, str]]:
     """The running tasks of an allocation that hold a failed device, each with a description."""
     resources = runner.alloc.allocated_resources
     for task in runner.running_tasks():
         for held in resources.tasks[task].devices if resources and task in resources.tasks else ():
-            if any(plugin.provides(held.vendor, held.type) for plugin in silent):
+            if any(plugin.provides(held.vendor, held.type) for plugin in unresponsive):
                 continue
             for device in held.device_ids:
                 if problem := _problem(device, [group for group in groups if group.vendor == held.vendor]):

@@ -36,12 +36,12 @@ MAX_WINDOWS_TASKS: Final = 400
 """`select` on Windows takes 512 sockets, and every supervisor needs a socket."""
 MAX_SPARE: Final = 16
 """Supervisors without a task that are kept for the next ones."""
-ANSWER_TIMEOUT: Final = 10.0
+RESPONSE_TIMEOUT: Final = 10.0
 ASK_AGAIN: Final = 0.1
 """Seconds before reconnecting to a supervisor that closed its connection."""
 LAST_WORDS: Final = 5.0
 """Seconds that a supervisor has to record the exit of a killed task."""
-ZYGOTE_PATIENCE: Final = 15.0
+ZYGOTE_TIMEOUT: Final = 15.0
 SYSTEM_PATH: Final = processes.SYSTEM_PATH
 
 RUN_FILES: Final = ("ctl.sock", "state.json", "exit.json")
@@ -55,7 +55,7 @@ class Supervisors:
     """All supervised processes of one node. `folder` holds the zygote's socket and each process's run directory."""
 
     def __init__(self, folder: Path) -> None:
-        self._folder = folder
+        self._directory = folder
         self._tasks = folder / "tasks"
         self._tasks.mkdir(parents=True, exist_ok=True, mode=0o700)
         users.make_private(folder)
@@ -69,13 +69,13 @@ class Supervisors:
 
         The zygote starts outside the caller's process tree and session, with a clean environment.
         """
-        with open(self._folder / "zygote.lock", "w") as lock:
+        with open(self._directory / "zygote.lock", "w") as lock:
             disk.lock(lock.fileno(), wait=True)
             pid = self._ping()
             if pid is not None:
                 return pid
             program = Path(wire.__file__).parent
-            command = [sys.executable, "-I", "-S", str(program), str(self._folder)]
+            command = [sys.executable, "-I", "-S", str(program), str(self._directory)]
             if not LINUX:
                 command.append(str(Path(psutil.__file__).parents[1]))
             subprocess.run(
@@ -86,19 +86,19 @@ class Supervisors:
                 check=True,
                 cwd="/",
             )
-            deadline = time.monotonic() + ZYGOTE_PATIENCE
+            deadline = time.monotonic() + ZYGOTE_TIMEOUT
             while time.monotonic() < deadline:
                 pid = self._ping()
                 if pid is not None:
                     cgroups.leave_service(pid)
                     return pid
                 time.sleep(0.005)
-        log = self._folder / "zygote.log"
+        log = self._directory / "zygote.log"
         raise SystemFailure(f"the zygote process, which starts tasks, did not start; see {log}")
 
     def _ping(self) -> int | None:
         try:
-            with sockets.connect(str(self._zygote_socket), ANSWER_TIMEOUT) as connection:
+            with sockets.connect(str(self._zygote_socket), RESPONSE_TIMEOUT) as connection:
                 wire.send(connection, {"op": "ping"})
                 received = wire.receive(connection)
         except OSError:
@@ -112,27 +112,27 @@ class Supervisors:
 
     def _retire_zygote(self) -> None:
         """Stop the zygote; its supervisors keep running."""
-        with contextlib.suppress(OSError), sockets.connect(str(self._zygote_socket), ANSWER_TIMEOUT) as connection:
+        with contextlib.suppress(OSError), sockets.connect(str(self._zygote_socket), RESPONSE_TIMEOUT) as connection:
             wire.send(connection, {"op": "quit"})
             wire.receive(connection)
 
     @property
     def _zygote_socket(self) -> Path:
-        return self._folder / "zygote.sock"
+        return self._directory / "zygote.sock"
 
     def run_folder(self, task_id: str) -> Path:
         """The run directory of one supervised process."""
-        return Path(self._run_folder(task_id))
+        return Path(self._run_directory(task_id))
 
     def pin_folder(self, task_id: str) -> Path:
         """Directory for the mounts that pin a task's bind sources while the task starts."""
-        return self._folder / "pins" / task_id
+        return self._directory / "pins" / task_id
 
     def pipe_folder(self, task_id: str) -> Path:
         """Directory for the FIFOs that carry the output of a plugin's task. No task can reach it."""
-        return self._folder / "pipes" / task_id
+        return self._directory / "pipes" / task_id
 
-    def _run_folder(self, task_id: str) -> str:
+    def _run_directory(self, task_id: str) -> str:
         return f"{self._tasks}{os.sep}{task_id}"
 
     def follow(self, task_id: str, spec: Mapping[str, Any]) -> None:
@@ -146,27 +146,27 @@ class Supervisors:
         """
         if WINDOWS and len(self._watcher) >= MAX_WINDOWS_TASKS:
             raise DriverError(f"a Windows node runs at most {MAX_WINDOWS_TASKS} tasks at a time", recoverable=True)
-        folder = self._run_folder(task_id)
+        directory = self._run_directory(task_id)
         try:
-            os.mkdir(folder, 0o700)  # noqa: PTH102  # every task waits for this
+            os.mkdir(directory, 0o700)  # noqa: PTH102  # every task waits for this
         except FileExistsError:
-            _remove_run_folder(folder)
-            os.mkdir(folder, 0o700)  # noqa: PTH102
-        message = {"op": "start", **spec, "folder": folder}
+            _remove_run_directory(directory)
+            os.mkdir(directory, 0o700)  # noqa: PTH102
+        message = {"op": "start", **spec, "folder": directory}
         try:
             with self._starting:
-                connection, answer = self._spares.ask(message) or self._ask_zygote(message)
+                connection, response = self._spares.ask(message) or self._ask_zygote(message)
         except OSError as error:
-            _remove_run_folder(folder)
+            _remove_run_directory(directory)
             raise DriverError(
                 f"cannot reach the zygote process, which starts tasks: {error}", recoverable=True
             ) from error
-        if "started" not in answer:
+        if "started" not in response:
             connection.close()
-            _remove_run_folder(folder)
-            raise DriverError(str(answer.get("error")), recoverable=bool(answer.get("may_pass")))
-        self._watcher.add(folder, connection)
-        state: dict[str, Any] = answer["started"]
+            _remove_run_directory(directory)
+            raise DriverError(str(response.get("error")), recoverable=bool(response.get("may_pass")))
+        self._watcher.add(directory, connection)
+        state: dict[str, Any] = response["started"]
         return state
 
     def _ask_zygote(self, message: dict[str, Any]) -> tuple[socket.socket, dict[str, Any]]:
@@ -180,7 +180,7 @@ class Supervisors:
                 connection = sockets.connect(str(self._zygote_socket), START_TIMEOUT)
                 wire.send(connection, message)
                 give_way()
-                return connection, _answer(connection)
+                return connection, _read_response(connection)
             except (ConnectionError, FileNotFoundError):
                 if connection is not None:
                     connection.close()
@@ -191,7 +191,7 @@ class Supervisors:
 
     def watch(self, task_id: str, on_exit: OnExit) -> None:
         """Call `on_exit` once when the process has exited, for whatever reason."""
-        self._watcher.on_exit(self._run_folder(task_id), on_exit)
+        self._watcher.on_exit(self._run_directory(task_id), on_exit)
 
     def wait(self, task_id: str, timeout: float | None = None) -> ExitResult | None:
         """The process's exit; None if it still runs after `timeout` seconds."""
@@ -204,19 +204,19 @@ class Supervisors:
 
     def recover(self, task_id: str) -> bool:
         """Reattach to a process that an earlier agent started; False if the process is unknown."""
-        folder = self.run_folder(task_id)
-        if not (folder / "state.json").exists():
+        directory = self.run_folder(task_id)
+        if not (directory / "state.json").exists():
             return False
-        connection = listen_to(folder)
+        connection = listen_to(directory)
         if connection is None:
-            return (folder / "exit.json").exists() or is_alive(read_state(folder))
-        self._watcher.add(str(folder), connection)
+            return (directory / "exit.json").exists() or is_alive(read_state(directory))
+        self._watcher.add(str(directory), connection)
         return True
 
     def ask(self, task_id: str, message: dict[str, Any], files: Sequence[int] = ()) -> socket.socket:
         """Send a request to the supervisor, and return the connection for its response."""
         try:
-            connection = sockets.connect(str(self.run_folder(task_id) / "ctl.sock"), ANSWER_TIMEOUT)
+            connection = sockets.connect(str(self.run_folder(task_id) / "ctl.sock"), RESPONSE_TIMEOUT)
             wire.send(connection, message, files)
         except OSError as error:
             raise DriverError("the task is not running") from error
@@ -242,15 +242,15 @@ class Supervisors:
 
     def destroy(self, task_id: str, cgroups: Sequence[str] = ()) -> None:
         """Kill whatever is left of the process, and remove its run directory."""
-        folder = self._run_folder(task_id)
-        if not os.path.exists(folder):  # noqa: PTH110
+        directory = self._run_directory(task_id)
+        if not os.path.exists(directory):  # noqa: PTH110
             return
-        if not os.path.exists(f"{folder}/exit.json"):  # noqa: PTH110
+        if not os.path.exists(f"{directory}/exit.json"):  # noqa: PTH110
             self.stop(task_id, processes.KILL, 0)
-            kill_orphan(Path(folder), cgroups)
+            kill_orphan(Path(directory), cgroups)
             self.wait(task_id, LAST_WORDS)  # the supervisor still writes to the directory
-        self._watcher.forget(folder)
-        _remove_run_folder(folder)
+        self._watcher.forget(directory)
+        _remove_run_directory(directory)
 
     def known(self) -> tuple[str, ...]:
         """Ids of all processes that have a run directory."""
@@ -275,14 +275,14 @@ class Supervisors:
         self._spares.close()
 
 
-def _remove_run_folder(folder: str) -> None:
+def _remove_run_directory(directory: str) -> None:
     for name in RUN_FILES:
         with contextlib.suppress(OSError):
-            os.unlink(f"{folder}/{name}")  # noqa: PTH108
+            os.unlink(f"{directory}/{name}")  # noqa: PTH108
     try:
-        os.rmdir(folder)  # noqa: PTH106
+        os.rmdir(directory)  # noqa: PTH106
     except OSError:  # not empty: it has files of an incomplete start, or of a driver
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
 def listen_to(folder: Path) -> socket.socket | None:
@@ -292,7 +292,7 @@ def listen_to(folder: Path) -> socket.socket | None:
     """
     while not (folder / "exit.json").exists():
         try:
-            connection = sockets.connect(str(folder / "ctl.sock"), ANSWER_TIMEOUT)
+            connection = sockets.connect(str(folder / "ctl.sock"), RESPONSE_TIMEOUT)
             wire.send(connection, {"op": "watch"})
         except OSError:
             if not has_supervisor(read_state(folder)):
@@ -332,7 +332,7 @@ class _Spares:
                 connection.close()
                 continue
             give_way()
-            return connection, _answer(connection)
+            return connection, _read_response(connection)
 
     def close(self) -> None:
         """Let all of them go."""
@@ -341,7 +341,7 @@ class _Spares:
             self._free.pop().close()
 
 
-def _answer(connection: socket.socket) -> dict[str, Any]:
+def _read_response(connection: socket.socket) -> dict[str, Any]:
     """A supervisor's response to a start request."""
     received = wire.receive(connection)
     return received[0] if received else {"error": "the task's supervisor exited during the start", "may_pass": True}
@@ -367,28 +367,28 @@ class _Watcher:
     def __len__(self) -> int:
         return len(self._watched)
 
-    def add(self, folder: str, connection: socket.socket) -> None:
+    def add(self, directory: str, connection: socket.socket) -> None:
         with self._lock:
-            self._watched.add(folder)
-            self._results.pop(folder, None)
-        self._register(connection, folder)
+            self._watched.add(directory)
+            self._results.pop(directory, None)
+        self._register(connection, directory)
 
-    def _register(self, connection: socket.socket, folder: str) -> None:
-        self._selector.register(connection, selectors.EVENT_READ, folder)
+    def _register(self, connection: socket.socket, directory: str) -> None:
+        self._selector.register(connection, selectors.EVENT_READ, directory)
         if WINDOWS:  # unlike epoll and kqueue, a running `select` does not see a new socket
             self._wake_write.send(b"x")
 
-    def on_exit(self, folder: str, callback: OnExit) -> None:
+    def on_exit(self, directory: str, callback: OnExit) -> None:
         with self._lock:
-            result = self._results.get(folder)
-            if result is None and folder in self._watched:
-                self._callbacks.setdefault(folder, []).append(callback)
+            result = self._results.get(directory)
+            if result is None and directory in self._watched:
+                self._callbacks.setdefault(directory, []).append(callback)
                 return
-        callback(result or read_exit(Path(folder)))
+        callback(result or read_exit(Path(directory)))
 
-    def forget(self, folder: str) -> None:
+    def forget(self, directory: str) -> None:
         with self._lock:
-            self._results.pop(folder, None)
+            self._results.pop(directory, None)
 
     def close(self) -> None:
         self._is_closed = True
@@ -411,16 +411,16 @@ class _Watcher:
                 if (result := self._take_result(key.fileobj)) is not None:
                     self._ended(key.data, result)
                 else:  # reconnecting may be slow, and must not delay other tasks' exits
-                    threading.Thread(target=self._look_after, args=(key.data,), daemon=True).start()
+                    threading.Thread(target=self._check_supervisor, args=(key.data,), daemon=True).start()
 
-    def _look_after(self, folder: str) -> None:
+    def _check_supervisor(self, directory: str) -> None:
         """A connection closed without a message: the supervisor has died, or is only overloaded."""
-        connection = listen_to(Path(folder))
+        connection = listen_to(Path(directory))
         if connection is None:
-            self._ended(folder, read_exit(Path(folder)))
+            self._ended(directory, read_exit(Path(directory)))
             return
         try:
-            self._register(connection, folder)
+            self._register(connection, directory)
         except (OSError, ValueError):  # the watcher was closed meanwhile
             connection.close()
 
@@ -439,10 +439,10 @@ class _Watcher:
             connection.close()
         return exit_result(received[0]["exited"])
 
-    def _ended(self, folder: str, result: ExitResult) -> None:
+    def _ended(self, directory: str, result: ExitResult) -> None:
         with self._lock:
-            self._watched.discard(folder)
-            callbacks = self._callbacks.pop(folder, [])
-            self._results[folder] = result
+            self._watched.discard(directory)
+            callbacks = self._callbacks.pop(directory, [])
+            self._results[directory] = result
         for callback in callbacks:
             guarded(callback, result)

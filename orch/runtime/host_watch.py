@@ -48,9 +48,9 @@ class HostWatch:
 
     def _poll(self) -> None:
         known = _known(self._shared.node())
-        groups, silent = probe_devices(self._shared)
-        self._devices.look(groups, silent)
-        found = _timeless(probe_drivers(self._shared)), groups, device_errors(silent)
+        groups, unresponsive = probe_devices(self._shared)
+        self._devices.look(groups, unresponsive)
+        found = _timeless(probe_drivers(self._shared)), groups, device_errors(unresponsive)
         if found != known:
             log.info("this host changed: %s", ", ".join(_differences(known, found)))
             self._changed()

@@ -54,10 +54,10 @@ class IdentityWatch:
             self._shared.timers.set(f"{self._name}/{name}", None, self.stop)
 
     def _plan(self, identity: Identity, delay: int) -> None:
-        def look() -> None:
+        def poll() -> None:
             self._shared.workers.submit(self._poll, identity)
 
-        self._shared.timers.set(f"{self._name}/{identity.name}", time.time_ns() + delay, look)
+        self._shared.timers.set(f"{self._name}/{identity.name}", time.time_ns() + delay, poll)
 
     def _poll(self, identity: Identity) -> None:
         try:

@@ -15,14 +15,14 @@ from typing import Final
 LOCK_TIMEOUT: Final = 0.1
 """Seconds after which a thread continues without the lock."""
 
-_turn: Final = threading.Lock()
+_lock: Final = threading.Lock()
 _own: Final = threading.local()
 
 
 @contextmanager
 def hold_prepare_lock() -> Iterator[None]:
     """Hold the lock for short work."""
-    _own.has_turn = _turn.acquire(timeout=LOCK_TIMEOUT)
+    _own.has_turn = _lock.acquire(timeout=LOCK_TIMEOUT)
     try:
         yield
     finally:
@@ -33,4 +33,4 @@ def give_way() -> None:
     """Release the lock before blocking; does nothing if this thread does not hold the lock."""
     if getattr(_own, "has_turn", False):
         _own.has_turn = False
-        _turn.release()
+        _lock.release()

@@ -26,9 +26,9 @@ def has_supervisor(state: Mapping[str, Any]) -> bool:
     return is_alive({**state, "pid": state.get("supervisor", 0), "start": state.get("supervisor_start", 0)})
 
 
-def is_supervised(folder: Path) -> bool:
+def is_supervised(directory: Path) -> bool:
     """Whether a supervisor has yet to record the exit. After the main process's exit it first cleans up."""
-    return has_supervisor(read_state(folder)) and not (folder / "exit.json").exists()
+    return has_supervisor(read_state(directory)) and not (directory / "exit.json").exists()
 
 
 def is_alive(state: Mapping[str, Any]) -> bool:

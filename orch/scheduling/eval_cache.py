@@ -29,7 +29,7 @@ from orch.scheduling.placing import placer_for
 from orch.scheduling.ranking.select import Choice, Placer, Shard
 from orch.scheduling.view import ClusterView
 
-MAX_PRECEDENTS: Final = 64
+MAX_CACHED_EVALS: Final = 64
 _OWN: Final = frozenset(
     {"id", "name", "meta", "payload", "parent_id", "dispatch_idempotency_token", "nomad_token_id", "submit_time",
      "create_index", "modify_index", "job_modify_index", "version", "task_groups"}
@@ -46,15 +46,15 @@ def attempt_cached(
     if explain or job is None or job.stop or job.is_gang or not _is_new(bundle, job, view):
         return attempt_generic(bundle, view, now=now, seed=seed, shard=shard, explain=explain)
     known = view.while_nodes_stay("precedents", dict[int, CachedEval])
-    precedent = known.get(id(job.task_groups))
-    if precedent is not None and precedent.applies_to(bundle, job, view):
-        attempt = precedent.follow(bundle, job, now=now, seed=seed)
+    cached = known.get(id(job.task_groups))
+    if cached is not None and cached.applies_to(bundle, job, view):
+        attempt = cached.follow(bundle, job, now=now, seed=seed)
         if attempt is not None:
             return attempt
     attempt = attempt_generic(bundle, view, now=now, seed=seed, shard=shard)
     known.pop(id(job.task_groups), None)
     if _is_single(attempt):
-        if len(known) >= MAX_PRECEDENTS:
+        if len(known) >= MAX_CACHED_EVALS:
             del known[next(iter(known))]
         known[id(job.task_groups)] = CachedEval(bundle, job, view, attempt, shard)
     return attempt
@@ -93,7 +93,7 @@ class CachedEval:
             job.task_groups is self._job.task_groups
             and job.version == self._job.version
             and _kind_of(job.__dict__) == self._kind
-            and _asked_alike(bundle.eval, self._bundle.eval)
+            and _is_same_request(bundle.eval, self._bundle.eval)
             and view.config is self._rules[0]
             and view.pools.get(job.node_pool) is self._rules[1]
         )
@@ -161,5 +161,5 @@ def _breaks_quota(bundle: EvalBundle, choice: Choice) -> bool:
     return quota is not None and bool(exceeded(quota, charge_of(quota, choice.grant.resources, scale_of(choice.node))))
 
 
-def _asked_alike(one: Evaluation, other: Evaluation) -> bool:
+def _is_same_request(one: Evaluation, other: Evaluation) -> bool:
     return (one.type, one.priority, one.namespace) == (other.type, other.priority, other.namespace)

@@ -93,9 +93,9 @@ class Evaluator:
         """The next request, given the result of the previous request."""
         return self._advance(answer)
 
-    def _advance(self, answer: Committed | None) -> Request:
+    def _advance(self, result: Committed | None) -> Request:
         try:
-            return self._steps.send(answer)
+            return self._steps.send(result)
         except StopIteration as end:
             finish: Finish = end.value
             return finish
@@ -115,14 +115,14 @@ class Evaluator:
                 yield CreateEvals(evals=new_evals)
             if attempt.plan.is_noop and not self._eval.annotate_plan:
                 return self._complete(attempt)
-            answer = yield attempt.plan
-            assert answer is not None, "a plan must be resumed with its result"
-            attempt = _less_committed(attempt, answer.result)
-            self._view.take_over(answer.result)
-            if not answer.result.refresh_index:
+            result = yield attempt.plan
+            assert result is not None, "a plan must be resumed with its result"
+            attempt = _less_committed(attempt, result.result)
+            self._view.take_over(result.result)
+            if not result.result.refresh_index:
                 return self._complete(attempt)
-            quota, self._bundle = self._bundle.quota, answer.bundle or self._bundle
-            tries = 0 if _made_progress(answer.result) or self._bundle.quota != quota else tries + 1
+            quota, self._bundle = self._bundle.quota, result.bundle or self._bundle
+            tries = 0 if _made_progress(result.result) or self._bundle.quota != quota else tries + 1
         if kind in (SERVICE, BATCH):
             yield CreateEvals(evals=(self._block(attempt, after_conflicts=True),))
         return self._end(attempt, words.FAILED, f"maximum attempts reached ({MAX_ATTEMPTS[kind]})")

@@ -16,7 +16,7 @@ from orch.model.node import Node
 from orch.model.waiting import Free, Headroom, Reservation
 from orch.scheduling.arrays import Ints
 from orch.scheduling.backfill import placeholders
-from orch.scheduling.feasibility.feasible import in_reach
+from orch.scheduling.feasibility.feasible import candidate_rows
 from orch.scheduling.preemption.victims import MIN_PRIORITY_GAP
 from orch.scheduling.reservation import devices_of
 from orch.scheduling.settings import settings_for
@@ -31,7 +31,7 @@ def headroom_of(bundle: EvalBundle, job: Job, view: ClusterView, reserved: Reser
     if bundle.borrowers:
         return None
     size = view.size
-    rows = in_reach(view, job.node_pool, ("*",)) & view.ready[:size]
+    rows = candidate_rows(view, job.node_pool, ("*",)) & view.ready[:size]
     preemptible = view.used_below(job.priority - MIN_PRIORITY_GAP + 1 if _may_preempt(job, view) else 0)
     free = view.capacity[:, :size] - view.used[:, :size] + preemptible
     memo = view.ask_kinds("device count", _device_count)

@@ -37,12 +37,12 @@ class Memo:
         for place in (*range(known, len(nodes)), *sorted(self.stale)):
             node = nodes[place]
             if node is not None:
-                answer = self._ask(node)
-                code = self._code_of.setdefault(answer, len(self.values))
+                result = self._ask(node)
+                code = self._code_of.setdefault(result, len(self.values))
                 if code == len(self.values):
-                    self.values.append(answer)
+                    self.values.append(result)
                 self.codes[place] = code
-                self.fine[place] = not answer
+                self.fine[place] = not result
         self.stale.clear()
 
     def answer(self, place: int) -> Any:

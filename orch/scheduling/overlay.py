@@ -17,7 +17,7 @@ from orch.model.fit import amounts_of, is_plain
 from orch.model.job import Job
 from orch.scheduling.arrays import Floats, Ints
 from orch.scheduling.assignment.node_use import NodeUse
-from orch.scheduling.ranking.fit_column import Size, score_room
+from orch.scheduling.ranking.fit_column import Size, score_capacity
 from orch.scheduling.view import ClusterView
 
 Change: TypeAlias = tuple[int, int, int, int, int]
@@ -118,7 +118,7 @@ class Overlay:
             rows = np.fromiter(self._changes, np.int64, len(self._changes))
             changes = np.array(list(self._changes.values()), np.int64).T
             free = view.max_allocs[rows] - view.counts[rows] - changes[3]
-            scores[rows] = score_room(view.capacity[:, rows], view.used[:, rows] + changes[:3], free, size)
+            scores[rows] = score_capacity(view.capacity[:, rows], view.used[:, rows] + changes[:3], free, size)
         return scores
 
     def holds_special(self, row: int) -> bool:

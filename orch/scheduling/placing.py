@@ -274,8 +274,10 @@ class Placing:
         repeated = self._settings(placer.ask.job).preempts or placer.ask.group.name in self._placed
         metric = failure(placer, rows, self.eligibility, alloc_name=alloc_name, repeated=repeated)
         job = placer.ask.job
-        reach = ready_nodes(self.view, job)
-        return replace(metric, nodes_in_pool=reach.count, nodes_available=reach.by_datacenter, node_pool=job.node_pool)
+        candidates = ready_nodes(self.view, job)
+        return replace(
+            metric, nodes_in_pool=candidates.count, nodes_available=candidates.by_datacenter, node_pool=job.node_pool
+        )
 
     # --- the allocation ------------------------------------------------------------------------------------
 
@@ -307,7 +309,7 @@ class Placing:
         job = version.job
         model = self._models.get((group.name, job.version))
         if model is None:
-            reach = ready_nodes(self.view, job)
+            candidates = ready_nodes(self.view, job)
             model = self._models[(group.name, job.version)] = Allocation(
                 namespace=job.namespace,
                 eval_id=self.bundle.eval.id,
@@ -316,9 +318,9 @@ class Placing:
                 job_create_index=job.create_index,
                 task_group=group.name,
                 metrics=AllocMetric(
-                    nodes_evaluated=reach.count,
-                    nodes_in_pool=reach.count,
-                    nodes_available=reach.by_datacenter,
+                    nodes_evaluated=candidates.count,
+                    nodes_in_pool=candidates.count,
+                    nodes_available=candidates.by_datacenter,
                     node_pool=job.node_pool,
                 ),
                 desired_status=RUN,

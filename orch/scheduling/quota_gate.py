@@ -141,11 +141,11 @@ class QuotaGate:
         """Why a placement failed. `explain` examines the nodes, which is skipped if the quota alone decided."""
         if admission.searched:
             return replace(explain(), quota_exhausted=admission.limits)
-        reach = ready_nodes(self._view, ask.job)
+        candidates = ready_nodes(self._view, ask.job)
         return AllocMetric(
-            nodes_evaluated=reach.count,
-            nodes_in_pool=reach.count,
-            nodes_available=reach.by_datacenter,
+            nodes_evaluated=candidates.count,
+            nodes_in_pool=candidates.count,
+            nodes_available=candidates.by_datacenter,
             node_pool=ask.job.node_pool,
             quota_exhausted=admission.limits,
         )

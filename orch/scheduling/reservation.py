@@ -25,7 +25,7 @@ from orch.scheduling.assignment.shares import ShareRequest
 from orch.scheduling.draw import draw_from
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.placing import placer_for
-from orch.scheduling.ranking.fit_column import NO_ROOM
+from orch.scheduling.ranking.fit_column import NO_FIT
 from orch.scheduling.ranking.select import Placer
 from orch.scheduling.view import ClusterView
 
@@ -174,7 +174,7 @@ class _Search:
     def place(self, need: Need) -> bool:
         """Place a group, ending as few allocations as possible. Returns whether the whole group fits."""
         placer = placer_for(self._overlay, self._bundle, self._job, need.group, draw_from(self._job.id), None)
-        free = np.flatnonzero(self._rows & placer.static & (self._overlay.fit(placer.size) != NO_ROOM)).tolist()
+        free = np.flatnonzero(self._rows & placer.static & (self._overlay.fit(placer.size) != NO_FIT)).tolist()
         left = need.number
         for row in self._rows_to_try(sorted(free, key=lambda row: row not in self._preferred)):
             while left and placer.static[row] and self._place_on(placer, row):

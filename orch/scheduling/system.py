@@ -28,7 +28,7 @@ from orch.scheduling.attempt import Attempt
 from orch.scheduling.draft import PlanDraft
 from orch.scheduling.draw import draw_from
 from orch.scheduling.explanation.metrics import Eligibility, failure, merged, one_more
-from orch.scheduling.feasibility.feasible import CandidateNodes, in_reach, ready_nodes
+from orch.scheduling.feasibility.feasible import CandidateNodes, candidate_rows, ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.generic import lose_stopped
 from orch.scheduling.in_place import decide_updates
@@ -70,15 +70,15 @@ def attempt_system(
     job = bundle.job or gone
     draft = PlanDraft(Overlay(view, job), now)
     versions = versions_by_key((*bundle.versions, job))
-    reach = ready_nodes(view, job)
-    in_pool = in_reach(view, job.node_pool, ("*",)) & ~view.ready[: view.size]
+    candidates = ready_nodes(view, job)
+    in_pool = candidate_rows(view, job.node_pool, ("*",)) & ~view.ready[: view.size]
     lose_stopped(bundle, view, into=draft)
     result = reconcile_nodes(
         NodeReconcileInput(
             job=job,
             now=now,
             ids=ids_from(seed),
-            ready=tuple(node for row in reach.rows.nonzero()[0] if (node := view.nodes[row])),
+            ready=tuple(node for row in candidates.rows.nonzero()[0] if (node := view.nodes[row])),
             not_ready=frozenset(node.id for row in in_pool.nonzero()[0] if (node := view.nodes[row])),
             tainted=tainted_nodes(bundle.allocs, view.node),
             deployment=_deployment_for(job, bundle.deployment),
@@ -87,7 +87,7 @@ def attempt_system(
         ),
         explain=explain,
     )
-    run = _Run(bundle, job, result, draft, reach, ids_from(seed), seed)
+    run = _Run(bundle, job, result, draft, candidates, ids_from(seed), seed)
     run.write_stops()
     quota = QuotaGate(bundle, draft)
     run.update()
@@ -117,11 +117,11 @@ class _Run:
         job: Job,
         result: NodeReconcileResult,
         draft: PlanDraft,
-        reach: CandidateNodes,
+        candidates: CandidateNodes,
         ids: Ids,
         seed: str,
     ) -> None:
-        self.bundle, self.job, self.result, self.draft, self.reach = bundle, job, result, draft, reach
+        self.bundle, self.job, self.result, self.draft, self.reach = bundle, job, result, draft, candidates
         self.view = draft.overlay.view
         self.is_system = job.type == SYSTEM
         self.deployment: Deployment | None = result.current_deployment if self.is_system else None

@@ -72,11 +72,11 @@ def _trim_canaries(
         (alloc for alloc in into.new_allocs() if alloc.task_group == group.name and is_canary(alloc)),
         key=lambda alloc: alloc.previous_allocation not in before,  # replacements of canaries come first
     )
-    room = max(allowed - len(own), 0)
-    for alloc in new[room:]:
+    budget = max(allowed - len(own), 0)
+    for alloc in new[budget:]:
         into.take_back(alloc)
         into.take_back_stop(alloc.previous_allocation)
-    kept = tuple(alloc.id for alloc in (*own, *new[:room]))
+    kept = tuple(alloc.id for alloc in (*own, *new[:budget]))
     counts["canary"] = len(kept)
     return replace(state, desired_canaries=allowed, placed_canaries=kept)
 

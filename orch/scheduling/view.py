@@ -52,7 +52,7 @@ class ViewDrift(SystemFailure):
     """A view missed a change and must be reloaded."""
 
 
-class _Alike(NamedTuple):
+class _Run(NamedTuple):
     """What consecutive allocations have in common, and the list that collects their rows."""
 
     resources: AllocatedResources | None
@@ -61,7 +61,7 @@ class _Alike(NamedTuple):
     rows: list[int]
 
 
-NONE_ALIKE: Final = _Alike(None, ("", "", -1), 0, [])
+NO_RUN: Final = _Run(None, ("", "", -1), 0, [])
 
 
 @final
@@ -220,7 +220,7 @@ class ClusterView:
             self._upsert_node(node)
         self._upsert_allocs(delta.allocs)
         for alloc_id in delta.allocs_deleted:
-            self._forget(alloc_id)
+            self._remove(alloc_id)
         self._add_up()
         for facts in crowded if delta.from_index else ():  # a new view gets its jobs before their allocations
             self._jobs.trim(facts, self.allocs_of(facts.id).values())
@@ -232,7 +232,7 @@ class ClusterView:
                 f"the view of the cluster at index {delta.index} differs from the leader's state and must be reloaded"
             )
         if len(self.kinds) > 2 * self.size + SPARE_KINDS:
-            self._forget_old_kinds()
+            self._drop_unused_kinds()
         if len(self._changes) > MAX_CHANGES:
             self._changes_dropped += len(self._changes)
             self._changes.clear()
@@ -252,7 +252,7 @@ class ClusterView:
         for alloc in allocs:
             known = self.allocs.get(alloc.id)
             if known is not None and not known.modify_index:
-                self._forget(alloc.id)
+                self._remove(alloc.id)
         self._add_up()
 
     @contextmanager
@@ -279,8 +279,8 @@ class ClusterView:
         self._uses.pop(row, None)
         self._changes.append(row)
         self._while_nodes_stay.clear()
-        room = capacity_of(node)
-        self.capacity[:, row] = (room.cpu, room.memory, room.disk)
+        capacity = capacity_of(node)
+        self.capacity[:, row] = (capacity.cpu, capacity.memory, capacity.disk)
         self.max_allocs[row] = node.node_max_allocs or np.iinfo(np.int64).max
         self.ready[row] = node.is_ready
         self.exists[row] = True
@@ -299,7 +299,7 @@ class ClusterView:
             self._class_of_kind.append(key[0])
         self.kind_of[row] = kind
 
-    def _forget_old_kinds(self) -> None:
+    def _drop_unused_kinds(self) -> None:
         """Rebuild the kinds, because changed nodes leave unused kinds behind."""
         self.kinds, self._class_of_kind, self._kind_codes, self._by_kind = [], [], {}, {}
         for row, node in enumerate(self.nodes):
@@ -342,7 +342,7 @@ class ClusterView:
                 if _holds_the_same(known, alloc):
                     self._exchange(known, alloc)
                     continue
-                self._forget(alloc.id)
+                self._remove(alloc.id)
             if not alloc.is_client_terminal:
                 new[alloc.id] = alloc
             elif new:
@@ -361,7 +361,7 @@ class ClusterView:
         if row is not None:
             self._on_row[row][alloc.id] = alloc
 
-    def _forget(self, alloc_id: str) -> None:
+    def _remove(self, alloc_id: str) -> None:
         alloc = self.allocs.pop(alloc_id, None)
         if alloc is None:
             return
@@ -379,7 +379,7 @@ class ClusterView:
 
     def _count(self, allocs: Iterable[Allocation]) -> None:
         """Count new allocations."""
-        rows, on_row, uses, priorities, last = self.rows, self._on_row, self._uses, self._priorities, NONE_ALIKE
+        rows, on_row, uses, priorities, last = self.rows, self._on_row, self._uses, self._priorities, NO_RUN
         for alloc in allocs:
             row = rows.get(alloc.node_id)
             if row is None:
@@ -390,7 +390,7 @@ class ClusterView:
             if version != last.version or not (held is last.resources or _differ_in_ports(held, last.resources)):
                 facts = self.job_facts(alloc)
                 level = facts.priority if facts else UNKNOWN_PRIORITY
-                last = _Alike(alloc.allocated_resources, version, level, self._rows_for(alloc, level, 1))
+                last = _Run(alloc.allocated_resources, version, level, self._rows_for(alloc, level, 1))
             last.rows.append(row)
             priorities[alloc.id] = last.level
             here = on_row.get(row)

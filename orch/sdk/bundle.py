@@ -68,11 +68,11 @@ def _walk(directory: Path, rules: Rules) -> Iterator[Path]:
     rules = rules + _rules_in(directory)
     for path in sorted(directory.iterdir()):
         is_directory = path.is_dir() and not path.is_symlink()
-        verdicts = (
+        results = (
             spec.check_file(path.relative_to(base).as_posix() + "/" * is_directory).include
             for base, spec in rules[::-1]
         )
-        if path.name in _NEVER or next((one for one in verdicts if one is not None), False):
+        if path.name in _NEVER or next((one for one in results if one is not None), False):
             continue
         if not is_directory:
             yield path

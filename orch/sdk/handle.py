@@ -20,7 +20,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout
 from orch.sdk import regions, results
 from orch.sdk.logs import Source, follow_all, read_chunks, read_lines, stderr_tail
-from orch.sdk.progress import GOALS, Json, Progress, last_error, troubled_task
+from orch.sdk.progress import GOALS, Json, Progress, failing_task, last_error
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -276,7 +276,7 @@ class JobHandle:
         """The last error of the allocation at fault, unless it was `said`, and the end of its stderr."""
         if (alloc := progress.culprit) is None:
             return ""
-        error, task = last_error(alloc), troubled_task(alloc) or next(iter(alloc["TaskStates"] or ()), "")
+        error, task = last_error(alloc), failing_task(alloc) or next(iter(alloc["TaskStates"] or ()), "")
         tail = stderr_tail(self.client, (alloc["ID"], task)) if task else ""
         text = f"; {alloc['Name']}: {error}" if error not in said else ""
         return f"{text}\nstderr of task {task!r} in allocation {alloc['ID'][:8]}:\n{tail}" if tail else text

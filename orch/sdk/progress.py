@@ -30,7 +30,7 @@ def failure_of(alloc: Json) -> str:
     return ""
 
 
-def troubled_task(alloc: Json) -> str:
+def failing_task(alloc: Json) -> str:
     """The task that failed, else one that was restarted; empty if there is none."""
     states = alloc["TaskStates"] or {}
     return next((name for key in ("Failed", "Restarts") for name, state in states.items() if state[key]), "")
@@ -38,7 +38,7 @@ def troubled_task(alloc: Json) -> str:
 
 def last_error(alloc: Json) -> str:
     """The event that says why the troubled task exited or did not start."""
-    task = troubled_task(alloc)
+    task = failing_task(alloc)
     events = (alloc["TaskStates"][task]["Events"] or ()) if task else ()
     telling = [
         event["DisplayMessage"]
@@ -139,9 +139,7 @@ class Progress:
     def culprit(self) -> Json | None:
         """The allocation that best explains a failure or a delay."""
         failed = [alloc for alloc in self.newest if failure_of(alloc)]
-        earlier = [
-            alloc for alloc in self.allocs if alloc["JobVersion"] == self.job["Version"] and troubled_task(alloc)
-        ]
+        earlier = [alloc for alloc in self.allocs if alloc["JobVersion"] == self.job["Version"] and failing_task(alloc)]
         failed.sort(key=lambda alloc: (bool(alloc["FollowupEvalID"]), alloc["DesiredStatus"] != "run"))
         return next(iter(failed + earlier), None)
 

@@ -239,12 +239,12 @@ class Nemesis:
             if self._rng.random() < 0.3:
                 continue
             noticed = self._rng.randrange(100)
-            self._world.after_in(server, noticed, self._forget, server)
+            self._world.after_in(server, noticed, self._forget_leader, server)
             for attempt in range(self._rng.choice((1, 2, 5, 30))):
                 late = noticed + 30 + 200 * server.id + 600 * attempt + self._rng.randrange(20)
                 self._world.after_in(server, late, self._campaign, server)
 
-    def _forget(self, server: Server) -> None:
+    def _forget_leader(self, server: Server) -> None:
         server.core.forget_leader()
         server.drain()
 
@@ -303,8 +303,8 @@ class Nemesis:
                     self._lost.add(server.id)
 
     def _propose(self, leader: Server, change: ConfChange) -> None:
-        wishes = ", ".join(f"{one.kind.name.lower()} {one.server}" for one in change.changes)
-        self._world.tell(f"server {leader.id} receives a membership change: {wishes}")
+        changes = ", ".join(f"{one.kind.name.lower()} {one.server}" for one in change.changes)
+        self._world.tell(f"server {leader.id} receives a membership change: {changes}")
         leader.core.propose_conf_change(change)
         leader.drain()
 

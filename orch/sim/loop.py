@@ -99,15 +99,15 @@ class VirtualLoop(asyncio.BaseEventLoop):
 
     def run_in_executor(self, executor: object, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]  # what is asked of threads is done here
         process = PROCESS.get()
-        answer = self.create_future()
+        result = self.create_future()
         seconds = 0.001 if process is None else process.disk_seconds
         if self._rng.random() < 0.5:
-            self.call_later(seconds, _work, answer, func, args)
+            self.call_later(seconds, _work, result, func, args)
         else:
             done = self.create_future()
             _work(done, func, args)
-            self.call_later(seconds, _pass_on, done, answer)
-        return answer
+            self.call_later(seconds, _pass_on, done, result)
+        return result
 
     def kill(self, process: Process) -> None:
         """Kill a process; not even its cleanup code runs."""
@@ -153,20 +153,20 @@ class VirtualLoop(asyncio.BaseEventLoop):
         context.run(handle._callback, *handle._args)  # type: ignore[attr-defined]
 
 
-def _work(answer: asyncio.Future[Any], func: Callable[..., Any], args: tuple[Any, ...]) -> None:
-    if answer.done():
+def _work(result: asyncio.Future[Any], func: Callable[..., Any], args: tuple[Any, ...]) -> None:
+    if result.done():
         return
     try:
-        answer.set_result(func(*args))
+        result.set_result(func(*args))
     except Exception as error:
-        answer.set_exception(error)
+        result.set_exception(error)
 
 
-def _pass_on(done: asyncio.Future[Any], answer: asyncio.Future[Any]) -> None:
+def _pass_on(done: asyncio.Future[Any], result: asyncio.Future[Any]) -> None:
     error = done.exception()
-    if answer.done():
+    if result.done():
         return
     if error is None:
-        answer.set_result(done.result())
+        result.set_result(done.result())
     else:
-        answer.set_exception(error)
+        result.set_exception(error)

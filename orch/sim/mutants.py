@@ -115,7 +115,7 @@ def _free_only_count(self: Inflights, index: int) -> None:
         self._sent.popleft()
 
 
-def _never_step_back(self: Progress, refused: int, hint: int) -> bool:
+def _never_step_back(self: Progress, rejected: int, hint: int) -> bool:
     self._waits = False
     return True
 
@@ -161,7 +161,7 @@ def _stay_joint(self: Leadership, entries: Sequence[Entry]) -> None:
     self._last_conf_change = 2**62
 
 
-def _never_make_room(self: Leadership, entries: Sequence[Entry]) -> None:
+def _never_free_space(self: Leadership, entries: Sequence[Entry]) -> None:
     self._uncommitted_bytes += sum(len(entry.data) for entry in entries)
 
 
@@ -196,7 +196,7 @@ def _save_no_vote(self: Disk, ready: Ready) -> None:
     ]
 
 
-def _answer_before_saving(self: Server, ready: Ready) -> None:
+def _respond_before_saving(self: Server, ready: Ready) -> None:
     self._send(ready.messages)
 
 
@@ -234,11 +234,11 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant("reads compacted entries (R9)", Leadership, "_send_snapshot", instead(_send_what_is_gone)),
     Mutant("wiped server comes back and votes (R10, R26)", Nemesis, "_replace", then(_return_wiped)),
     Mutant("vote is not saved (R11)", Disk, "write", then(_save_no_vote)),
-    Mutant("replies before persisting (R11)", Server, "_begin_save", first(_answer_before_saving)),
+    Mutant("replies before persisting (R11)", Server, "_begin_save", first(_respond_before_saving)),
     Mutant("reads without a quorum check (R12)", Leadership, "_prove_read", instead(_read_at_once)),
     Mutant("old heartbeat replies confirm new reads (R12)", ReadRounds, "wait", instead(_wait_for_old_round)),
     Mutant("lease never expires (R13)", ReadRounds, "lease_holds", instead(_lease_without_end)),
-    Mutant("old terms get no reply (R14)", Member, "_answer_old_term", always(None)),
+    Mutant("old terms get no reply (R14)", Member, "_respond_to_old_term", always(None)),
     Mutant("pre-votes count as votes (R14)", Member, "_on_vote_reply", first(_count_any_grant)),
     Mutant("learners count (R15)", leader, "joint_commit", instead(_count_learners)),
     Mutant("membership changes before own entry (R16)", Leadership, "__init__", then(_allow_early_change)),
@@ -272,7 +272,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant("heartbeat commits what is not there", Leadership, "_send", _tell_whole_commit),
     Mutant("messages of old terms are taken", Member, "_accept_term", _accept_old_term),
     Mutant("rejected append is repeated forever", Progress, "refused", instead(_never_step_back)),
-    Mutant("uncommitted size is never reduced", Leadership, "on_applied", then(_never_make_room)),
+    Mutant("uncommitted size is never reduced", Leadership, "on_applied", then(_never_free_space)),
     Mutant("commit index is saved before its entries", Disk, "write", then(_write_commit_first)),
     Mutant("late saves count for new entries", RaftCore, "_on_saved", first(_trust_any_save)),
     Mutant("applies what is not saved here", RaftLog, "_may_apply", instead(lambda self, unsaved_too: self.commit)),

@@ -24,7 +24,7 @@ from orch.raft.messages import (
     MessageKind,
     ReadState,
     Ready,
-    Refusal,
+    Rejection,
     Snapshot,
     SnapshotMeta,
 )
@@ -93,13 +93,13 @@ class Server:
         self.core.step(message)
         self.drain()
 
-    def write(self, data: Iterable[bytes]) -> Accepted | Refusal:
+    def write(self, data: Iterable[bytes]) -> Accepted | Rejection:
         """A client's write; it counts as acknowledged once this server has applied it."""
-        answer = self.core.propose(*data)
-        if isinstance(answer, Accepted):
-            self._waiting_writes[answer.index] = answer.term
+        response = self.core.propose(*data)
+        if isinstance(response, Accepted):
+            self._waiting_writes[response.index] = response.term
         self.drain()
-        return answer
+        return response
 
     def read(self) -> None:
         """A client's read, which must see all that clients have seen before."""

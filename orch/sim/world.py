@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from random import Random
 
 from orch.raft.config import first_state
-from orch.raft.messages import Accepted, Message, MessageKind, Refusal, Role, Snapshot, SnapshotMeta
+from orch.raft.messages import Accepted, Message, MessageKind, Rejection, Role, Snapshot, SnapshotMeta
 from orch.sim.checkers import Checkers, Violation
 from orch.sim.disk import Disk
 from orch.sim.faults import Nemesis
@@ -276,7 +276,7 @@ class World:
                 self.nemesis.leave_joint(leader)
             return "the membership is still joint"
         if not self._goal or leader.core.member.log.last < self._goal:
-            if isinstance(leader.write([b"end"]), Refusal):
+            if isinstance(leader.write([b"end"]), Rejection):
                 return "the leader rejects writes"
             self._goal = self._goal or self.checkers.last_committed + 1
         behind = [

@@ -147,8 +147,8 @@ def _repository(source: str, host: str, name: str) -> str:
     if len(parts) < 3:
         raise ArtifactError(f"write a {name} source as {host}/OWNER/REPOSITORY")
     suffix = "" if parts[2].endswith(".git") else ".git"
-    folder = "//" + "/".join(parts[3:]) if len(parts) > 3 else ""
-    return f"git::https://{'/'.join(parts[:3])}{suffix}{folder}{mark}{query}"
+    directory = "//" + "/".join(parts[3:]) if len(parts) > 3 else ""
+    return f"git::https://{'/'.join(parts[:3])}{suffix}{directory}{mark}{query}"
 
 
 def _github(source: str) -> str:

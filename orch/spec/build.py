@@ -18,7 +18,7 @@ from orch.lang.hcl.suggest import near_miss
 from orch.lang.hcl.tree import Block
 from orch.model.values import SECOND
 from orch.spec.build_rules import read_rule
-from orch.spec.free_maps import read_free, read_texts
+from orch.spec.free_maps import read_free, read_strings
 from orch.spec.places import Placed
 from orch.spec.read_value import read_value
 from orch.spec.schema import SCHEMA, BlockType, Field
@@ -26,7 +26,7 @@ from orch.spec.words import USUAL
 
 Json = dict[str, Any]
 
-_SHORTEST_SLIP: Final = 5
+_MIN_TYPO_LENGTH: Final = 5
 """The minimum length of a word for typo detection. Too many shorter words resemble each other."""
 _EFFORT: Final = 500
 """The budget that one block costs, since loops can generate millions."""
@@ -110,7 +110,7 @@ def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, 
 def _doubt(field: str, value: Any, where: Range, *, into: Diagnostics) -> None:
     """Warn about a value that is allowed, but resembles a typo of a known value."""
     usual = USUAL.get(field, ())
-    if not usual or not isinstance(value, str) or value in usual or len(value) < _SHORTEST_SLIP:
+    if not usual or not isinstance(value, str) or value in usual or len(value) < _MIN_TYPO_LENGTH:
         return
     if near := near_miss(value, usual):
         into.warning("Uncommon word", f'Only a plugin could know "{value}". Did you mean "{near}"?', where)
@@ -132,7 +132,7 @@ def _read_blocks(field: Field, blocks: Sequence[Block], scope: Scope, *, into: D
         body = first.body
         places = {part.type: part.range for part in body.blocks} | {part.name: part.range for part in body.attributes}
         return Placed(read_free(body, scope, into=into), first.range, places)
-    return read_texts(field, first.body, scope, into=into)
+    return read_strings(field, first.body, scope, into=into)
 
 
 # --- what one kind of block does beside the table ---------------------------------------------------------------

@@ -382,8 +382,8 @@ def _compare_part(part: Part, old: Any, new: Any, contextual: bool) -> Sequence[
     if isinstance(sample, Mapping):
         diff = _compare_free(part.name, old or None, new or None, contextual)
     elif isinstance(sample, tuple):
-        texts = [map(str, one or ()) for one in (old, new)]
-        diff = set_diff(part.name, *texts, contextual=contextual)
+        strings = [map(str, one or ()) for one in (old, new)]
+        diff = set_diff(part.name, *strings, contextual=contextual)
         if diff is not None and diff.type == NONE and not part.shows_equal:
             return ()
     else:

@@ -95,7 +95,7 @@ def plain(value: Value) -> Any:
     return number
 
 
-def read_texts(field: Field, body: Body, scope: Scope, *, into: Diagnostics) -> Json:
+def read_strings(field: Field, body: Body, scope: Scope, *, into: Diagnostics) -> Json:
     """A block whose attributes are all strings (`meta`, `env`), or lists of strings (`header`)."""
     one = field._replace(shape="one")
     result: Json = {}

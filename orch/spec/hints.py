@@ -10,7 +10,7 @@ from orch.lang.hcl.diagnostics import Diagnostic
 from orch.lang.hcl.suggest import did_you_mean, near_miss
 from orch.lang.hcl.tree import Body
 from orch.spec.schema import SCHEMA
-from orch.spec.typos import slip_hint
+from orch.spec.typos import typo_hint
 from orch.spec.words import WORDS
 
 HINTS: Final[Mapping[str, str]] = {
@@ -54,7 +54,7 @@ def hint_for(diagnostic: Diagnostic, body: Body | None = None) -> str:
     if where is not None and (missing := _MISSING.search(diagnostic.detail)):
         root = _ROOT.search(where.source.text, max(0, where.first - 5), where.first)
         return _declared(body, root[1], missing[1]) if root is not None and body is not None else ""
-    return _for_word(diagnostic.detail, body, where.first if where is not None else 0) or slip_hint(diagnostic)
+    return _for_word(diagnostic.detail, body, where.first if where is not None else 0) or typo_hint(diagnostic)
 
 
 def word_hint(path: str, value: object, message: str) -> str:

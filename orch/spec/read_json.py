@@ -157,7 +157,7 @@ def _plain(value: Any, depth: int = 1) -> Any:
     return value
 
 
-def _read_texts(value: Any) -> list[str]:
+def _read_strings(value: Any) -> list[str]:
     if not isinstance(value, list):
         raise ValueError(f"a list is expected, not {_kind(value)}")
     return [_read_text(item or "") for item in value]
@@ -169,7 +169,7 @@ _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "number": _read_number,
     "bytes": _read_bytes,
     "any": _read_any,
-    "texts": _read_texts,
+    "texts": _read_strings,
 }
 
 

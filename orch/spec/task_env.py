@@ -143,13 +143,13 @@ def node_names(node: Node, region: str) -> dict[str, str]:
     }
 
 
-def _variables(load: Workload, folders: TaskDirs, node: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
     """Later sources win; each may refer to what came before it."""
-    variables = {name: value for name, value in _given(load, folders) if value}
+    variables = {name: value for name, value in _given(load, directories) if value}
     variables.update(_limits(load))
     variables.update(gang_variables(load.job, load.alloc, int(_index(load.alloc))))
     variables.update(env_ports.of(load.alloc, load.group, load.task, load.driver_ports, load.network))
-    variables.update(_tokens(load.tokens, folders))
+    variables.update(_tokens(load.tokens, directories))
 
     def fill(text: str) -> str:
         return replace(text, node, variables, load.secrets)
@@ -171,12 +171,12 @@ def _cleaned(key: str) -> str:
     return names.for_environment(key) if key.startswith(_CLEANED) else key
 
 
-def _given(load: Workload, folders: TaskDirs) -> Iterator[tuple[str, str]]:
+def _given(load: Workload, directories: TaskDirs) -> Iterator[tuple[str, str]]:
     """The task's directories, names and location."""
     alloc, job = load.alloc, load.job
-    yield "NOMAD_ALLOC_DIR", folders.alloc
-    yield "NOMAD_TASK_DIR", folders.local
-    yield "NOMAD_SECRETS_DIR", folders.secrets
+    yield "NOMAD_ALLOC_DIR", directories.alloc
+    yield "NOMAD_TASK_DIR", directories.local
+    yield "NOMAD_SECRETS_DIR", directories.secrets
     yield "NOMAD_ALLOC_ID", alloc.id
     yield "NOMAD_SHORT_ALLOC_ID", alloc.id[:8]
     yield "NOMAD_ALLOC_NAME", alloc.name
@@ -219,7 +219,7 @@ def _limits(load: Workload) -> dict[str, str]:
     return limits
 
 
-def _tokens(tokens: Tokens, folders: TaskDirs) -> Iterator[tuple[str, str]]:
+def _tokens(tokens: Tokens, directories: TaskDirs) -> Iterator[tuple[str, str]]:
     if tokens.vault:
         yield "VAULT_TOKEN", tokens.vault
         if tokens.vault_namespace:
@@ -231,7 +231,7 @@ def _tokens(tokens: Tokens, folders: TaskDirs) -> Iterator[tuple[str, str]]:
     for name, token in tokens.named.items():
         yield f"NOMAD_TOKEN_{name}", token
     if tokens.default or tokens.named:
-        yield "NOMAD_UNIX_ADDR", f"unix://{posixpath.join(folders.secrets, 'api.sock')}"
+        yield "NOMAD_UNIX_ADDR", f"unix://{posixpath.join(directories.secrets, 'api.sock')}"
 
 
 def _meta(load: Workload) -> dict[str, str]:
@@ -250,12 +250,12 @@ def _clean(path: str) -> str:
 
 def _tree(flat: Mapping[str, str], variables: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
     tree: dict[str, Any] = {}
-    misfits = [f"{key} is not a dotted name" for key, value in sorted(flat.items()) if not _put(tree, key, value)]
+    errors = [f"{key} is not a dotted name" for key, value in sorted(flat.items()) if not _put(tree, key, value)]
     tree["env"] = dict(variables)
     for name in ("attr", "meta"):
         if name in tree:
             tree["node"][name] = tree[name]
-    return tree, misfits
+    return tree, errors
 
 
 def _put(tree: dict[str, Any], key: str, value: str) -> bool:

@@ -66,7 +66,7 @@ def _body(kind: BlockType, block: Json) -> Body:
         elif field.item == "any":
             body.blocks.append((field.hcl, _free(value)))
         elif field.shape == "map":
-            _texts(field, value, body)
+            _strings(field, value, body)
         else:
             body.attributes.append((field.hcl, duration(value) if field.item == "duration" else literal(value)))
     return body
@@ -83,7 +83,7 @@ def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _texts(field: Field, value: Json, body: Body) -> None:
+def _strings(field: Field, value: Json, body: Body) -> None:
     """`meta { a = "b" }`; with names that need quotes `meta = { "a.b" = "c" }`, where that may be said."""
     odd = [name for name in value if not _NAME.fullmatch(name)]
     if field.is_attribute and (odd or not field.is_body):

@@ -17,10 +17,10 @@ _WITH_UNIT: Final = re.compile(r"\d+\s*[A-Za-z]+")
 _LINES_BACK: Final = 200
 
 
-def slip_hint(diagnostic: Diagnostic) -> str:
+def typo_hint(diagnostic: Diagnostic) -> str:
     """Advice for an error of syntax or type; empty where the text gives no clue."""
-    where, texts = diagnostic.subject, (diagnostic.summary, diagnostic.detail)
-    found = (hint(where) for start, hint in _HINTS.items() if where and any(text.startswith(start) for text in texts))
+    where, strings = diagnostic.subject, (diagnostic.summary, diagnostic.detail)
+    found = (hint(where) for start, hint in _HINTS.items() if where and any(text.startswith(start) for text in strings))
     return next(found, "")
 
 

@@ -107,10 +107,10 @@ def drop_services(alloc_id: str, view: Snapshot, *, into: Tables) -> None:
 
 def update_transitions(command: AllocUpdateDesiredTransition, view: Snapshot, *, into: Tables) -> None:
     """Merge desired transitions into allocations; unknown allocations are skipped."""
-    for alloc_id, wish in command.allocs.items():
+    for alloc_id, transition in command.allocs.items():
         existing = view.alloc(alloc_id)
         if existing is not None:
-            write_transition(existing, wish, view, into=into)
+            write_transition(existing, transition, view, into=into)
     into.allocs.touch()
     if command.evals:
         write_evals(command.evals, view, into=into)

@@ -91,16 +91,16 @@ def deregister_job(command: JobDeregister, view: Snapshot, *, into: Tables) -> N
 
     The evaluation is kept even when there is no such job (R-107): allocations that outlived it are then stopped.
     """
-    refusal: UserError | None = None
+    rejection: UserError | None = None
     try:
         _stop_job(command, view, into=into)
     except UserError as error:
-        refusal = error
+        rejection = error
     if command.eval is not None:
         write_evals((replace(command.eval, job_modify_index=view.index),), view, into=into)
         into.keep()
-    if refusal is not None:
-        raise refusal
+    if rejection is not None:
+        raise rejection
 
 
 def _stop_job(command: JobDeregister, view: Snapshot, *, into: Tables) -> None:

@@ -24,7 +24,7 @@ from orch.model.errors import Conflict, NotFound
 from orch.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent, NodePool
 from orch.model.values import DAY, SECOND
 from orch.state.apply_csi import follow_node
-from orch.state.intern import shared_texts
+from orch.state.intern import interned_strings
 from orch.state.snapshot import Snapshot
 from orch.state.stamps import stamped
 from orch.state.tables import Tables
@@ -38,7 +38,7 @@ CLUSTER: Final = "Cluster"
 
 def register_node(command: NodeRegister, view: Snapshot, *, into: Tables) -> None:
     """Store a node's registration, keeping its server-owned fields (R-184)."""
-    node = replace(command.node, attributes=shared_texts(command.node.attributes))
+    node = replace(command.node, attributes=interned_strings(command.node.attributes))
     if command.create_node_pool and view.node_pool(node.node_pool) is None:
         _write_pool(NodePool(name=node.node_pool), view, into=into)
     existing = view.node(node.id)

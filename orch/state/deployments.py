@@ -106,11 +106,11 @@ def count_placed(born: Sequence[Allocation], view: Snapshot, *, into: Tables) ->
 
 def count_progress(changes: Iterable[tuple[Allocation, Allocation]], view: Snapshot, *, into: Tables) -> None:
     """Count allocations that joined a deployment or changed health, given as (before, after) pairs (R-174)."""
-    news: dict[tuple[str, str], list[tuple[Allocation, Allocation]]] = {}
+    updates: dict[tuple[str, str], list[tuple[Allocation, Allocation]]] = {}
     for before, after in changes:
         if after.deployment_id and _count_changes(before, after) != NO_CHANGE:
-            news.setdefault((after.deployment_id, after.task_group), []).append((before, after))
-    for found in news.values():
+            updates.setdefault((after.deployment_id, after.task_group), []).append((before, after))
+    for found in updates.values():
         last = found[-1][1]
         deployment, group = _progress_of(last, view)
         if deployment is not None and group is not None:

@@ -141,7 +141,7 @@ class Index(Generic[V, K, R]):
 
 
 @final
-class Tally(Generic[V, K, R]):
+class ValueCounter(Generic[V, K, R]):
     """Counts a table's matching records by value."""
 
     __slots__ = ("_counts", "_counts_in", "_of", "_table")

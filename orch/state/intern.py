@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping
 
 
-def shared_texts(texts: Mapping[str, str]) -> dict[str, str]:
+def interned_strings(texts: Mapping[str, str]) -> dict[str, str]:
     """The same map with interned strings."""
     share = sys.intern
     return {share(key): share(value) for key, value in texts.items()}

@@ -110,12 +110,12 @@ def _extend_summary(job: Job, view: Snapshot, *, into: Tables) -> None:
 def _write_version(job: Job, view: Snapshot, *, into: Tables) -> None:
     others = [found for found in view.job_versions(job.namespace, job.id) if found.version != job.version]
     versions = sorted([job, *others], key=lambda version: -version.version)
-    forgotten = _surplus_version(versions)
-    into.job_version.put(tuple(version for version in versions if version is not forgotten))
-    if forgotten is not None:
-        into.job_submission.delete((job.namespace, job.id, forgotten.version))
-        if _is_carried(forgotten, view):
-            into.kept_version.put(forgotten)
+    surplus = _surplus_version(versions)
+    into.job_version.put(tuple(version for version in versions if version is not surplus))
+    if surplus is not None:
+        into.job_submission.delete((job.namespace, job.id, surplus.version))
+        if _is_carried(surplus, view):
+            into.kept_version.put(surplus)
 
 
 def _is_carried(version: Job, view: Snapshot) -> bool:

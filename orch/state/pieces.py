@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from orch.model.alloc import Allocation, AllocMetric
 from orch.model.blocks import in_common
 from orch.model.codec import pack, unpack
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
 from orch.model.errors import StorageError
 from orch.model.evaluation import Evaluation, SchedulerConfig
@@ -46,7 +46,7 @@ from orch.model.security import (
 from orch.model.service import ServiceRegistration
 from orch.model.usage import DailyUsage, NamespaceUsage
 from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
-from orch.state.intern import shared_texts
+from orch.state.intern import interned_strings
 
 FORMAT: Final = 2
 """Format 2 added tables and optional fields, so format 1 is read unchanged."""
@@ -95,7 +95,7 @@ ROWS: Final[Mapping[str, Any]] = {
     "rollout_parts": tuple[RolloutPart, ...],
     "overflows": tuple[Overflow, ...],
     "overflow_offers": tuple[Offer, ...],
-    "receipts": tuple[Receipt, ...],
+    "receipts": tuple[IdempotencyRecord, ...],
 }
 """What the rows of each table are."""
 
@@ -154,7 +154,7 @@ def without_keys(parts: Iterable[bytes]) -> Iterator[bytes]:
 def _rows(piece: Piece) -> Iterable[Any]:
     rows: tuple[Any, ...] = unpack(bytes(piece.rows), ROWS[piece.table])
     if piece.table == "nodes":
-        return [replace(node, attributes=shared_texts(node.attributes)) for node in rows]
+        return [replace(node, attributes=interned_strings(node.attributes)) for node in rows]
     if not piece.uses:
         return rows
     names: dict[str, str] = {}

@@ -17,14 +17,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.history import RestorePart
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
 from orch.state.snapshot import Snapshot
-from orch.state.tables import RECEIPTS, Tables
+from orch.state.tables import IDEMPOTENCY_SLOTS, Tables
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     index = max(index, head.index + 1)
     tables = Tables()
     tables.journal.index = index
-    rows["receipts"] = _receipts(command, view, index)
+    rows["receipts"] = _idempotency_records(command, view, index)
     for name in ("regions", "federation"):  # a cluster restored from another's snapshot must not pose as that region
         rows[name] = list(view.rows(name).values())
     for name, table in tables.all.items():
@@ -79,14 +79,14 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     return Restored(tables, index)
 
 
-def _receipts(command: StateRestore, view: Snapshot, index: int) -> list[Receipt]:
+def _idempotency_records(command: StateRestore, view: Snapshot, index: int) -> list[IdempotencyRecord]:
     """The idempotency records from before the restore, including the restore's own, so that retries stay no-ops.
 
     The snapshot's own records are dropped.
     """
-    known: dict[int, Receipt] = dict(view.rows("receipts"))
+    known: dict[int, IdempotencyRecord] = dict(view.rows("receipts"))
     if command.receipt is not None:
-        known[index % RECEIPTS] = replace(command.receipt, index=index)
+        known[index % IDEMPOTENCY_SLOTS] = replace(command.receipt, index=index)
     return list(known.values())
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final, NoReturn
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.history import AutopilotConfig, JobSubmission, JobSummary, LaunchRecord, ScalingHistory
@@ -414,7 +414,7 @@ class Snapshot:
         """None until a configuration is stored."""
         return self._tables.autopilot_config.rows.get("config")
 
-    def receipt(self, request_id: str) -> Receipt | None:
+    def receipt(self, request_id: str) -> IdempotencyRecord | None:
         """The idempotency record of a recent request."""
         return next(iter(self._tables.receipts_by_request.find(request_id)), None)
 

@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar, final
 
 from orch.model.alloc import Allocation
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
 from orch.model.evaluation import BLOCKED, Evaluation, SchedulerConfig
 from orch.model.federation import FederationState, Region
@@ -42,7 +42,7 @@ from orch.model.service import ServiceRegistration
 from orch.model.usage import DailyUsage, NamespaceUsage
 from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 from orch.state.holding import Hold, KeyLog
-from orch.state.indexes import Follower, Index, Rows, Tally
+from orch.state.indexes import Follower, Index, Rows, ValueCounter
 from orch.state.reservations import NodeScales, Reservations
 
 K = TypeVar("K", bound=Hashable)
@@ -51,7 +51,7 @@ V = TypeVar("V", bound=Hashable)
 
 JobKey = tuple[str, str]
 """Namespace and id of a job."""
-RECEIPTS: Final = 1 << 15
+IDEMPOTENCY_SLOTS: Final = 1 << 15
 """How many further log entries an idempotency record is kept for.
 
 The records form a ring by index, so every server evicts the same records without a clock.
@@ -102,11 +102,11 @@ class Table(Rows[K, R]):
         self._followers.append(index)
         return index
 
-    def tally(self, of: Callable[[R], V], counts_in: Callable[[R], bool]) -> Tally[V, K, R]:
+    def tally(self, of: Callable[[R], V], counts_in: Callable[[R], bool]) -> ValueCounter[V, K, R]:
         """A new counter over this table."""
-        tally = Tally(self, of, counts_in)
-        self._followers.append(tally)
-        return tally
+        counter = ValueCounter(self, of, counts_in)
+        self._followers.append(counter)
+        return counter
 
     def notify(self, follower: Follower) -> None:
         """Keep a custom index in step with this table."""
@@ -263,7 +263,7 @@ class Tables:
             "restore_parts", attrgetter("upload_id", "number"), journal
         )
         self._add_multiregion_tables(journal)
-        self.receipts: Table[int, Receipt] = Table("receipts", lambda r: r.index % RECEIPTS, journal)
+        self.receipts: Table[int, IdempotencyRecord] = Table("receipts", lambda r: r.index % IDEMPOTENCY_SLOTS, journal)
         self.all: dict[str, Table[Any, Any]] = {
             table.name: table for table in vars(self).values() if isinstance(table, Table)
         }

@@ -60,13 +60,13 @@ class BlobStore:
                     write_file(directory / OWNER_FILE, json.dumps(job).encode())
                     disk.sync_directory(self._root)
                     disk.sync_directory(self._root.parent)
-                usage = self._check_room(job, len(data))
+                usage = self._check_space(job, len(data))
                 write_file(directory / name, data)
                 self._usage[job] = usage
         except OSError as error:
             raise disk_error(f"cannot store blob {name}", error) from error
 
-    def _check_room(self, job: JobKey, more: int) -> tuple[int, int]:
+    def _check_space(self, job: JobKey, more: int) -> tuple[int, int]:
         if job not in self._usage:
             sizes = [(self._directory(job) / name).stat().st_size for name in self.names(job)]
             self._usage[job] = sum(sizes), len(sizes)

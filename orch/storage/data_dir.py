@@ -29,25 +29,25 @@ class Identity(Record):
     is_reader: bool = False
 
 
-def own_folder(path: str | Path, *, mode: int) -> Path:
+def own_directory(path: str | Path, *, mode: int) -> Path:
     """Create a data directory if needed, and check that it is writable. Raises: StorageError, DiskFull."""
-    folder = Path(path)
-    probe = folder / f".probe-{os.getpid()}"
+    directory = Path(path)
+    probe = directory / f".probe-{os.getpid()}"
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        folder.chmod(mode)
+        directory.mkdir(parents=True, exist_ok=True)
+        directory.chmod(mode)
         if WINDOWS:  # it has no modes, and tasks run as the agent's user
-            users.make_private(folder)
+            users.make_private(directory)
         probe.write_bytes(b"x" * 4096)
         probe.unlink()
     except OSError as error:
         with contextlib.suppress(OSError):
             probe.unlink()
-        raise disk_error(f"cannot write to the directory {folder}", error) from error
-    return folder
+        raise disk_error(f"cannot write to the directory {directory}", error) from error
+    return directory
 
 
-def lock_folder(folder: Path) -> int:
+def lock_directory(folder: Path) -> int:
     """Lock the directory for this process, creating it if needed; returns the descriptor that holds the lock.
 
     Raises: StorageError that names the process which holds the lock.
@@ -82,7 +82,7 @@ def read_identity(folder: Path) -> Identity | None:
         raise StorageError(f"{folder / IDENTITY_FILE} is not a valid identity file: {error}") from error
 
 
-def claim_folder(folder: Path, identity: Identity) -> Identity:
+def claim_directory(folder: Path, identity: Identity) -> Identity:
     """Record this server as the owner of a new directory; returns the directory's identity.
 
     Raises: StorageError when the directory belongs to another server or cluster.

@@ -163,5 +163,5 @@ def _encrypt(cipher: AESGCM, data: bytes, key_id: str) -> str:
 
 
 def _decrypt(cipher: AESGCM, text: str, key_id: str) -> bytes:
-    sealed = b64decode(text)
-    return cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], key_id.encode())
+    encrypted = b64decode(text)
+    return cipher.decrypt(encrypted[:NONCE_BYTES], encrypted[NONCE_BYTES:], key_id.encode())

@@ -70,7 +70,7 @@ class NodeDatabase:
                     raise StorageError(f"format {value[0]} is of another version of orch")
                 found[key] = unpack(value[1:], record)
             except (msgspec.MsgspecError, StorageError, ValueError, IndexError, TypeError) as error:
-                self._put_aside(kind, key, value, str(error))
+                self._quarantine(kind, key, value, str(error))
         return found
 
     def close(self) -> None:
@@ -83,12 +83,12 @@ class NodeDatabase:
         try:
             return self._connect()
         except sqlite3.DatabaseError as error:
-            aside = self._path.with_suffix(f".unreadable-{time.time_ns()}")
-            self._path.rename(aside)
+            archived = self._path.with_suffix(f".unreadable-{time.time_ns()}")
+            self._path.rename(archived)
             for suffix in ("-wal", "-shm"):
                 self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
             self.notices = (
-                f"{self._path} could not be read ({error}): kept as {aside.name}, starting with an empty database",
+                f"{self._path} could not be read ({error}): kept as {archived.name}, starting with an empty database",
             )
             return self._connect()
 
@@ -116,7 +116,7 @@ class NodeDatabase:
         for path in self._path.parent.glob(f"{self._path.stem}.*"):
             path.chmod(0o600)
 
-    def _put_aside(self, kind: str, key: str, value: bytes, reason: str) -> None:
+    def _quarantine(self, kind: str, key: str, value: bytes, reason: str) -> None:
         with self._lock:
             self._connection.execute("INSERT INTO quarantine VALUES (?, ?, ?, ?)", (kind, key, value, reason))
             self._connection.execute("DELETE FROM records WHERE kind = ? AND key = ?", (kind, key))

@@ -96,11 +96,11 @@ class _Memory:
         if entry.index > self.snapshot.index:
             self._entries.append(entry)
 
-    def rest(self, folder: Path) -> tuple[Entry, ...]:
+    def rest(self, directory: Path) -> tuple[Entry, ...]:
         """The contiguous entries after the snapshot."""
         for expected, entry in enumerate(self._entries, self.snapshot.index + 1):
             if entry.index != expected:
-                raise StorageError(f"the log in {folder} lacks entry {expected}: {describe_repair()}")
+                raise StorageError(f"the log in {directory} lacks entry {expected}: {describe_repair()}")
         return tuple(self._entries)
 
 

@@ -118,7 +118,7 @@ class SegmentWriter:
     """Manages the current segment, the older segments, and the preallocated next segment."""
 
     def __init__(self, folder: Path, segments: list[Segment], end: int, segment_bytes: int) -> None:
-        self._folder = folder
+        self._directory = folder
         self._segment_bytes, self._least_bytes = segment_bytes, segment_bytes // LEAST_SHARE
         self._file, self._offset, self._size = -1, 0, 0
         self.is_tight = False
@@ -146,17 +146,17 @@ class SegmentWriter:
 
         Raises: DiskFull, after which nothing has changed. OSError, after which the state on disk is unknown.
         """
-        spare, number = self._folder / SPARE, self._current.number + 1
+        spare, number = self._directory / SPARE, self._current.number + 1
         needed = len(MAGIC) + size
         if not spare.exists() or spare.stat().st_size < needed:
             allocate_some(spare, max(self._segment_bytes, needed), least=max(self._least_bytes, needed))
         os.ftruncate(self._file, self._offset)
         disk.sync(self._file)
-        spare.replace(segment_path(self._folder, number))
-        disk.sync_directory(self._folder)
+        spare.replace(segment_path(self._directory, number))
+        disk.sync_directory(self._directory)
         os.close(self._file)
         self._closed.append(self._current)
-        self._open(Segment(segment_path(self._folder, number), number), len(MAGIC))
+        self._open(Segment(segment_path(self._directory, number), number), len(MAGIC))
 
     def _open(self, segment: Segment, offset: int) -> None:
         self._current = segment
@@ -167,7 +167,7 @@ class SegmentWriter:
 
     def has_spare(self) -> bool:
         """Whether the next segment fits on the disk; it is preallocated at once."""
-        spare = self._folder / SPARE
+        spare = self._directory / SPARE
         if not spare.exists():
             try:
                 allocate_some(spare, self._segment_bytes, least=self._least_bytes)
@@ -184,7 +184,7 @@ class SegmentWriter:
             self._closed.pop(0).path.unlink(missing_ok=True)
             gone += 1
         if gone:
-            disk.sync_directory(self._folder)
+            disk.sync_directory(self._directory)
         return gone
 
     def close(self) -> None:

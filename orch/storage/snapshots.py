@@ -23,7 +23,7 @@ CHUNK: Final = 1 << 20
 """Bytes read, sent or written at a time."""
 KEPT: Final = 2
 """Number of snapshots retained: the newest, and the previous snapshot, which a follower may still be reading."""
-TURN_SECONDS: Final = 0.0005
+SLICE_SECONDS: Final = 0.0005
 """How long a snapshot thread runs before it sleeps.
 
 Only one thread holds the GIL, and a thread that merely yields reacquires the GIL before a waiting event loop has woken
@@ -43,7 +43,7 @@ class SnapshotStore:
     """
 
     def __init__(self, folder: Path) -> None:
-        self._folder = folder
+        self._directory = folder
         folder.mkdir(parents=True, exist_ok=True)
         for leftover in folder.glob("*.tmp"):
             leftover.unlink()
@@ -53,14 +53,14 @@ class SnapshotStore:
 
         Raises: DiskFull or StorageError, in which case no snapshot is left.
         """
-        return self._install(self._path(meta.index), _encode(meta, in_turns(parts)))
+        return self._install(self._path(meta.index), _encode(meta, with_pauses(parts)))
 
     def receive(self, chunks: Iterable[bytes]) -> SnapshotMeta:
         """Store a snapshot that another server sent with `chunks`, after verifying it.
 
         Raises: StorageError when the snapshot is incomplete.
         """
-        beside = self._folder / "received"
+        beside = self._directory / "received"
         self._install(beside, chunks)
         try:
             meta = _check(beside)
@@ -68,12 +68,12 @@ class SnapshotStore:
             beside.unlink()
             raise
         beside.replace(self._path(meta.index))
-        disk.sync_directory(self._folder)
+        disk.sync_directory(self._directory)
         return meta
 
     def indexes(self) -> tuple[int, ...]:
         """Last entries that the stored snapshots cover, oldest first."""
-        return tuple(sorted(int(path.stem) for path in self._folder.glob("*.snapshot") if path.stem.isdigit()))
+        return tuple(sorted(int(path.stem) for path in self._directory.glob("*.snapshot") if path.stem.isdigit()))
 
     def meta(self, index: int) -> SnapshotMeta:
         """The snapshot's index, term and membership. Raises: StorageError when the file is damaged or missing."""
@@ -104,7 +104,7 @@ class SnapshotStore:
             self._path(index).unlink(missing_ok=True)
 
     def _path(self, index: int) -> Path:
-        return self._folder / f"{index:016d}.snapshot"
+        return self._directory / f"{index:016d}.snapshot"
 
     def _install(self, path: Path, chunks: Iterable[bytes]) -> int:
         beside = path.with_name(path.name + ".tmp")
@@ -116,20 +116,20 @@ class SnapshotStore:
                 disk.sync(file.fileno())
                 size = file.tell()
             beside.replace(path)
-            disk.sync_directory(self._folder)
+            disk.sync_directory(self._directory)
         except OSError as error:
             beside.unlink(missing_ok=True)
-            raise disk_error(f"cannot save a snapshot in {self._folder}", error) from error
+            raise disk_error(f"cannot save a snapshot in {self._directory}", error) from error
         return size
 
 
-def in_turns(parts: Iterable[bytes]) -> Iterator[bytes]:
+def with_pauses(parts: Iterable[bytes]) -> Iterator[bytes]:
     """The same parts, with pauses that let other threads run."""
     began = time.perf_counter()
     for part in parts:
         yield part
-        if time.perf_counter() - began > TURN_SECONDS:
-            time.sleep(TURN_SECONDS)
+        if time.perf_counter() - began > SLICE_SECONDS:
+            time.sleep(SLICE_SECONDS)
             began = time.perf_counter()
 
 

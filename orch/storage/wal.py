@@ -13,7 +13,7 @@ import msgspec
 from orch.interfaces import Recovered
 from orch.model.errors import DiskFull, StorageError
 from orch.raft.messages import Entry, HardState, SnapshotMeta
-from orch.storage.data_dir import lock_folder
+from orch.storage.data_dir import lock_directory
 from orch.storage.frames import frame
 from orch.storage.replay import Drain, replay
 from orch.storage.segments import SegmentWriter, allocate, list_segments, segment_path
@@ -43,11 +43,11 @@ class WriteAheadLog:
 
         Raises: StorageError when the directory is in use or the log is corrupt.
         """
-        self._folder = folder
+        self._directory = folder
         self._failed: str | None = None
         self._collecting, self._writing = Lock(), Lock()
         self._collected = Collected()
-        self._owner = lock_folder(folder)
+        self._owner = lock_directory(folder)
         try:
             if not list_segments(folder):
                 allocate(segment_path(folder, 1), segment_bytes)
@@ -150,7 +150,7 @@ class WriteAheadLog:
                 self._segments.close()
                 os.close(self._owner)
             self._owner = -1
-            self._failed = self._failed or f"the log in {self._folder} is closed"
+            self._failed = self._failed or f"the log in {self._directory} is closed"
 
     def __enter__(self) -> Self:
         return self
@@ -163,5 +163,5 @@ class WriteAheadLog:
             raise StorageError(self._failed)
 
     def _fail(self, error: Exception) -> NoReturn:
-        self._failed = f"disk sync failed in {self._folder}: {error}; this server must stop"
+        self._failed = f"disk sync failed in {self._directory}: {error}; this server must stop"
         raise StorageError(self._failed) from error

@@ -39,7 +39,7 @@ class HealthSample:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class ServerHealth:
     """Whether a server is healthy, since when, and when it was last alive (ns)."""
 
     is_healthy: bool
@@ -52,22 +52,22 @@ class Autopilot:
     """Tracks the health of all servers during one leadership term."""
 
     def __init__(self) -> None:
-        self._verdicts: dict[int, Verdict] = {}
+        self._health: dict[int, ServerHealth] = {}
         self._sightings: dict[int, HealthSample] = {}
 
     @property
-    def verdicts(self) -> Mapping[int, Verdict]:
+    def verdicts(self) -> Mapping[int, ServerHealth]:
         """The health of each server, by ID."""
-        return self._verdicts
+        return self._health
 
     def observe(
         self, sightings: Iterable[HealthSample], config: AutopilotConfig, *, term: int, index: int, now: int
     ) -> None:
         """Record one health poll of all servers. `index` is the leader's last entry before the poll."""
         self._sightings = {one.id: one for one in sightings}
-        verdicts = {}
+        results = {}
         for one in self._sightings.values():
-            before = self._verdicts.get(one.id)
+            before = self._health.get(one.id)
             is_healthy = (
                 one.is_alive
                 and not one.has_lost_disk
@@ -78,12 +78,12 @@ class Autopilot:
             is_same = before is not None and before.is_healthy == is_healthy
             since = before.since if before is not None and is_same else now
             seen = now if one.is_alive or before is None else before.seen
-            verdicts[one.id] = Verdict(is_healthy, since, seen)
-        self._verdicts = verdicts
+            results[one.id] = ServerHealth(is_healthy, since, seen)
+        self._health = results
 
     def tolerance(self, conf: ConfState) -> int:
         """How many more servers may fail without loss of quorum."""
-        alive = sum(self._verdicts[voter].is_healthy for voter in conf.voters if voter in self._verdicts)
+        alive = sum(self._health[voter].is_healthy for voter in conf.voters if voter in self._health)
         return max(_spare(alive, len(conf.voters)), 0)
 
     def next_change(self, conf: ConfState, config: AutopilotConfig, *, now: int) -> Change | None:
@@ -94,19 +94,19 @@ class Autopilot:
 
     def _promotion(self, conf: ConfState, config: AutopilotConfig, now: int) -> Change | None:
         for learner in conf.learners:
-            verdict, sighting = self._verdicts.get(learner), self._sightings.get(learner)
-            if verdict is None or sighting is None or sighting.is_reader:
+            health, sample = self._health.get(learner), self._sightings.get(learner)
+            if health is None or sample is None or sample.is_reader:
                 continue
-            if verdict.is_healthy and now - verdict.since >= config.server_stabilization_time:
+            if health.is_healthy and now - health.since >= config.server_stabilization_time:
                 return Change(ChangeKind.ADD_VOTER, learner)
         return None
 
     def _cleanup(self, conf: ConfState, config: AutopilotConfig, now: int) -> Change | None:
         lost = {one.id for one in self._sightings.values() if one.has_lost_disk}
         for learner in conf.learners:
-            verdict = self._verdicts.get(learner)
-            is_forgotten = verdict is not None and now - verdict.seen >= REMOVED_AFTER
-            if learner in lost or (is_forgotten and config.cleanup_dead_servers):
+            health = self._health.get(learner)
+            is_expired = health is not None and now - health.seen >= REMOVED_AFTER
+            if learner in lost or (is_expired and config.cleanup_dead_servers):
                 return Change(ChangeKind.REMOVE, learner)
         if not config.cleanup_dead_servers:
             return None
@@ -120,14 +120,14 @@ class Autopilot:
 
     def is_lost_for_good(self, server: int, config: AutopilotConfig, *, now: int) -> bool:
         """Whether a server's disk has been missing for so long that the server should be replaced."""
-        verdict, sighting = self._verdicts.get(server), self._sightings.get(server)
-        if verdict is None or sighting is None or not sighting.has_lost_disk:
+        health, sample = self._health.get(server), self._sightings.get(server)
+        if health is None or sample is None or not sample.has_lost_disk:
             return False
-        return now - verdict.since >= config.server_stabilization_time
+        return now - health.since >= config.server_stabilization_time
 
     def _is_dead(self, server: int, now: int) -> bool:
-        verdict = self._verdicts.get(server)
-        return verdict is not None and now - verdict.seen >= DEAD_AFTER
+        health = self._health.get(server)
+        return health is not None and now - health.seen >= DEAD_AFTER
 
 
 def _spare(alive: int, voters: int) -> int:

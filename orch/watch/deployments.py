@@ -65,7 +65,11 @@ class DeploymentWatcher:
                 changed[event.key] = None
             elif event.topic == "Allocation":
                 alloc: Allocation = event.payload
-                if alloc.deployment_id and alloc.deployment_id not in changed and not _is_alike(event.previous, alloc):
+                if (
+                    alloc.deployment_id
+                    and alloc.deployment_id not in changed
+                    and not _is_equivalent(event.previous, alloc)
+                ):
                     changed[alloc.deployment_id] = None
         for deployment_id in changed:
             self._next_check.put(deployment_id, now)
@@ -209,7 +213,7 @@ def _joined(commands: Sequence[Command]) -> tuple[Command, ...]:
     return tuple(others)
 
 
-def _is_alike(before: Allocation | None, after: Allocation) -> bool:
+def _is_equivalent(before: Allocation | None, after: Allocation) -> bool:
     """Whether a change of an allocation is irrelevant to its deployment, as most status updates are."""
     return (
         before is not None

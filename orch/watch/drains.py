@@ -42,9 +42,9 @@ class Drainer:
     def __init__(self, *, ids: Callable[[], str], max_ids: int = MAX_IDS) -> None:
         self._ids = ids
         self._max_ids = max_ids
-        self._forget()
+        self._reset()
 
-    def _forget(self) -> None:
+    def _reset(self) -> None:
         self._nodes: dict[str, DrainStrategy] = {}
         self._jobs: dict[JobKey, None] = {}  # jobs with allocations on draining nodes
         self._new_nodes: dict[str, None] = {}
@@ -58,7 +58,7 @@ class Drainer:
 
     def restore(self, snapshot: Snapshot, *, now: int) -> None:
         """Resume all drains in the state."""
-        self._forget()
+        self._reset()
         for node in snapshot.nodes():
             self._follow_node(node)
 
@@ -252,8 +252,8 @@ def batches(
     ids = list(marks)
     while ids or evaluations:
         now_ids, ids = ids[:limit], ids[limit:]
-        room = limit - len(now_ids)
-        now_evals, evaluations = evaluations[:room], evaluations[room:]
+        budget = limit - len(now_ids)
+        now_evals, evaluations = evaluations[:budget], evaluations[budget:]
         yield AllocUpdateDesiredTransition(
             allocs={alloc_id: marks[alloc_id] for alloc_id in now_ids}, evals=tuple(now_evals)
         )

@@ -156,13 +156,13 @@ def _collect_jobs(found: Iterable[Job], this: _Round) -> Iterator[Command]:
         if not is_old_job(this.snapshot, job, cutoff=cutoff):
             continue
         related = this.snapshot.evals_by_job(job.namespace, job.id)
-        answers = [
+        results = [
             old_evals(this.snapshot, evaluation, cutoff=cutoff, now=this.now, with_batch=True) for evaluation in related
         ]
-        if all(may_go for may_go, _ in answers):
+        if all(may_go for may_go, _ in results):
             gone_jobs.append(JobRef(namespace=job.namespace, id=job.id, purge=True))
             gone_evals += [evaluation.id for evaluation in related]
-            gone_allocs += [alloc_id for _, allocs in answers for alloc_id in allocs]
+            gone_allocs += [alloc_id for _, allocs in results for alloc_id in allocs]
     yield from _delete_evals(gone_evals, gone_allocs)
     if gone_jobs:
         yield JobBatchDeregister(jobs=tuple(gone_jobs), submit_time=this.now)

@@ -24,11 +24,11 @@ def matters(before: Node | None, after: Node) -> bool:
     if after.status == states.DOWN:
         return True
     if before is None:
-        return is_turn(states.INITIALIZING, after.status)
-    return is_turn(before.status, after.status) or _constraint_facts(before) != _constraint_facts(after)
+        return changes_capacity(states.INITIALIZING, after.status)
+    return changes_capacity(before.status, after.status) or _constraint_facts(before) != _constraint_facts(after)
 
 
-def is_turn(before: str, after: str) -> bool:
+def changes_capacity(before: str, after: str) -> bool:
     """Whether a status change adds or removes schedulable capacity (R-752)."""
     if states.DISCONNECTED in (before, after):
         return before != after

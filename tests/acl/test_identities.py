@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from joserfc import jwk
 
-from orch.acl.identities import MAX_TOKEN, Head, check, keys_of_set, keys_of_texts, read_head, read_settings, suits
+from orch.acl.identities import MAX_TOKEN, Head, check, keys_of_set, keys_of_strings, read_head, read_settings, suits
 from orch.model.errors import BadRequest, Unauthorized
 from orch.model.values import SECOND
 from tests.support.issuer import new_key, signed
@@ -27,7 +27,7 @@ def told(token: str, **config: Any) -> Any:
     settings = read_settings({**CONFIG, **config})
     try:
         read_head(token, settings)
-        return check(token, keys_of_texts(settings.public_keys), settings, NOW * SECOND)
+        return check(token, keys_of_strings(settings.public_keys), settings, NOW * SECOND)
     except Unauthorized as error:
         return str(error)
 
@@ -113,7 +113,7 @@ def test_wrong_settings_are_named() -> None:
         with pytest.raises(BadRequest, match=problem):
             read_settings(json.loads(config))
     with pytest.raises(BadRequest, match="key 2 in JWTValidationPubKeys"):
-        keys_of_texts((PEM, "nope"))
+        keys_of_strings((PEM, "nope"))
 
 
 def test_keys_of_others_do_not_spoil_a_set() -> None:

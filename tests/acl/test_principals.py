@@ -46,9 +46,9 @@ def test_expired_deleted_and_unknown_tokens_are_refused() -> None:
 def test_nobody_has_rights_without_a_policy() -> None:
     """Neither without a token, nor by an identity whose allocation is gone."""
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="client"))
-    holder = principal_of_secret(store.snapshot(), "", 0)
-    assert holder.token is ANONYMOUS
-    assert not holder.rights.allows("*", "read-job")
+    principal = principal_of_secret(store.snapshot(), "", 0)
+    assert principal.token is ANONYMOUS
+    assert not principal.rights.allows("*", "read-job")
     with pytest.raises(Forbidden):
         principal_of_claims(store.snapshot(), {"nomad_allocation_id": "none"})
 

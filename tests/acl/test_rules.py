@@ -24,18 +24,18 @@ def variables(path: str, *capabilities: str, namespace: str = "default") -> str:
     return f'namespace "{namespace}" {{\nvariables {{\n{rule}\n}}\n}}'
 
 
-def granted(rights: ACL, namespace: str = "default") -> set[str]:
-    return {one for one in words.NAMESPACE_CAPABILITIES - {"deny"} if rights.allows(namespace, one)}
+def granted(acl: ACL, namespace: str = "default") -> set[str]:
+    return {one for one in words.NAMESPACE_CAPABILITIES - {"deny"} if acl.allows(namespace, one)}
 
 
-def everything(rights: ACL) -> list[bool]:
+def everything(acl: ACL) -> list[bool]:
     """One question of each kind."""
     return [
-        rights.allows("default", "read-job"), rights.allows("*", "read-job"), rights.knows("default"),
-        rights.knows("*"), rights.allows_pool("p", "read"), rights.knows_pools(),
-        rights.allows_volume("v", "mount-readonly"), rights.allows_level("node", "read"),
-        rights.allows_special("operator", "snapshot-save"), rights.allows_services("default"),
-        rights.allows_variable("default", "a", "list"), rights.grants_anything(),
+        acl.allows("default", "read-job"), acl.allows("*", "read-job"), acl.knows("default"),
+        acl.knows("*"), acl.allows_pool("p", "read"), acl.knows_pools(),
+        acl.allows_volume("v", "mount-readonly"), acl.allows_level("node", "read"),
+        acl.allows_special("operator", "snapshot-save"), acl.allows_services("default"),
+        acl.allows_variable("default", "a", "list"), acl.grants_anything(),
     ]  # fmt: skip
 
 
@@ -89,48 +89,48 @@ def test_a_capability_grants_only_itself_and_what_it_implies() -> None:
         "host-volume-write": {f"host-volume-{one}" for one in ("register", "create", "delete", "read")},
     }
     for one in words.NAMESPACE_CAPABILITIES - {"deny"}:
-        rights = acl(f'namespace "default" {{ capabilities = ["{one}"] }}')
-        assert granted(rights) == {one, *implied.get(one, ())} and granted(rights, "other") == set()
+        parsed = acl(f'namespace "default" {{ capabilities = ["{one}"] }}')
+        assert granted(parsed) == {one, *implied.get(one, ())} and granted(parsed, "other") == set()
 
 
 def test_an_exact_name_hides_globs_and_the_longest_glob_wins() -> None:
     levels = {"*": "write", "shop-*": "read", "shop-db*": "deny", "shop-db-test": "read", "s*o*p*-*x": "deny"}
-    rights = acl(*(f'namespace "{name}" {{ policy = "{level}" }}' for name, level in levels.items()))
-    assert rights.allows("ops", "submit-job") and granted(rights, "shop-web") == READS
-    assert granted(rights, "shop-db") == set() and granted(rights, "shop-db-test") == READS
+    parsed = acl(*(f'namespace "{name}" {{ policy = "{level}" }}' for name, level in levels.items()))
+    assert parsed.allows("ops", "submit-job") and granted(parsed, "shop-web") == READS
+    assert granted(parsed, "shop-db") == set() and granted(parsed, "shop-db-test") == READS
     assert granted(acl('namespace "shop" { policy = "write" }'), "shop2") == set()
     starry = acl('namespace "a****" { policy = "write" }', 'namespace "ab*" { policy = "deny" }')
     assert granted(starry, "abc") == set(), "stars do not make a glob more specific"
 
 
 def test_a_rule_that_grants_nothing_makes_no_namespace_known() -> None:
-    rights = acl(variables("a", "read"))
-    assert not rights.knows("default") and not rights.knows("*") and rights.grants_anything()
+    granted = acl(variables("a", "read"))
+    assert not granted.knows("default") and not granted.knows("*") and granted.grants_anything()
     assert not acl('namespace "a" { policy = "read" }').knows("b")
 
 
 def test_variable_capabilities_are_separate_and_bound_to_namespace_and_path() -> None:
     operations = ("list", "read", "write", "destroy")
     for one in operations:
-        rights = acl(variables("db/*", one))
-        allowed = {other for other in operations if rights.allows_variable("default", "db/a", other)}
+        granted = acl(variables("db/*", one))
+        allowed = {other for other in operations if granted.allows_variable("default", "db/a", other)}
         assert allowed == ({"read", "list"} if one == "read" else {one})
-        assert not rights.allows_variable("other", "db/a", one) and not rights.allows_variable("default", "db", one)
+        assert not granted.allows_variable("other", "db/a", one) and not granted.allows_variable("default", "db", one)
     assert not acl('namespace "default" { policy = "write" }').allows_variable("default", "db", "read")
     assert not acl(variables("db", "read", "deny")).allows_variable("default", "db", "read")
 
 
 def test_a_workload_reads_only_its_own_variables() -> None:
-    rights = acl(workload=Workload("default", "web", "g", "t"))
+    parsed = acl(workload=Workload("default", "web", "g", "t"))
     for path in ("nomad/jobs", "nomad/jobs/web", "nomad/jobs/web/g", "nomad/jobs/web/g/t"):
-        assert rights.allows_variable("default", path, "read") and not rights.allows_variable("default", path, "write")
-        assert not rights.allows_variable("other", path, "read")
+        assert parsed.allows_variable("default", path, "read") and not parsed.allows_variable("default", path, "write")
+        assert not parsed.allows_variable("other", path, "read")
     for path in ("nomad/jobs/web2", "nomad/jobs/web/h", "nomad/jobs/web/g/u", "db"):
-        assert not rights.allows_variable("default", path, "read")
-    assert rights.allows_services("default") and granted(rights) == set() and not rights.is_management
+        assert not parsed.allows_variable("default", path, "read")
+    assert parsed.allows_services("default") and granted(parsed) == set() and not parsed.is_management
     assert Workload("default", "web", "", "t").own_paths == ("nomad/jobs", "nomad/jobs/web")
 
 
 def test_deny_overrides_a_workloads_own_variables() -> None:
-    rights = acl(variables("nomad/jobs/web", "deny"), workload=Workload("default", "web"))
-    assert not rights.allows_variable("default", "nomad/jobs/web", "read")
+    granted = acl(variables("nomad/jobs/web", "deny"), workload=Workload("default", "web"))
+    assert not granted.allows_variable("default", "nomad/jobs/web", "read")

@@ -16,13 +16,13 @@ VOLUME = {"TaskGroups": [{"Volumes": {"data": {"Type": "csi", "Source": "data"}}
 
 @pytest.mark.parametrize(("job", "needed"), [(PLUGIN, "csi-register-plugin"), (VOLUME, "csi-mount-volume")])
 def test_storage_needs_a_capability_of_its_own(job: dict[str, Any], needed: str) -> None:
-    def rights(*capabilities: str) -> ACL:
+    def acl(*capabilities: str) -> ACL:
         listed = ", ".join(f'"{one}"' for one in ("submit-job", *capabilities))
         return ACL([read_policy(f'namespace "default" {{ capabilities = [{listed}] }}')])
 
-    assert may_submit(rights(), "default", {"TaskGroups": []}, "register-job")
-    assert not may_submit(rights(), "default", job, "register-job")
-    assert may_submit(rights(needed), "default", job, "register-job")
+    assert may_submit(acl(), "default", {"TaskGroups": []}, "register-job")
+    assert not may_submit(acl(), "default", job, "register-job")
+    assert may_submit(acl(needed), "default", job, "register-job")
 
 
 def _may(job: Any, *rules: str, namespace: str = "default") -> bool:

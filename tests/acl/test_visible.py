@@ -36,10 +36,8 @@ def test_what_may_not_be_seen_is_not_there() -> None:
     for index, namespace in enumerate(("mine", "theirs"), start=3):
         variable = StoredVariable(namespace=namespace, path="config/db")
         store.apply(index, VarApplyState(op="set", var=variable))
-    rights = _rights(
-        'namespace "mine" {\n policy = "read"\n variables { path "config/*" { capabilities = ["read"] } }\n}'
-    )
-    state = VisibleState(store.snapshot(), rights, ("read-job",))
+    acl = _rights('namespace "mine" {\n policy = "read"\n variables { path "config/*" { capabilities = ["read"] } }\n}')
+    state = VisibleState(store.snapshot(), acl, ("read-job",))
     assert [one.name for one in state.namespaces()] == ["mine"]
     assert [one.namespace for one in state.variables()] == ["mine"]
     assert state.variable("theirs", "config/db") is None
@@ -48,15 +46,15 @@ def test_what_may_not_be_seen_is_not_there() -> None:
 
 def test_events_are_heard_by_whoever_may_see_their_subject() -> None:
     """Also when all namespaces were asked for; topics without a rule are for management."""
-    rights = _rights('namespace "mine" { policy = "read" }')
+    acl = _rights('namespace "mine" { policy = "read" }')
 
     def event(topic: str, namespace: str) -> Event:
         return Event(topic=topic, type="", key="k", namespace=namespace, index=1, payload=None)
 
-    assert hears(rights, event("Job", "mine"))
-    assert not hears(rights, event("Job", "theirs"))
-    assert not hears(rights, event("Node", ""))
-    assert not hears(rights, event("ACLToken", ""))
+    assert hears(acl, event("Job", "mine"))
+    assert not hears(acl, event("Job", "theirs"))
+    assert not hears(acl, event("Node", ""))
+    assert not hears(acl, event("ACLToken", ""))
     assert hears(ACL(is_management=True), event("ACLToken", ""))
 
 

@@ -16,11 +16,11 @@ from orch.model.errors import NotFound, UserError
 from orch.model.evaluation import Plan
 from orch.model.values import DAY, SECOND
 from tests.actors.test_cluster import sleeper
-from tests.actors.test_fake_nodes import mock_job, ready, start_fleet, statuses
+from tests.actors.test_fake_nodes import mock_job, ready, start_fake_nodes, statuses
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 
-async def refused(server: Server) -> dict[tuple[str, str], int]:
+async def rejected(server: Server) -> dict[tuple[str, str], int]:
     """What the leader counted."""
     counted = (one for one in server.replica.telemetry.measures(0.0) if one.name == "nomad.orch.refused")
     return {(one.labels["request"], one.labels["reason"]): one.value for one in counted}
@@ -28,7 +28,7 @@ async def refused(server: Server) -> dict[tuple[str, str], int]:
 
 async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0) as cluster:
-        agent, server = start_fleet(cluster, size=3), cluster.server
+        agent, server = start_fake_nodes(cluster, size=3), cluster.server
         await until(lambda: ready(cluster) == 3)
         await server.ask("job.register", {"Job": mock_job("web", "service", 3)})
         await until(lambda: statuses(cluster, "web") == {"running": 3})
@@ -45,8 +45,8 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
 
         evaluation = next(server.state().evals())
         plan = Plan(eval_id=evaluation.id, eval_token="old", namespace="default", job_id="web")
-        answer = await server.handle("plan.submit", pack(SubmitPlans(proposals=(Proposal(plan=plan),))))
-        (told,) = unpack(answer, tuple[PlanResponse, ...])
+        response = await server.handle("plan.submit", pack(SubmitPlans(proposals=(Proposal(plan=plan),))))
+        (told,) = unpack(response, tuple[PlanResponse, ...])
         assert not told.is_held and "was given to another scheduler since" in told.refusal
 
         with pytest.raises(UserError, match="no parameterized block"):
@@ -54,7 +54,7 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
         with pytest.raises(UserError, match="not found"):
             await server.ask("job.evaluate", {"Namespace": "default", "JobID": "gone"})
 
-        assert await refused(server) == {
+        assert await rejected(server) == {
             ("node.poll", "NotFound"): 1,
             ("node.report", "ForeignAllocation"): 1,
             ("plan.submit", "StaleToken"): 1,
@@ -68,10 +68,12 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
 
 async def test_a_cron_without_a_next_time_holds_nobody_up(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0) as cluster:
-        agent = start_fleet(cluster, size=3)
+        agent = start_fake_nodes(cluster, size=3)
         never = {"Enabled": True, "Spec": "0 0 30 2 *", "SpecType": "cron"}
-        answer = await cluster.server.ask("job.register", {"Job": mock_job("never", "batch", 1) | {"Periodic": never}})
-        assert 'cron spec "0 0 30 2 *" never comes due' in answer["Warnings"]
+        response = await cluster.server.ask(
+            "job.register", {"Job": mock_job("never", "batch", 1) | {"Periodic": never}}
+        )
+        assert 'cron spec "0 0 30 2 *" never comes due' in response["Warnings"]
         await cluster.server.ask("job.register", {"Job": mock_job("web", "service", 3)})
         await until(lambda: statuses(cluster, "web") == {"running": 3})
         assert cluster.server.state().job("default", "never").status == "running"

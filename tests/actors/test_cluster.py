@@ -33,8 +33,8 @@ async def test_a_service_runs_scales_and_stops(tmp_path: Path) -> None:
                 for alloc in cluster.server.state().allocs_by_job("default", "web")
             )
 
-        answer = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
-        assert answer["EvalID"]
+        response = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
+        assert response["EvalID"]
         await until(lambda: running() == 2)
         await cluster.server.ask("job.register", {"Job": sleeper("web", count=3)})
         await until(lambda: running() == 3)

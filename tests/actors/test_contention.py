@@ -16,7 +16,7 @@ from orch.model.codec import unpack
 from orch.model.command import Event, NodeUpdateStatus
 from orch.model.errors import Timeout
 from orch.model.node import DOWN, READY
-from tests.actors.test_fake_nodes import mock_job, ready, start_fleet
+from tests.actors.test_fake_nodes import mock_job, ready, start_fake_nodes
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 NODES = 10
@@ -52,7 +52,7 @@ async def test_four_schedulers_fill_a_cluster_to_the_last_place(
     monkeypatch.setattr(LocalPeers, "deliver", deliver_late)
     monkeypatch.setattr(scheduler, "BATCH_SIZE", 2)
     async with local_cluster(tmp_path, nodes=0, schedulers=4) as cluster:
-        agent = start_fleet(cluster, size=NODES)
+        agent = start_fake_nodes(cluster, size=NODES)
         await until(lambda: ready(cluster) == NODES)
         await place_all(cluster, jobs=50)
         told = [unpack(await one.handle("ping", b""), Any) for one in cluster.schedulers.values()]
@@ -75,7 +75,7 @@ async def test_nobody_waits_for_room_that_only_a_lost_plan_has_taken(
 
     monkeypatch.setattr(LocalPeers, "deliver", lose_the_first)
     async with local_cluster(tmp_path, nodes=0, schedulers=1) as cluster:
-        agent = start_fleet(cluster, size=1)
+        agent = start_fake_nodes(cluster, size=1)
         await until(lambda: ready(cluster) == 1)
         await cluster.server.ask("job.register", {"Job": mock_job("first", "service", PER_NODE)})
         await is_sent.wait()
@@ -95,7 +95,7 @@ async def test_nothing_is_placed_on_a_node_whose_end_is_being_written(
 ) -> None:
     deliver = LocalPeers.deliver
     async with local_cluster(tmp_path, nodes=0, schedulers=1) as cluster:
-        agent = start_fleet(cluster, size=1)
+        agent = start_fake_nodes(cluster, size=1)
         await until(lambda: ready(cluster) == 1)
         (node,) = cluster.server.state().nodes()
         ends: list[int] = []
@@ -135,7 +135,7 @@ async def test_a_job_that_is_stopped_while_its_plan_is_in_flight_holds_no_capaci
 
     monkeypatch.setattr(LocalPeers, "deliver", deliver_after_the_stop)
     async with local_cluster(tmp_path, nodes=0) as cluster:
-        agent, server = start_fleet(cluster, size=1), cluster.server
+        agent, server = start_fake_nodes(cluster, size=1), cluster.server
         await until(lambda: ready(cluster) == 1)
         await server.ask("job.register", {"Job": mock_job("stopped", "service", PER_NODE)})
         await is_sent.wait()

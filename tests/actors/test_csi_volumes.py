@@ -89,8 +89,8 @@ class World:
 
 @asynccontextmanager
 async def world(**options: str) -> AsyncIterator[World]:
-    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as folder:  # paths of sockets must be short
-        async with local_cluster(Path(folder), nodes=2, http=True, server_options=options) as cluster:
+    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # paths of sockets must be short
+        async with local_cluster(Path(directory), nodes=2, http=True, server_options=options) as cluster:
             client = AsyncClient(cluster.address)
             try:
                 found = World(cluster, client)
@@ -98,7 +98,7 @@ async def world(**options: str) -> AsyncIterator[World]:
                 yield found
             finally:
                 await client.close()
-        assert mount_points(Path(folder)) == ()
+        assert mount_points(Path(directory)) == ()
 
 
 async def test_data_stays_in_the_volume_whoever_uses_it() -> None:
@@ -109,8 +109,8 @@ async def test_data_stays_in_the_volume_whoever_uses_it() -> None:
         await here.run(user_job("second"))
         state = here.cluster.server.state
         await until(lambda: any(one.failed_tg_allocs for one in state().evals_by_job("default", "second")))
-        (refused,) = [one for one in state().evals_by_job("default", "second") if one.failed_tg_allocs][:1]
-        reasons = refused.failed_tg_allocs["g"].constraint_filtered
+        (rejected,) = [one for one in state().evals_by_job("default", "second") if one.failed_tg_allocs][:1]
+        reasons = rejected.failed_tg_allocs["g"].constraint_filtered
         assert reasons == {"CSI volume data has exhausted its available writer claims": 2}
 
         plugins = (await client.get("/v1/job/plugin/allocations")).data

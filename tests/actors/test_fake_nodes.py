@@ -13,7 +13,7 @@ from orch.model.values import MILLISECOND
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 
-def start_fleet(cluster: LocalCluster, size: int = 30, **settings: Any) -> FakeNodeAgent:
+def start_fake_nodes(cluster: LocalCluster, size: int = 30, **settings: Any) -> FakeNodeAgent:
     names = tuple(f"server-{server_id}" for server_id in cluster.servers)
     fleet = FakeNodeSettings(actor="fleet", servers=names, size=size, start_after=MILLISECOND, **settings)
     agent = open_fake_nodes(fleet, cluster.peers.seen_from("fleet"))
@@ -46,7 +46,7 @@ def deployed(cluster: LocalCluster) -> tuple[int, str]:
 
 async def test_jobs_run_on_pretended_nodes(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0) as cluster:
-        agent = start_fleet(cluster)
+        agent = start_fake_nodes(cluster)
         await until(lambda: ready(cluster) == 30)
         await cluster.server.ask("job.register", {"Job": mock_job("web", "service", 60)})
         await cluster.server.ask("job.register", {"Job": mock_job("good", "batch", 20, run_for="20ms")})
@@ -67,7 +67,7 @@ async def test_jobs_run_on_pretended_nodes(tmp_path: Path) -> None:
 
 async def test_pretended_nodes_follow_a_new_leader(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0) as cluster:
-        agent = start_fleet(cluster)
+        agent = start_fake_nodes(cluster)
         await until(lambda: ready(cluster) == 30)
         await cluster.server.ask("job.register", {"Job": mock_job("web", "service", 10)})
         await until(lambda: statuses(cluster, "web") == {"running": 10})

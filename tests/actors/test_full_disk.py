@@ -20,8 +20,8 @@ MIB = 1 << 20
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[Path]:
     """A disk for the first server."""
-    with small_disk(tmp_path / "server-1", 6) as folder:
-        yield folder
+    with small_disk(tmp_path / "server-1", 6) as directory:
+        yield directory
 
 
 async def test_a_full_disk_refuses_writes_answers_reads_and_recovers(

@@ -35,11 +35,11 @@ def counted(expected: InflightPlans) -> tuple[Plan, ClusterView]:
 async def test_who_asks_waits_for_the_answer(accepted: PlanResult | None, kept: set[str]) -> None:
     expected = InflightPlans()
     plan, view = counted(expected)
-    question = asyncio.create_task(expected.is_certain())
+    request = asyncio.create_task(expected.is_certain())
     await asyncio.sleep(0)
-    assert not question.done()
+    assert not request.done()
     expected.end(plan, accepted)
-    assert await question is (accepted is None)
+    assert await request is (accepted is None)
     assert view.allocs.keys() == kept
     assert await expected.is_certain()
 
@@ -52,8 +52,8 @@ async def test_an_evaluation_that_is_given_out_again_frees_what_it_had_planned()
     new = Plan(eval_id="e")
     expected.count(new, view)
     expected.end(old, None)
-    question = asyncio.create_task(expected.is_certain())
+    request = asyncio.create_task(expected.is_certain())
     await asyncio.sleep(0)
-    assert not question.done(), "the answer to the old plan is not one to the new plan"
+    assert not request.done(), "the answer to the old plan is not one to the new plan"
     expected.end(new, None)
-    assert await question
+    assert await request

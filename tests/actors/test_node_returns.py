@@ -14,10 +14,10 @@ from tests.support.cluster import local_cluster, until
 pytestmark = pytest.mark.slow
 
 
-def task_pids(folder: Path) -> dict[str, int]:
+def task_pids(directory: Path) -> dict[str, int]:
     """Process of each task on a node, by its allocation."""
     found = {}
-    for state in (folder / "run" / "tasks").glob("*/state.json"):
+    for state in (directory / "run" / "tasks").glob("*/state.json"):
         found[state.parent.name.partition(".")[0]] = int(json.loads(state.read_text())["pid"])
     return found
 

@@ -21,7 +21,7 @@ from tests.support.cluster import local_cluster, until
 SHARED = """namespace "default" { variables { path "shared/*" { capabilities = ["read", "list"] } } }"""
 
 
-class Office(Cluster):
+class Harness(Cluster):
     """A node with one allocation of the job `web`, and variables of several owners."""
 
     def __init__(self, *, has_acl: bool) -> None:
@@ -33,8 +33,8 @@ class Office(Cluster):
         key = self.secrets.keyring.make("k", now=1)
         self.apply(RootKeyUpsert(root_key=key))
         for namespace, path in (("default", "nomad/jobs/web/g"), ("default", "shared/db"), ("other", "nomad/jobs/web")):
-            sealed = self.secrets.seal(key, namespace, path, {"from": namespace})
-            self.apply(VarApplyState(op="set", var=sealed))
+            encrypted = self.secrets.seal(key, namespace, path, {"from": namespace})
+            self.apply(VarApplyState(op="set", var=encrypted))
 
     def ask(self, **wanted: str) -> object:
         who = {"node_id": "n1", "secret_id": "secret-n1", "alloc_id": "a1", "task": "t", "namespace": "default"}
@@ -42,32 +42,32 @@ class Office(Cluster):
 
 
 def test_a_task_reads_its_own_variables_and_no_others() -> None:
-    office = Office(has_acl=True)
-    assert office.ask(path="nomad/jobs/web/g") == {"from": "default"}
-    assert office.ask(prefix="") == ["nomad/jobs/web/g"]
-    assert office.ask(prefix="", namespace="other") == []
+    harness = Harness(has_acl=True)
+    assert harness.ask(path="nomad/jobs/web/g") == {"from": "default"}
+    assert harness.ask(prefix="") == ["nomad/jobs/web/g"]
+    assert harness.ask(prefix="", namespace="other") == []
     for wanted in ({"path": "shared/db"}, {"path": "nomad/jobs/web", "namespace": "other"}):
         with pytest.raises(Forbidden, match='task "t" may not read variable'):
-            office.ask(**wanted)
+            harness.ask(**wanted)
     policy = ACLPolicy(name="db", rules=SHARED, job_acl={"Namespace": "default", "JobID": "web"})
-    office.apply(ACLPolicyUpsert(policies=(policy,)))
-    assert office.ask(path="shared/db") == {"from": "default"}
+    harness.apply(ACLPolicyUpsert(policies=(policy,)))
+    assert harness.ask(path="shared/db") == {"from": "default"}
 
 
 def test_a_node_reads_for_its_own_allocations_alone() -> None:
-    office = Office(has_acl=True)
+    harness = Harness(has_acl=True)
     for wanted in ({"node_id": "n2", "secret_id": "secret-n2"}, {"alloc_id": "a2"}, {"secret_id": "x"}):
         with pytest.raises(Forbidden):
-            office.ask(path="nomad/jobs/web/g", **wanted)
+            harness.ask(path="nomad/jobs/web/g", **wanted)
 
 
 def test_without_access_control_tasks_read_everything() -> None:
-    assert Office(has_acl=False).ask(path="nomad/jobs/web", namespace="other") == {"from": "other"}
+    assert Harness(has_acl=False).ask(path="nomad/jobs/web", namespace="other") == {"from": "other"}
 
 
 async def test_an_identity_waits_for_the_first_root_key(tmp_path, monkeypatch) -> None:
     asked = asyncio.Event()
-    make_key, answer = Secrets.make_key, Secrets.answer
+    make_key, response = Secrets.make_key, Secrets.answer
 
     async def late_key(self, *arguments):
         await asked.wait()
@@ -75,7 +75,7 @@ async def test_an_identity_waits_for_the_first_root_key(tmp_path, monkeypatch) -
 
     async def noted(self, *arguments):
         asked.set()
-        return await answer(self, *arguments)
+        return await response(self, *arguments)
 
     monkeypatch.setattr(Secrets, "make_key", late_key)
     monkeypatch.setattr(Secrets, "answer", noted)

@@ -73,11 +73,11 @@ def test_each_option_changes_one_thing(name: str, value: str, changed: dict[str,
 
 
 def test_all_that_is_wrong_is_said_at_once() -> None:
-    with pytest.raises(UserError) as refused:
+    with pytest.raises(UserError) as rejected:
         check_server_options(
             {"job_gc_treshold": "4h", "heartbeat_grace": "10", "job_max_count": "0", "raft_multiplier": "1"}
         )
-    assert str(refused.value).splitlines() == [
+    assert str(rejected.value).splitlines() == [
         'unknown server option "job_gc_treshold"; did you mean "job_gc_threshold"?',
         'the server option heartbeat_grace must be a duration such as 90s, 10m or 24h, not "10"',
         'the server option job_max_count must be a whole number from 1 to 1000000000, not "0"',

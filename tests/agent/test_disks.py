@@ -8,7 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from orch.agent.disks import DiskLost, check_prepared, finish_founding, look, prepare, put_aside, recover
+from orch.agent.disks import (
+    DiskLost,
+    archive_directory,
+    check_prepared,
+    finish_founding,
+    inspect_directories,
+    prepare,
+    recover,
+)
 from orch.model.errors import StorageError
 from orch.raft.messages import ConfState
 from orch.storage.data_dir import Identity
@@ -18,51 +26,51 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 
 
 def test_two_who_found_a_cluster_at_once_found_one(tmp_path: Path) -> None:
-    folder = str(tmp_path / "server-a")
+    directory = str(tmp_path / "server-a")
     first = Identity(server_id=1, cluster_id="x", voters=(1, 2), hosts=("a", "b"))
-    assert prepare(folder, first, True) == first
-    assert prepare(folder, Identity(server_id=1, cluster_id="y", voters=(1, 2, 3)), True) == first
-    assert look(folder, str(tmp_path / "node-a")).is_founding
-    finish_founding(folder)
-    found = look(folder, str(tmp_path / "node-a"))
+    assert prepare(directory, first, True) == first
+    assert prepare(directory, Identity(server_id=1, cluster_id="y", voters=(1, 2, 3)), True) == first
+    assert inspect_directories(directory, str(tmp_path / "node-a")).is_founding
+    finish_founding(directory)
+    found = inspect_directories(directory, str(tmp_path / "node-a"))
     assert (found.server, found.is_founding, found.was_node) == (first, False, False)
 
 
 def test_an_empty_folder_is_a_lost_disk_and_another_identity_is_refused(tmp_path: Path) -> None:
-    folder = str(tmp_path / "server-a")
+    directory = str(tmp_path / "server-a")
     with pytest.raises(DiskLost):
-        check_prepared(folder, 1, "x")
-    prepare(folder, Identity(server_id=1, cluster_id="x"))
-    check_prepared(folder, 1, "x")
+        check_prepared(directory, 1, "x")
+    prepare(directory, Identity(server_id=1, cluster_id="x"))
+    check_prepared(directory, 1, "x")
     with pytest.raises(StorageError, match="belongs to server 1, and this is server 2"):
-        check_prepared(folder, 2, "x")
+        check_prepared(directory, 2, "x")
     with pytest.raises(StorageError, match="belongs to cluster x, and this is cluster y"):
-        check_prepared(folder, 1, "y")
+        check_prepared(directory, 1, "y")
     shutil.rmtree(tmp_path / "server-a" / "log")
     with pytest.raises(DiskLost):
-        check_prepared(folder, 1, "x")
+        check_prepared(directory, 1, "x")
 
 
 def test_a_folder_is_put_aside_whole_and_never_under_a_running_server(tmp_path: Path) -> None:
-    folder = tmp_path / "server-a"
-    prepare(str(folder), Identity(server_id=7))
-    with WriteAheadLog(folder / "log"), pytest.raises(StorageError, match="in use"):
-        put_aside(str(folder), patience=0.1)
-    assert put_aside(str(folder)) == str(tmp_path / "server-a.left-7")
-    assert not folder.exists()
-    prepare(str(folder), Identity(server_id=7))
-    assert put_aside(str(folder)) == str(tmp_path / "server-a.left-7-2")
+    directory = tmp_path / "server-a"
+    prepare(str(directory), Identity(server_id=7))
+    with WriteAheadLog(directory / "log"), pytest.raises(StorageError, match="in use"):
+        archive_directory(str(directory), patience=0.1)
+    assert archive_directory(str(directory)) == str(tmp_path / "server-a.left-7")
+    assert not directory.exists()
+    prepare(str(directory), Identity(server_id=7))
+    assert archive_directory(str(directory)) == str(tmp_path / "server-a.left-7-2")
 
 
 def test_a_server_that_is_about_to_end_is_waited_for(tmp_path: Path) -> None:
-    folder = tmp_path / "server-a"
-    prepare(str(folder), Identity(server_id=7))
+    directory = tmp_path / "server-a"
+    prepare(str(directory), Identity(server_id=7))
     with ThreadPoolExecutor(1) as pool:
-        with WriteAheadLog(folder / "log"):
-            moved = pool.submit(put_aside, str(folder))
+        with WriteAheadLog(directory / "log"):
+            moved = pool.submit(archive_directory, str(directory))
             with pytest.raises(TimeoutError):
                 moved.result(timeout=0.2)
-            assert folder.exists()
+            assert directory.exists()
         assert moved.result(timeout=30) == str(tmp_path / "server-a.left-7")
 
 

@@ -13,9 +13,9 @@ from orch.storage.data_dir import LOCK_FILE
 def test_only_homes_without_an_owner_are_cleared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     killed, foreign = tmp_path / f"{PREFIX}killed", tmp_path / "another-program"
-    for folder in (killed, foreign):
-        (folder / DATA / "node-a").mkdir(parents=True)
-        (folder / LOCK_FILE).touch()
+    for directory in (killed, foreign):
+        (directory / DATA / "node-a").mkdir(parents=True)
+        (directory / LOCK_FILE).touch()
     with temporary_home() as mine:
         clear_homes({})
         assert sorted(tmp_path.iterdir()) == sorted((foreign, mine))

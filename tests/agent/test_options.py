@@ -48,9 +48,9 @@ def test_limits_are_read_and_wrong_ones_refused_together() -> None:
     }
     check_options(good)
     assert limits(good) == {"reserved_cpu": 500, "reserved_ports": "22,8500-8600", "max_kill_timeout": 120 * SECOND}
-    with pytest.raises(UserError) as refused:
+    with pytest.raises(UserError) as rejected:
         check_options({"reserved.memory": "1G", "max_dynamic_port": "70000", "reserved.reserved_ports": "ssh"})
-    assert str(refused.value).splitlines() == [
+    assert str(rejected.value).splitlines() == [
         'the option reserved.memory must be a whole number from 0 to 1000000000000, not "1G"',
         'the option max_dynamic_port must be a whole number from 1 to 65535, not "70000"',
         'the option reserved.reserved_ports must be ports such as 22,80,8500-8600, not "ssh"',

@@ -53,14 +53,14 @@ def client() -> Iterator[Client]:
 
 def _known(client: Client) -> dict[str, str]:
     """Ids of things that are there, by the names of parts of paths."""
-    answer = client.register_job(JOB)
+    response = client.register_job(JOB)
     wait_until(lambda: _runs(client), "the job to run", timeout=60)
     alloc = client.job_allocations("contract")[0]
     return {
         "job_id": "contract",
         "alloc_id": alloc["ID"],
         "node_id": alloc["NodeID"],
-        "eval_id": answer["EvalID"],
+        "eval_id": response["EvalID"],
         "deployment_id": client.deployments()[0]["ID"],
         "policy_id": client.get("/v1/scaling/policies").data[0]["ID"],
         "name": "default",

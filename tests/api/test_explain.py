@@ -14,25 +14,25 @@ async def test_a_group_that_fits_nowhere_is_told_what_would_help(tmp_path: Path)
     async with local_cluster(tmp_path, http=True) as cluster:
         job = sleeper("huge")
         job["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"] = 10_000_000
-        answer = await cluster.server.ask("job.register", {"Job": job})
-        await until(lambda: cluster.server.state().eval(answer["EvalID"]).status == "complete")
+        response = await cluster.server.ask("job.register", {"Job": job})
+        await until(lambda: cluster.server.state().eval(response["EvalID"]).status == "complete")
         client = Client(cluster.address)
         (node,) = cluster.server.state().nodes()
-        where = f"/v1/evaluation/{answer['EvalID']}/explain"
+        where = f"/v1/evaluation/{response['EvalID']}/explain"
         account = (await asyncio.to_thread(client.get, where, node=node.id)).data
-        (group,), (look,) = account["Groups"], account["Node"]
+        (group,), (read,) = account["Groups"], account["Node"]
         assert (group["Fits"], group["Missing"]) == (0, 1)
-        assert any("instead of 10000000 MiB memory" in remedy["Text"] for remedy in group["Remedies"])
-        assert look["NodeID"] == node.id and look["Obstacles"][0].endswith("MiB memory short")
+        assert any("instead of 10000000 MiB memory" in suggestion["Text"] for suggestion in group["Remedies"])
+        assert read["NodeID"] == node.id and read["Obstacles"][0].endswith("MiB memory short")
         planned = (await asyncio.to_thread(client.put, "/v1/job/huge/plan", {"Job": job, "Explain": True})).data
         assert planned["Explanations"] == account["Groups"]
 
 
 async def test_every_allocation_has_its_rule(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
-        answer = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
+        response = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
         await until(lambda: len(cluster.server.state().allocs_by_job("default", "web")) == 2)
         client = Client(cluster.address)
-        account = (await asyncio.to_thread(client.get, f"/v1/evaluation/{answer['EvalID']}/explain")).data
+        account = (await asyncio.to_thread(client.get, f"/v1/evaluation/{response['EvalID']}/explain")).data
         assert len(account["Reasons"]) == 2
         assert all(reason["Rule"] and reason["Decisions"] for reason in account["Reasons"])

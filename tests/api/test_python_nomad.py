@@ -37,8 +37,8 @@ def cluster() -> Iterator[Any]:
 def test_a_job_lives_and_ends(cluster: Any) -> None:
     assert cluster.validate.validate_job(_job("web")).status_code == 200
     assert cluster.job.plan_job("web", _job("web"))["JobModifyIndex"] == 0
-    answer = cluster.job.register_job("web", _job("web"))
-    assert cluster.evaluation.get_evaluation(answer["EvalID"])["JobID"] == "web"
+    response = cluster.job.register_job("web", _job("web"))
+    assert cluster.evaluation.get_evaluation(response["EvalID"])["JobID"] == "web"
     assert "web" in cluster.jobs and "nothing" not in cluster.jobs
 
     def running() -> list[Any]:

@@ -40,9 +40,9 @@ class World(SmallWorld):
         self.store.validate()
 
     def report(self) -> None:
-        office = self.office
+        leadership = self.leadership
         super().report()
-        if self.office is not office:  # the caller must not go on with the old leader's broker
+        if self.leadership is not leadership:  # the caller must not go on with the old leader's broker
             raise LeaderDied
 
     def submit(self, job_id: str, *groups: dict, more: dict[str, Any] | None = None, **options: Any) -> None:

@@ -161,9 +161,9 @@ def test_new_leader_knows_all_that_the_old_one_did(script: list[tuple[str, int]]
 
 
 def open_evals(queues: LeaderQueues) -> set[str]:
-    census = queues.broker.census()
-    ready = [item.id for queue in census.ready.values() for item in queue]
-    return {*ready, *(item.id for item in (*census.pending, *queues.blocked_evals()))}
+    counters = queues.broker.census()
+    ready = [item.id for queue in counters.ready.values() for item in queue]
+    return {*ready, *(item.id for item in (*counters.pending, *queues.blocked_evals()))}
 
 
 def test_new_leader_keeps_a_blocked_evaluation_that_is_older_than_a_complete_one() -> None:

@@ -6,18 +6,18 @@ from orch.broker.rejections import RejectionPolicy, RejectionTracker
 from orch.model.evaluation import PlanResult
 from orch.model.values import HOUR, MINUTE
 
-REFUSED = PlanResult(rejected_nodes=("n1",), refresh_index=7)
+REJECTED = PlanResult(rejected_nodes=("n1",), refresh_index=7)
 
 
 def test_node_refused_too_often_within_the_window_is_taken_out_once() -> None:
     tracker = RejectionTracker(RejectionPolicy(is_on=True, threshold=3))
-    answers = [tracker.judge(REFUSED, now=at * MINUTE).ineligible_nodes for at in (0, 4, 6, 7, 8)]
-    assert answers == [(), (), (), ("n1",), ()]
+    responses = [tracker.judge(REJECTED, now=at * MINUTE).ineligible_nodes for at in (0, 4, 6, 7, 8)]
+    assert responses == [(), (), (), ("n1",), ()]
 
 
 def test_nothing_happens_unless_it_is_wanted() -> None:
     tracker = RejectionTracker(RejectionPolicy(threshold=1))
-    assert tracker.judge(REFUSED, now=0) is REFUSED
+    assert tracker.judge(REJECTED, now=0) is REJECTED
 
 
 def test_a_wrong_leader_does_not_empty_the_fleet() -> None:

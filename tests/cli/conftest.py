@@ -28,17 +28,17 @@ Run = Callable[..., Ran]
 @pytest.fixture(scope="session")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The API of a cluster with one node."""
-    folder = tmp_path_factory.mktemp("cli")
+    directory = tmp_path_factory.mktemp("cli")
     ready, loop, stop = threading.Event(), asyncio.new_event_loop(), asyncio.Event()
     found: list[str] = []
 
-    async def serve(folder: Path) -> None:
-        async with local_cluster(folder, http=True) as cluster:
+    async def serve(directory: Path) -> None:
+        async with local_cluster(directory, http=True) as cluster:
             found.append(cluster.address)
             ready.set()
             await stop.wait()
 
-    thread = threading.Thread(target=lambda: loop.run_until_complete(serve(folder)))
+    thread = threading.Thread(target=lambda: loop.run_until_complete(serve(directory)))
     thread.start()
     assert ready.wait(60), "the cluster did not start within a minute"
     yield found[0]

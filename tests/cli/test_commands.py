@@ -50,8 +50,8 @@ def _at(address: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
 
 
-def job_file(folder: Path, name: str, script: str, *, type: str = "service", count: int = 1) -> str:
-    path = folder / f"{name}.hcl"
+def job_file(directory: Path, name: str, script: str, *, type: str = "service", count: int = 1) -> str:
+    path = directory / f"{name}.hcl"
     more = 'update { min_healthy_time = "100ms" }' if type == "service" else ""
     path.write_text(JOB.format(name=name, script=script, type=type, count=count, more=more))
     return str(path)
@@ -169,11 +169,11 @@ def test_a_bundle_for_reports_holds_events_but_no_job_files(run: Run, tmp_path: 
     ran = run("operator", "debug", "-output", str(bundle), "-event-topic", "Job:reported,Allocation")
     assert ran.code == 0, ran
     with tarfile.open(bundle) as opened:
-        texts = {Path(one.name).name: _text_of(opened, one) for one in opened.getmembers()}
-    events = json.loads(texts["events.json"])
+        strings = {Path(one.name).name: _text_of(opened, one) for one in opened.getmembers()}
+    events = json.loads(strings["events.json"])
     assert {event["Topic"] for event in events} == {"Job", "Allocation"}, "the events that the server still knows"
     assert {event["Payload"]["Job"]["ID"] for event in events if event["Topic"] == "Job"} == {"reported"}
-    assert not [name for name, text in texts.items() if "hidden" in text]
+    assert not [name for name, text in strings.items() if "hidden" in text]
 
 
 def _text_of(bundle: tarfile.TarFile, member: tarfile.TarInfo) -> str:

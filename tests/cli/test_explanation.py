@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from orch.api.encoding.wire import full
 from orch.cli.explanation import explanation
-from orch.scheduling.explanation.explain import Candidate, Explanation, Obstacles
-from orch.scheduling.explanation.suggestions import Remedy
+from orch.scheduling.explanation.explain import Candidate, Explanation, FilteredNodes
+from orch.scheduling.explanation.suggestions import Suggestion
 
 
 def test_what_finds_no_node_is_told_with_what_would_help() -> None:
     group = Explanation(
         group="web", nodes=14, fits=0, placed=1, missing=2,
         candidates=(Candidate(node_id="a", node="n1", score=0.25, scores={"binpack": 0.25, "node-affinity": 0.0}),),
-        obstacles=(Obstacles(obstacles=("node is down", "not enough cpu"), count=13, nodes=("n2", "n3", "n4", "n5")),
-                   Obstacles(obstacles=("not enough cpu",), count=1, nodes=("n1",))),
-        remedies=(Remedy(text="run 1 instead of 3", places=2), Remedy(text="bring it back", places=1, nodes=("n2",))),
+        obstacles=(FilteredNodes(obstacles=("node is down", "not enough cpu"), count=13,
+                                 nodes=("n2", "n3", "n4", "n5")),
+                   FilteredNodes(obstacles=("not enough cpu",), count=1, nodes=("n1",))),
+        remedies=(Suggestion(text="run 1 instead of 3", places=2),
+                  Suggestion(text="bring it back", places=1, nodes=("n2",))),
     )  # fmt: skip
     assert (
         explanation(full(group))

@@ -22,7 +22,7 @@ TIDY: Final = """job "a" {
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "below").mkdir()
     for name in ("a.hcl", "b.nomad", "notes.txt", "below/c.hcl"):
@@ -30,29 +30,29 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_the_files_of_a_folder_are_put_in_order_once(run: Run, folder: Path) -> None:
+def test_the_files_of_a_folder_are_put_in_order_once(run: Run, directory: Path) -> None:
     assert run("fmt") == (0, "a.hcl\nb.nomad\n", "")
-    assert [(folder / name).read_text() for name in ("a.hcl", "notes.txt", "below/c.hcl")] == [TIDY, UGLY, UGLY]
+    assert [(directory / name).read_text() for name in ("a.hcl", "notes.txt", "below/c.hcl")] == [TIDY, UGLY, UGLY]
     assert run("fmt", "-recursive", ".") == (0, "below/c.hcl\n", "")
     assert run("fmt", "-recursive", "-check", ".") == (0, "", "")
 
 
-def test_check_changes_nothing(run: Run, folder: Path) -> None:
+def test_check_changes_nothing(run: Run, directory: Path) -> None:
     assert run("fmt", "-check", "a.hcl") == (1, "a.hcl\n", "")
-    assert (folder / "a.hcl").read_text() == UGLY
+    assert (directory / "a.hcl").read_text() == UGLY
 
 
-def test_diff_shows_what_changes(run: Run, folder: Path) -> None:
+def test_diff_shows_what_changes(run: Run, directory: Path) -> None:
     assert run("fmt", "-diff", "-list=false", "-write=false", "a.hcl").out.splitlines() == [
         *("--- old/a.hcl", "+++ new/a.hcl", "@@ -1,3 +1,3 @@"),
         *(' job "a" {', '-   type="batch"  // why', '+  type = "batch" // why', " }"),
     ]
-    assert (folder / "a.hcl").read_text() == UGLY
+    assert (directory / "a.hcl").read_text() == UGLY
 
 
-def test_files_with_errors_do_not_keep_others_from_being_put_in_order(run: Run, folder: Path) -> None:
-    (folder / "a.hcl").write_text("job {{")
-    (folder / "below/a.hcl").write_text("job = ")
+def test_files_with_errors_do_not_keep_others_from_being_put_in_order(run: Run, directory: Path) -> None:
+    (directory / "a.hcl").write_text("job {{")
+    (directory / "below/a.hcl").write_text("job = ")
     ran = run("fmt", "-recursive", ".")
     assert (ran.code, ran.out) == (1, "b.nomad\nbelow/c.hcl\n")
     assert "a.hcl:1:6" in ran.err and "below/a.hcl:1:" in ran.err

@@ -25,7 +25,7 @@ WRONG: Final = """job "shop" {
   }
 }
 """
-REFUSED: Final = """job "shop" {
+REJECTED: Final = """job "shop" {
   group "web" {
     task "server" {
       driver = "mock_driver"
@@ -39,15 +39,15 @@ REFUSED: Final = """job "shop" {
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "wrong.hcl").write_text(WRONG)
-    (tmp_path / "refused.hcl").write_text(REFUSED)
-    (tmp_path / "right.hcl").write_text(REFUSED.replace("-5", "50"))
+    (tmp_path / "refused.hcl").write_text(REJECTED)
+    (tmp_path / "right.hcl").write_text(REJECTED.replace("-5", "50"))
     return tmp_path
 
 
-pytestmark = pytest.mark.usefixtures("folder")
+pytestmark = pytest.mark.usefixtures("directory")
 
 
 @pytest.mark.parametrize("command", ["validate", "plan", "run"])
@@ -101,11 +101,11 @@ def test_what_the_cluster_refuses_is_shown_in_the_file(
 
 @pytest.mark.parametrize("words", [("validate",), ("plan",), ("run", "-detach")])
 def test_warnings_are_shown_in_the_file(
-    run: Run, address: str, monkeypatch: pytest.MonkeyPatch, folder: Path, words: tuple[str, ...]
+    run: Run, address: str, monkeypatch: pytest.MonkeyPatch, directory: Path, words: tuple[str, ...]
 ) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
-    text = REFUSED.replace("cpu = -5", "cpu = 50\n        memory_max = 900").replace('"shop"', '"odd"')
-    (folder / "odd.hcl").write_text("locals {\n  a = 1\n}\nlocals {\n  a = 2\n}\n" + text)
+    text = REJECTED.replace("cpu = -5", "cpu = 50\n        memory_max = 900").replace('"shop"', '"odd"')
+    (directory / "odd.hcl").write_text("locals {\n  a = 1\n}\nlocals {\n  a = 2\n}\n" + text)
     ran = run("job", *words, "odd.hcl")
     assert ran.code in (0, 1)
     assert ran.err.startswith("odd.hcl:5:3: warning: local.a is already set at odd.hcl:2,3-4")
@@ -115,11 +115,11 @@ def test_warnings_are_shown_in_the_file(
     assert "Job Warnings:\n1 warning:\n\n* memory_max of task" in ran.out
 
 
-def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, folder: Path) -> None:
-    text = REFUSED.replace("cpu = -5", "cpu = 50").replace(
+def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, directory: Path) -> None:
+    text = REJECTED.replace("cpu = -5", "cpu = 50").replace(
         "      resources", "      config { run_fro = 1 }\n      resources"
     )
-    (folder / "slip.hcl").write_text(text)
+    (directory / "slip.hcl").write_text(text)
     ran = run("job", "validate", "slip.hcl")
     assert (ran.code, ran.out) == (0, "Job validation successful\n")
     slip = 'warning: The driver has no setting "run_fro". Did you mean "run_for"?'
@@ -127,10 +127,12 @@ def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, folder: Path
 
 
 def test_what_a_cluster_lacks_is_shown_in_the_file(
-    run: Run, address: str, monkeypatch: pytest.MonkeyPatch, folder: Path
+    run: Run, address: str, monkeypatch: pytest.MonkeyPatch, directory: Path
 ) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
-    (folder / "pool.hcl").write_text(REFUSED.replace("-5", "50").replace("  group", '  node_pool = "gpus"\n  group', 1))
+    (directory / "pool.hcl").write_text(
+        REJECTED.replace("-5", "50").replace("  group", '  node_pool = "gpus"\n  group', 1)
+    )
     ran = run("job", "validate", "pool.hcl")
     assert ran.code == 1
     assert ran.err.startswith('pool.hcl:2:15: the node pool "gpus" of job "shop" does not exist\n')
@@ -142,18 +144,18 @@ def test_what_no_other_cluster_would_say_has_no_place() -> None:
     assert str(problem) == "shop.hcl: The quota is used up"
 
 
-def test_the_json_of_the_api_needs_no_flag(run: Run, folder: Path) -> None:
-    (folder / "job.json").write_text(run("job", "run", "-output", "refused.hcl").out)
+def test_the_json_of_the_api_needs_no_flag(run: Run, directory: Path) -> None:
+    (directory / "job.json").write_text(run("job", "run", "-output", "refused.hcl").out)
     ran = run("job", "validate", "job.json")
     assert "job.json: TaskGroups[0].Tasks[0].Resources.CPU: cpu must be at least 1 MHz, not -5\n" in ran.err
 
 
-def test_job_files_are_converted_both_ways(run: Run, folder: Path) -> None:
+def test_job_files_are_converted_both_ways(run: Run, directory: Path) -> None:
     document = run("job", "convert", "right.hcl").out
-    (folder / "right.json").write_text(document)
+    (directory / "right.json").write_text(document)
     text = run("job", "convert", "right.json").out
     assert text.startswith('job "shop" {\n') and "cpu = 50\n" in text
-    (folder / "again.hcl").write_text(text)
+    (directory / "again.hcl").write_text(text)
     assert run("job", "convert", "again.hcl").out == document
 
 

@@ -181,7 +181,7 @@ def check_later_changes(migrate: Callable[..., Ran], source: Client, target: Cli
     assert (web["Priority"], web["Stop"]) == (70, False)
 
 
-def check_mistakes(migrate: Callable[..., Ran], source: Client) -> None:
+def check_errors(migrate: Callable[..., Ran], source: Client) -> None:
     alias = source.address.replace("127.0.0.1", "localhost")
     for words, message in (
         (("-apply", "-address", alias), "is the source cluster"),
@@ -223,7 +223,7 @@ async def check_migration(
         check_start(migrate, target)
         check_later_changes(migrate, source, target)
         assert {one[1:] for one in sent if one[0] == source.address} == {("GET", ""), ("GET", source.token)}
-        check_mistakes(migrate, source)
+        check_errors(migrate, source)
         assert {method for address, method, _ in sent if address != target.address} == {"GET"}
         limited = source.put("/v1/acl/token", {"Type": "client", "Policies": ["read"]}).data["SecretID"]
         ran = migrate("-from-token", limited)

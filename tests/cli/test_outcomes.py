@@ -40,9 +40,9 @@ def _at(address: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
 
 
-def job(folder: Path, name: str, script: str, group: str = NO_RETRY, type: str = "batch") -> str:
-    (folder / "job.hcl").write_text(JOB.format(name=name, script=script, group=group, type=type))
-    return str(folder / "job.hcl")
+def job(directory: Path, name: str, script: str, group: str = NO_RETRY, type: str = "batch") -> str:
+    (directory / "job.hcl").write_text(JOB.format(name=name, script=script, group=group, type=type))
+    return str(directory / "job.hcl")
 
 
 def statuses(run: Run, program: str = "orch") -> dict[str, str]:

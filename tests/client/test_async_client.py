@@ -21,11 +21,11 @@ def test_its_requests_are_those_of_the_other_client() -> None:
 
 async def test_typed_requests_have_every_field(address: str) -> None:
     async with orch.AsyncClient(address) as client:
-        answer = await client.register_job(job("aw-a"))
-        assert answer["JobModifyIndex"] and answer["Warnings"] == ""
+        response = await client.register_job(job("aw-a"))
+        assert response["JobModifyIndex"] and response["Warnings"] == ""
         found = await client.job("aw-a")
         assert found["ID"] == "aw-a" and found["Status"] == "pending"
-        evaluation = await client.evaluation(answer["EvalID"])
+        evaluation = await client.evaluation(response["EvalID"])
         assert evaluation["StatusDescription"] == ""  # the server leaves out what is empty
         with pytest.raises(NotFound, match=r"^job not found$"):
             await client.job("none")

@@ -76,7 +76,7 @@ def test_a_write_of_one_key_is_carried_out_once(client: Client, monkeypatch: pyt
 
 def test_a_write_is_sent_again_under_its_key_when_the_connection_was_gone() -> None:
     keys = []
-    answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+    response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
     def serve(listening: socket.socket) -> None:
         for requests, answered in ((2, 1), (1, 1)):  # the second request loses its answer
@@ -86,7 +86,7 @@ def test_a_write_is_sent_again_under_its_key_when_the_connection_was_gone() -> N
                     head = b"".join(iter(lines.readline, b"\r\n")).decode()
                     keys.append(re.findall(r"Idempotency-Key: (\w+)", head))
                     if number < answered:
-                        connection.sendall(answer)
+                        connection.sendall(response)
 
     with socket.create_server(("127.0.0.1", 0)) as listening:
         thread = threading.Thread(target=serve, args=(listening,))

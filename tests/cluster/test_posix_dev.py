@@ -23,7 +23,7 @@ from tests.support.wait import wait_until
 pytestmark = pytest.mark.slow
 
 ORCH = str(Path(sys.executable).with_name("orch"))
-PATIENCE = 180
+TIMEOUT = 180
 JOB = """
 job "work" {
   type = "batch"
@@ -61,7 +61,7 @@ class Dev:
 
     def get(self, path: str) -> Any:
         """The API's response."""
-        with urlopen(self._environment["ORCH_ADDR"] + path, timeout=PATIENCE) as response:
+        with urlopen(self._environment["ORCH_ADDR"] + path, timeout=TIMEOUT) as response:
             return json.load(response)
 
 
@@ -75,19 +75,19 @@ def dev(tmp_path: Path) -> Iterator[Dev]:
         command = [ORCH, "dev", f"-http-port={port}", f"-option=docker.endpoint=unix://{short}/none"]
         with log.open("w") as output, subprocess.Popen(command, env=environment, stdout=output, stderr=output) as child:
             try:
-                wait_until(lambda: f":{port}" in log.read_text() or child.poll() is not None, "orch dev", PATIENCE)
+                wait_until(lambda: f":{port}" in log.read_text() or child.poll() is not None, "orch dev", TIMEOUT)
                 yield Dev(psutil.Process(child.pid), environment)
             finally:
                 child.send_signal(signal.SIGINT)
-                child.wait(PATIENCE)
+                child.wait(TIMEOUT)
                 print(log.read_text())
         assert child.returncode == 0
 
 
 def test_a_job_runs_and_survives_a_restart_of_the_node_agent(dev: Dev) -> None:
-    assert wait_until(lambda: dev.run("job", "run", "-detach", "-", given=JOB), "the job", PATIENCE)
-    alloc = wait_until(lambda: dev.get("/v1/job/work/allocations"), "an allocation", PATIENCE)[0]["ID"]
-    wait_until(lambda: "hello from t" in dev.run("alloc", "logs", alloc), "the task's output", PATIENCE)
+    assert wait_until(lambda: dev.run("job", "run", "-detach", "-", given=JOB), "the job", TIMEOUT)
+    alloc = wait_until(lambda: dev.get("/v1/job/work/allocations"), "an allocation", TIMEOUT)[0]["ID"]
+    wait_until(lambda: "hello from t" in dev.run("alloc", "logs", alloc), "the task's output", TIMEOUT)
     orphan = psutil.Process(int(dev.run("alloc", "logs", alloc).split()[0]))
     assert dev.get(f"/v1/client/allocation/{alloc}/stats")["ResourceUsage"]["MemoryStats"]["RSS"] > 0
     assert dev.get("/v1/client/stats")["CPU"]
@@ -95,14 +95,14 @@ def test_a_job_runs_and_survives_a_restart_of_the_node_agent(dev: Dev) -> None:
     (agent,) = (one for one in dev.process.children(recursive=True) if "OrchNode" in _title(one))
     agent.kill()
     command = ("alloc", "exec", "-i=false", "-t=false", alloc, "sh", "-c")
-    wait_until(lambda: dev.run(*command, "echo back") == "back\n", "the next agent to adopt the task", PATIENCE)
+    wait_until(lambda: dev.run(*command, "echo back") == "back\n", "the next agent to adopt the task", TIMEOUT)
     dev.run(*command, "touch stop")
 
     def state() -> Any:
         found = dev.get(f"/v1/allocation/{alloc}")["TaskStates"]["t"]
         return found if found["State"] == "dead" else None
 
-    events = wait_until(state, "the task to exit", PATIENCE)["Events"]
+    events = wait_until(state, "the task to exit", TIMEOUT)["Events"]
     assert [event["Type"] for event in events].count("Started") == 1
     assert [event["ExitCode"] for event in events if event["Type"] == "Terminated"] == [3]
     assert _title(orphan) == ""

@@ -98,11 +98,11 @@ class TwoRegions:
                 )
 
     def tls(self, host: str) -> TLS:
-        folder = self.home / "tls"
+        directory = self.home / "tls"
         return TLS(
-            ca=str(folder / "nomad-agent-ca.pem"),
-            cert=str(folder / f"{certificates.CLIENT}.pem"),
-            key=str(folder / f"{certificates.CLIENT}-key.pem"),
+            ca=str(directory / "nomad-agent-ca.pem"),
+            cert=str(directory / f"{certificates.CLIENT}.pem"),
+            key=str(directory / f"{certificates.CLIENT}-key.pem"),
             server_name=f"server.{host[:2]}.nomad",
         )
 

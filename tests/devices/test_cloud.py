@@ -29,7 +29,7 @@ def metadata_service(
     """A service that wants one header (`NAME: VALUE`) and sends another; `hold`: it answers only then."""
 
     class ApiResponse(http.server.BaseHTTPRequestHandler):
-        def answer(self) -> None:
+        def respond(self) -> None:
             if hold is not None:
                 hold.wait(20)
             name, _, value = needs.partition(": ")
@@ -41,7 +41,7 @@ def metadata_service(
             self.end_headers()
             self.wfile.write((page or "").encode())
 
-        do_GET = do_PUT = answer
+        do_GET = do_PUT = respond
 
         def log_message(self, *_: Any) -> None:
             """Say nothing."""
@@ -161,11 +161,11 @@ def test_a_node_does_not_wait_for_its_cloud_and_tells_what_it_hears_later(tmp_pa
         node = TestNode(tmp_path, options={"cloud.metadata_url": url})
         try:
             assert "platform.aws.instance-type" not in node.client.fingerprint().attributes
-            news = threading.Event()
-            node.client.watch_host(news.set)
-            assert not news.is_set()
+            updates = threading.Event()
+            node.client.watch_host(updates.set)
+            assert not updates.is_set()
             may_answer.set()
-            wait_until(news.is_set, "news of the host")
+            wait_until(updates.is_set, "news of the host")
             assert node.client.fingerprint().attributes["platform.aws.instance-type"] == "m5.large"
         finally:
             may_answer.set()

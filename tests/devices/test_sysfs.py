@@ -21,9 +21,9 @@ def write(root: Path, files: dict[str, str]) -> None:
 
 
 def pci(address: str, vendor: str, device_class: str, device: str, **more: str) -> dict[str, str]:
-    folder = f"sys/bus/pci/devices/{address}"
+    directory = f"sys/bus/pci/devices/{address}"
     files = {"vendor": vendor, "class": device_class, "device": device, **more}
-    return {f"{folder}/{name}": text for name, text in files.items()}
+    return {f"{directory}/{name}": text for name, text in files.items()}
 
 
 def files(reserved: DeviceReservation) -> list[str]:

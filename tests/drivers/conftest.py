@@ -11,13 +11,13 @@ from orch.runtime.executor import Supervisors
 
 
 @pytest.fixture(scope="module")
-def run_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def run_directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("run")
 
 
 @pytest.fixture(scope="module")
-def supervisors(run_folder: Path) -> Iterator[Supervisors]:
-    made = Supervisors(run_folder)
+def supervisors(run_directory: Path) -> Iterator[Supervisors]:
+    made = Supervisors(run_directory)
     yield made
     assert made.known() == ()
     made.quit_zygote()
@@ -25,8 +25,8 @@ def supervisors(run_folder: Path) -> Iterator[Supervisors]:
 
 
 @pytest.fixture
-def other_supervisors(run_folder: Path) -> Iterator[Supervisors]:
+def other_supervisors(run_directory: Path) -> Iterator[Supervisors]:
     """What a node process that was started again has."""
-    made = Supervisors(run_folder)
+    made = Supervisors(run_directory)
     yield made
     made.close()

@@ -19,7 +19,7 @@ from orch.model.resources import CPUShare, MemoryShare, TaskResources
 from orch.runtime.fs.alloc_dir import AllocDir
 from tests.support.wait import wait_until
 
-PATIENCE = 30
+TIMEOUT = 30
 MOST_PROCESSES = 40
 DEFAULT_RESOURCES = TaskResources(cpu=CPUShare(cpu_shares=200), memory=MemoryShare(memory_mb=64))
 
@@ -27,12 +27,12 @@ DEFAULT_RESOURCES = TaskResources(cpu=CPUShare(cpu_shares=200), memory=MemorySha
 class Running:
     """A task of a driver in its own folders."""
 
-    def __init__(self, driver: Driver, folder: Path, config: dict[str, Any], **fields: Any) -> None:
+    def __init__(self, driver: Driver, directory: Path, config: dict[str, Any], **fields: Any) -> None:
         alloc_id = str(uuid.uuid4())
-        folders = AllocDir(folder / alloc_id)
-        folders.build()
-        folders.build_task("main", None if driver.has_own_root else (0, 0))
-        self.logs = folders.logs
+        directories = AllocDir(directory / alloc_id)
+        directories.build()
+        directories.build_task("main", None if driver.has_own_root else (0, 0))
+        self.logs = directories.logs
         self.driver = driver
         self.task = TaskConfig(
             id=f"{alloc_id}.main",
@@ -41,9 +41,9 @@ class Running:
             node_id="n1",
             config=config,
             env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "COLOUR": "green"},
-            task_dir=str(folders.task("main")),
-            alloc_dir=str(folders.shared),
-            logs=LogFiles(folder=str(folders.logs), name="main"),
+            task_dir=str(directories.task("main")),
+            alloc_dir=str(directories.shared),
+            logs=LogFiles(folder=str(directories.logs), name="main"),
             **{"resources": DEFAULT_RESOURCES, **fields},
         )
         self.handle: TaskHandle = driver.start_task(self.task)
@@ -53,7 +53,7 @@ class Running:
         return path.read_text() if path.exists() else ""
 
     def says(self, text: str) -> None:
-        wait_until(lambda: text in self.output(), f"{text!r} in {self.output()!r} {self.output('stderr')!r}", PATIENCE)
+        wait_until(lambda: text in self.output(), f"{text!r} in {self.output()!r} {self.output('stderr')!r}", TIMEOUT)
 
 
 Start = Callable[..., Running]
@@ -92,7 +92,7 @@ class DriverContract(ABC):
 
     def test_output_environment_and_exit_code(self, start: Start) -> None:
         running = start("echo $COLOUR; echo err >&2; exit 3")
-        result = running.driver.wait_task(running.handle, PATIENCE)
+        result = running.driver.wait_task(running.handle, TIMEOUT)
         assert result is not None
         assert (result.exit_code, result.signal) == (3, 0)
         assert (running.output(), running.output("stderr")) == ("green\n", "err\n")
@@ -100,15 +100,15 @@ class DriverContract(ABC):
 
     def test_a_task_that_ends_in_the_middle_of_much_output_loses_none_of_it(self, start: Start) -> None:
         running = start("seq 20000")
-        assert running.driver.wait_task(running.handle, PATIENCE) is not None
+        assert running.driver.wait_task(running.handle, TIMEOUT) is not None
         assert running.output() == "".join(f"{number}\n" for number in range(1, 20001))
 
     def test_stop_lets_the_task_say_goodbye(self, start: Start) -> None:
         running = start("trap 'echo bye; exit 4' TERM; echo up; while :; do sleep 0.05; done")
         running.says("up")
         assert running.driver.inspect(running.handle).state == "running"
-        running.driver.stop_task(running.handle, "SIGTERM", PATIENCE)
-        result = running.driver.wait_task(running.handle, PATIENCE)
+        running.driver.stop_task(running.handle, "SIGTERM", TIMEOUT)
+        result = running.driver.wait_task(running.handle, TIMEOUT)
         assert result is not None
         assert result.exit_code == 4
         assert running.output().endswith("bye\n")
@@ -117,7 +117,7 @@ class DriverContract(ABC):
         running = start("trap '' TERM; echo up; while :; do sleep 0.05; done")
         running.says("up")
         running.driver.stop_task(running.handle, "SIGTERM", 0.2)
-        result = running.driver.wait_task(running.handle, PATIENCE)
+        result = running.driver.wait_task(running.handle, TIMEOUT)
         assert result is not None
         assert (result.exit_code, result.signal) == (137, 9)
 
@@ -132,7 +132,7 @@ class DriverContract(ABC):
     def test_exec_runs_beside_the_task(self, start: Start) -> None:
         running = start("echo up; while :; do sleep 0.05; done")
         running.says("up")
-        result = running.driver.exec(running.handle, ["/bin/sh", "-c", "echo out; echo err >&2; exit 7"], PATIENCE)
+        result = running.driver.exec(running.handle, ["/bin/sh", "-c", "echo out; echo err >&2; exit 7"], TIMEOUT)
         assert (result.exit_code, result.stdout, result.stderr) == (7, b"out\n", b"err\n")
         with pytest.raises(DriverError, match="longer than"):
             running.driver.exec(running.handle, ["/bin/sh", "-c", "sleep 100"], 0.3)
@@ -144,12 +144,12 @@ class DriverContract(ABC):
         session = running.driver.exec_session(running.handle, command, True)
         session.resize(33, 99)
         session.write(b"go\n")
-        seen, answers = b"", 0
+        seen, responses = b"", 0
         for _, data in session.output():
             seen += data
             sizes = re.findall(rb"(\d+ \d+)\r?\n", seen)
-            if len(sizes) > answers:  # ask once for each answer; the terminal hears of its size a little later
-                answers = len(sizes)
+            if len(sizes) > responses:  # ask once for each answer; the terminal hears of its size a little later
+                responses = len(sizes)
                 session.write(b"end\n" if sizes[-1] == b"33 99" else b"go\n")
         assert b"33 99" in seen
         assert session.wait() == 5
@@ -170,8 +170,8 @@ class DriverContract(ABC):
         )
         running.says("3\n")
         assert other.recover_task(running.handle)
-        other.exec(running.handle, ["/bin/sh", "-c", f"touch {self.stop_file}"], PATIENCE)
-        result = other.wait_task(running.handle, PATIENCE)
+        other.exec(running.handle, ["/bin/sh", "-c", f"touch {self.stop_file}"], TIMEOUT)
+        result = other.wait_task(running.handle, TIMEOUT)
         assert result is not None
         assert result.exit_code == 6
         numbers = [int(line) for line in running.output().splitlines()]
@@ -199,29 +199,29 @@ class OwnDriverContract(DriverContract):
         mark = _mark()
         script = f"trap '' HUP INT TERM; while :; do sleep {mark}; done"
         session = running.driver.exec_session(running.handle, ["/bin/sh", "-c", script], tty)
-        wait_until(lambda: f"sleep {mark}" in _command_lines(), "the command", PATIENCE)
+        wait_until(lambda: f"sleep {mark}" in _command_lines(), "the command", TIMEOUT)
         session.kill()
         assert not [data for _, data in session.output() if mark.encode() in data]
         session.close()
-        wait_until(lambda: not any(mark in line for line in _command_lines()), "the command to end", PATIENCE)
+        wait_until(lambda: not any(mark in line for line in _command_lines()), "the command to end", TIMEOUT)
         early = running.driver.exec_session(running.handle, ["/bin/sh", "-c", script], tty)
         early.kill()
         early.close()
-        running.driver.exec(running.handle, ["/bin/sh", "-c", ":"], PATIENCE)
-        wait_until(lambda: not any(mark in line for line in _command_lines()), "an early one to end", PATIENCE)
+        running.driver.exec(running.handle, ["/bin/sh", "-c", ":"], TIMEOUT)
+        wait_until(lambda: not any(mark in line for line in _command_lines()), "an early one to end", TIMEOUT)
         assert running.driver.inspect(running.handle).state == "running"
 
     def test_a_task_that_multiplies_leaves_room_for_others(self, start: Start) -> None:
         mark = _mark()
         many = f"i=0; while [ $i -lt {3 * MOST_PROCESSES} ]; do sleep {mark} & i=$((i+1)); done"  # never endless
         running = start(f"({many}) & exec sleep {mark}", max_processes=MOST_PROCESSES)
-        wait_until(lambda: "fork" in running.output("stderr"), "the limit", PATIENCE)
+        wait_until(lambda: "fork" in running.output("stderr"), "the limit", TIMEOUT)
         assert 1 < _command_lines().count(f"sleep {mark}") <= MOST_PROCESSES
         neighbour = start("echo $(echo fine)")
-        assert neighbour.driver.wait_task(neighbour.handle, PATIENCE) is not None
+        assert neighbour.driver.wait_task(neighbour.handle, TIMEOUT) is not None
         assert neighbour.output() == "fine\n"
         running.driver.stop_task(running.handle, "SIGTERM", 0.2)
-        assert running.driver.wait_task(running.handle, PATIENCE) is not None
+        assert running.driver.wait_task(running.handle, TIMEOUT) is not None
         assert not any(mark in line for line in _command_lines())
 
 

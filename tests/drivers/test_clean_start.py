@@ -23,7 +23,7 @@ from orch.interfaces import DeviceNode, Driver, TaskHandle
 from orch.model.resources import AllocatedDevice, CPUShare, MemoryShare, TaskResources
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import PATIENCE, Running
+from tests.drivers.contract import TIMEOUT, Running
 from tests.support.node import TestNode, job
 
 ROOT: Final = Path(__file__).parents[2]
@@ -60,7 +60,7 @@ def start(supervisors: Supervisors, tmp_path: Path) -> Iterator[Start]:
 
 
 def printed(running: Running) -> list[str]:
-    assert running.driver.wait_task(running.handle, PATIENCE) is not None
+    assert running.driver.wait_task(running.handle, TIMEOUT) is not None
     assert running.output("stderr") == ""
     return running.output().split()
 
@@ -183,7 +183,7 @@ def test_cpu_shares_stay_proportional_on_a_large_host(start: Start, driver: str)
 def test_raw_exec_is_killed_above_its_memory_unless_the_node_lifts_limits(start: Start) -> None:
     script = "exec dd if=/dev/zero of=/dev/null bs=100M count=1 status=none"
     limited, unlimited = start("raw_exec", script), start("unlimited", script)
-    results = [one.driver.wait_task(one.handle, PATIENCE) for one in (limited, unlimited)]
+    results = [one.driver.wait_task(one.handle, TIMEOUT) for one in (limited, unlimited)]
     assert [result and (result.exit_code, result.oom_killed) for result in results] == [(137, True), (0, False)]
 
 
@@ -240,10 +240,10 @@ class TestExec:
         script = "{ mv /alloc/logs /alloc/old || touch /alloc/logs/x || echo denied; } 2>/dev/null"
         assert printed(start("exec", script)) == ["denied"]
 
-    def test_the_environment_is_in_no_file_on_the_disk(self, start: Start, tmp_path: Path, run_folder: Path) -> None:
+    def test_the_environment_is_in_no_file_on_the_disk(self, start: Start, tmp_path: Path, run_directory: Path) -> None:
         running = start("exec", "echo $COLOUR | wc -c; sleep 600")
         running.says("6")
-        files = [path for root in (tmp_path, run_folder) for path in root.rglob("*") if path.is_file()]
+        files = [path for root in (tmp_path, run_directory) for path in root.rglob("*") if path.is_file()]
         holders = [path for path in files if b"=green" in path.read_bytes() or b'"green"' in path.read_bytes()]
         assert holders and all(path.stat().st_dev != tmp_path.stat().st_dev for path in holders)
 
@@ -295,9 +295,9 @@ def test_tasks_of_release_79be533_are_adopted_and_its_supervisors_get_no_new_tas
     try:
         for driver, (handle, logs) in zip(drivers, handles, strict=True):
             assert driver.recover_task(handle)
-            assert driver.exec(handle, ["id", "-u"], PATIENCE).stdout == b"0\n"  # a user that exec now denies
-            driver.stop_task(handle, "SIGTERM", PATIENCE)
-            result = driver.wait_task(handle, PATIENCE)
+            assert driver.exec(handle, ["id", "-u"], TIMEOUT).stdout == b"0\n"  # a user that exec now denies
+            driver.stop_task(handle, "SIGTERM", TIMEOUT)
+            result = driver.wait_task(handle, TIMEOUT)
             assert (result and result.exit_code, Path(logs, "main.stdout.0").read_text()) == (4, "up\nbye\n")
         new = Running(drivers[0], tmp_path, {"command": "true"})
         drivers[0].destroy_task(new.handle)

@@ -24,7 +24,7 @@ from orch.model.errors import DriverError
 from orch.model.resources import AllocatedDevice, CPUShare, MemoryShare, TaskResources
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
-from tests.drivers.contract import PATIENCE, Running
+from tests.drivers.contract import TIMEOUT, Running
 from tests.drivers.test_container_keys import Engine, started
 from tests.support.docker import IMAGE, PrivateDaemon, docker_daemon, make_image
 from tests.support.podman import podman_service
@@ -57,8 +57,8 @@ def only(name: str) -> pytest.MarkDecorator:
 class Containers:
     """Starts containers of one daemon and removes them after the test."""
 
-    def __init__(self, engine: Engine, supervisors: Supervisors, folder: Path, cleanup: ExitStack) -> None:
-        self.name, self._engine, self._supervisors, self._folder = engine.name, engine, supervisors, folder
+    def __init__(self, engine: Engine, supervisors: Supervisors, directory: Path, cleanup: ExitStack) -> None:
+        self.name, self._engine, self._supervisors, self._directory = engine.name, engine, supervisors, directory
         self.cleanup = cleanup
         self.allow()
 
@@ -68,17 +68,17 @@ class Containers:
         self.api = self.driver._client
 
     def start(self, config: dict[str, Any], script: str = "exec sleep 600", **fields: Any) -> Running:
-        running = Running(self.driver, self._folder, started(config, script), **fields)
+        running = Running(self.driver, self._directory, started(config, script), **fields)
         self.cleanup.callback(lambda: running.driver.destroy_task(running.handle))
         return running
 
     def printed(self, config: dict[str, Any], script: str, **fields: Any) -> list[str]:
         running = self.start(config, script, **fields)
-        assert self.driver.wait_task(running.handle, PATIENCE) is not None
+        assert self.driver.wait_task(running.handle, TIMEOUT) is not None
         return (running.output() + running.output("stderr")).split()
 
     def inside(self, running: Running, script: str) -> list[str]:
-        result = self.driver.exec(running.handle, ["/bin/sh", "-c", script], PATIENCE)
+        result = self.driver.exec(running.handle, ["/bin/sh", "-c", script], TIMEOUT)
         return (result.stdout + result.stderr).decode().split()
 
     def inspect(self, running: Running) -> dict[str, Any]:
@@ -168,7 +168,7 @@ def test_a_custom_network(run: Containers) -> None:
         assert "198.18.77.5" in run.inside(running, "nslookup -type=a db. 127.0.0.11")
 
 
-def test_volumes_inside_the_allocation(run: Containers, tmp_path: Path, run_folder: Path) -> None:
+def test_volumes_inside_the_allocation(run: Containers, tmp_path: Path, run_directory: Path) -> None:
     (tmp_path / "volume").mkdir()
     volume = Mount(host_path=str(tmp_path / "volume"), task_path="/v", selinux_label="z")
     running = run.start({"volumes": ["local:/mine:ro", "../alloc/data/new:/shared"]}, mounts=(volume,))
@@ -176,7 +176,7 @@ def test_volumes_inside_the_allocation(run: Containers, tmp_path: Path, run_fold
     assert Path(running.task.alloc_dir, "data/new/f").read_text() + (tmp_path / "volume/f").read_text() == "a\nb\n"
     (bind,) = [bind for bind in run.inspect(running)["HostConfig"]["Binds"] if ":/v:" in bind]
     assert "z" in bind.split(":")[2].split(",") or run.name == "podman"  # podman relabels, and does not report it
-    assert list((run_folder / "pins").iterdir()) == []
+    assert list((run_directory / "pins").iterdir()) == []
 
 
 def test_a_source_swapped_after_the_check_is_not_mounted(
@@ -186,8 +186,8 @@ def test_a_source_swapped_after_the_check_is_not_mounted(
     (tmp_path / "host/marker").touch()
     pin = container.pin_sources
 
-    def pin_then_swap(host: Any, task: Any, folder: Path) -> Any:
-        pinned = pin(host, task, folder)
+    def pin_then_swap(host: Any, task: Any, directory: Path) -> Any:
+        pinned = pin(host, task, directory)
         Path(task.alloc_dir, "data").rename(Path(task.alloc_dir, "old"))
         Path(task.alloc_dir, "data").symlink_to(tmp_path / "host")
         return pinned

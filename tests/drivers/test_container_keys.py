@@ -123,10 +123,10 @@ def started(config: dict[str, Any], script: str) -> dict[str, Any]:
     return {"image": IMAGE, "command": "/bin/sh", "args": ["-c", script] if script else [], **config}
 
 
-def run(engine: Engine, supervisors: Supervisors, folder: Path, config: dict[str, Any], script: str) -> str:
+def run(engine: Engine, supervisors: Supervisors, directory: Path, config: dict[str, Any], script: str) -> str:
     """What a container with these keys prints."""
     driver = engine.driver(supervisors)
-    running = Running(driver, folder, started(config, script))
+    running = Running(driver, directory, started(config, script))
     try:
         assert driver.wait_task(running.handle, 60) is not None
         return running.output().replace("\r", "").strip() or running.output("stderr")

@@ -60,7 +60,7 @@ def test_short_forms_mean_the_same() -> None:
     assert (host["ShmSize"], host["NetworkMode"]) == (16 << 20, "container:web-a1")
 
 
-REFUSED: dict[str, dict[str, Any]] = {
+REJECTED: dict[str, dict[str, Any]] = {
     "allows no privileged docker containers": {"privileged": True},
     "does not grant the capabilities net_admin": {"cap_add": ["NET_ADMIN"]},
     'requested runtime "kata" is not allowed': {"runtime": "kata"},
@@ -70,10 +70,10 @@ REFUSED: dict[str, dict[str, Any]] = {
 }
 
 
-@pytest.mark.parametrize("reason", REFUSED)
+@pytest.mark.parametrize("reason", REJECTED)
 def test_what_the_node_does_not_allow_is_refused(reason: str) -> None:
     with pytest.raises(DriverError, match=reason):
-        request(**REFUSED[reason])
+        request(**REJECTED[reason])
 
 
 def test_addresses_and_names_in_a_network_are_passed_on() -> None:

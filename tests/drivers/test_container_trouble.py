@@ -22,7 +22,7 @@ from orch.runtime.executor import Supervisors
 from tests.support.docker import IMAGE, PrivateDaemon, make_image
 from tests.support.node import TestNode, job
 from tests.support.registry import Registry, registry
-from tests.support.wait import PATIENCE, wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -46,8 +46,8 @@ def images() -> Iterator[Registry]:
 
 
 @contextlib.contextmanager
-def node_of(folder: Path, daemon: PrivateDaemon) -> Iterator[TestNode]:
-    node = TestNode(folder, options={"docker.endpoint": daemon.address, "driver.denylist": "podman"})
+def node_of(directory: Path, daemon: PrivateDaemon) -> Iterator[TestNode]:
+    node = TestNode(directory, options={"docker.endpoint": daemon.address, "driver.denylist": "podman"})
     try:
         yield node
     finally:
@@ -81,30 +81,30 @@ def containers(daemon: PrivateDaemon) -> list[dict[str, Any]]:
 def test_a_stopped_job_ends_its_download(node: TestNode, images: Registry, part: str) -> None:
     images.stops_at = part
     alloc = node.submit(container_job(image=images.image))
-    assert images.is_waiting.wait(PATIENCE)
+    assert images.is_waiting.wait(TIMEOUT)
     second = node.submit(container_job(image=images.image))
     wait_until(lambda: "Building Task Directory" in events(node, second), "the second task")
     for one in (second, alloc):
         node.stop(one)
-        node.wait(one, "complete", PATIENCE)
+        node.wait(one, "complete", TIMEOUT)
     images.stops_at = ""
-    node.wait(node.submit(container_job(image=images.image)), "running", PATIENCE)
+    node.wait(node.submit(container_job(image=images.image)), "running", TIMEOUT)
 
 
 def test_images_come_by_login_and_by_digest(node: TestNode, images: Registry) -> None:
     images.login = "ann:secret"
     alloc = node.submit(container_job(image=images.image))
-    node.wait(alloc, "failed", PATIENCE)
+    node.wait(alloc, "failed", TIMEOUT)
     assert any("no basic auth credentials" in text for text in events(node, alloc)), events(node, alloc)
     login = {"auth": {"username": "ann", "password": "secret"}}
     for name in (images.image, f"{images.image}@{images.digest}", f"{images.image.removesuffix(':1')}@{images.digest}"):
-        node.wait(node.submit(container_job(image=name, config=login)), "running", PATIENCE)
+        node.wait(node.submit(container_job(image=name, config=login)), "running", TIMEOUT)
 
 
 def test_a_silent_registry_is_given_up(node: TestNode, images: Registry) -> None:
     images.stops_at = "manifests"
     alloc = node.submit(container_job(image=images.image, config={"image_pull_timeout": "1s"}))
-    node.wait(alloc, "failed", PATIENCE)
+    node.wait(alloc, "failed", TIMEOUT)
     assert f"cannot pull the image {images.image}: it took longer than 1 s" in events(node, alloc)
 
 
@@ -112,36 +112,36 @@ def test_a_daemon_that_dies_during_a_download_is_asked_again(tmp_path: Path, ima
     with PrivateDaemon() as daemon, node_of(tmp_path, daemon) as node:
         images.stops_at = "blobs"
         alloc = node.submit(container_job(image=images.image, RestartPolicy=AGAIN))
-        assert images.is_waiting.wait(PATIENCE)
+        assert images.is_waiting.wait(TIMEOUT)
         daemon.kill()
         images.stops_at = ""
         wait_until(lambda: any("is restarting" in text for text in events(node, alloc)), "a restart")
         daemon.start()
-        node.wait(alloc, "running", PATIENCE)
+        node.wait(alloc, "running", TIMEOUT)
         node.stop(alloc)
-        node.wait(alloc, "complete", PATIENCE)
+        node.wait(alloc, "complete", TIMEOUT)
         wait_until(lambda: not containers(daemon), "containers to go")
 
 
 def test_a_container_that_somebody_removed_is_replaced(node: TestNode, daemon: PrivateDaemon) -> None:
     alloc = node.submit(container_job(RestartPolicy=AGAIN))
-    node.wait(alloc, "running", PATIENCE)
+    node.wait(alloc, "running", TIMEOUT)
     with contextlib.closing(APIClient(daemon.address)) as client:
         (found,) = containers(daemon)
         client.remove_container(found["Id"], force=True)
         wait_until(lambda: any(one["Id"] != found["Id"] and one["State"] == "running" for one in containers(daemon)))
     assert node.seen[alloc.id][-1].task_states["main"].restarts == 1
     node.stop(alloc)
-    node.wait(alloc, "complete", PATIENCE)
+    node.wait(alloc, "complete", TIMEOUT)
 
 
 def test_a_paused_container_can_be_stopped(node: TestNode, daemon: PrivateDaemon) -> None:
     alloc = node.submit(container_job("trap 'exit 0' TERM; while :; do sleep 0.1; done", KillTimeout=2_000_000_000))
-    node.wait(alloc, "running", PATIENCE)
+    node.wait(alloc, "running", TIMEOUT)
     with contextlib.closing(APIClient(daemon.address)) as client:
         client.pause(containers(daemon)[0]["Id"])
     node.stop(alloc)
-    node.wait(alloc, "complete", PATIENCE)
+    node.wait(alloc, "complete", TIMEOUT)
     wait_until(lambda: not containers(daemon), "containers to go")
 
 
@@ -154,7 +154,7 @@ def test_a_container_that_runs_without_its_daemon_knowing_ends_too(daemon: Priva
     with subprocess.Popen(["sleep", "1000"]) as process:
         (Path(group[0]) / "cgroup.procs").write_text(str(process.pid))
         driver.destroy_task(TaskHandle(driver="docker", id="a.main", state={"container": container}))
-        assert process.wait(PATIENCE) == -signal.SIGKILL
+        assert process.wait(TIMEOUT) == -signal.SIGKILL
     cgroups.remove(group)
     assert container not in [one["Id"] for one in containers(daemon)]
 
@@ -164,12 +164,12 @@ def test_tasks_run_on_after_their_daemon_was_restarted(tmp_path: Path, live_rest
     with PrivateDaemon(live_restore=live_restore) as daemon, node_of(tmp_path, daemon) as node:
         make_image(daemon.address)
         alloc = node.submit(container_job("trap 'exit 1' TERM; while :; do sleep 0.1; done", RestartPolicy=AGAIN))
-        node.wait(alloc, "running", PATIENCE)
+        node.wait(alloc, "running", TIMEOUT)
         (before,) = containers(daemon)
         daemon.stop()
         daemon.start()
         wait_until(lambda: [one["State"] for one in containers(daemon)] == ["running"], "the task")
         assert (containers(daemon)[0]["Id"] == before["Id"]) is live_restore
         node.stop(alloc)
-        node.wait(alloc, "complete", PATIENCE)
+        node.wait(alloc, "complete", TIMEOUT)
         wait_until(lambda: not containers(daemon), "containers to go")

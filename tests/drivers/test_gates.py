@@ -92,16 +92,16 @@ GATED: Final = {
 class Node:
     """Applies a node's checks to a task without starting it."""
 
-    def __init__(self, supervisors: Supervisors, folder: Path) -> None:
+    def __init__(self, supervisors: Supervisors, directory: Path) -> None:
         self.supervisors = supervisors
         self.task = TaskConfig(
-            id="a.t", alloc_id="a", task_name="t", task_dir=f"{folder}/t", alloc_dir=f"{folder}/alloc",
+            id="a.t", alloc_id="a", task_name="t", task_dir=f"{directory}/t", alloc_dir=f"{directory}/alloc",
             logs=LogFiles(folder="", name=""),
         )  # fmt: skip
         for name in ("t/local", "alloc/data"):
-            (folder / name).mkdir(parents=True)
-        (folder / "t/disk").touch()
-        self.folder = folder
+            (directory / name).mkdir(parents=True)
+        (directory / "t/disk").touch()
+        self.folder = directory
 
     def driver(self, name: str, options: Mapping[str, str]) -> Any:
         return make_drivers(ClientConfig(data_dir=self.folder, options=options), self.supervisors)[name]

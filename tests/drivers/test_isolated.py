@@ -27,10 +27,10 @@ pytestmark = [
 
 
 @pytest.fixture
-def bundles(run_folder: Path) -> Iterator[Path]:
-    folder = run_folder / "bundles"
-    yield folder
-    assert [path for path in folder.glob("*") if path.name != ".state"] == []
+def bundles(run_directory: Path) -> Iterator[Path]:
+    directory = run_directory / "bundles"
+    yield directory
+    assert [path for path in directory.glob("*") if path.name != ".state"] == []
 
 
 class TestExec(OwnDriverContract):

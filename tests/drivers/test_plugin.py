@@ -154,20 +154,20 @@ threading.Event().wait()
 def test_a_folder_of_plugins_gives_drivers_and_devices(
     supervisors: Supervisors, program: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    folder = tmp_path / "plugins"
-    folder.mkdir()
-    (folder / "readme.txt").write_text("not a program")
+    directory = tmp_path / "plugins"
+    directory.mkdir()
+    (directory / "readme.txt").write_text("not a program")
     root = Path(__file__).parents[2]
     for name, text in {
         "shell": program.read_text(),
         "broken": "#!/bin/sh\nexit 1\n",
-        "fpga": f"#!/bin/sh\nPYTHONPATH='{root}' exec '{sys.executable}' {folder}/fpga.py\n",
+        "fpga": f"#!/bin/sh\nPYTHONPATH='{root}' exec '{sys.executable}' {directory}/fpga.py\n",
     }.items():
-        (folder / name).write_text(text)
-        (folder / name).chmod(0o755)
-    (folder / "fpga.py").write_text(DEVICES)
-    (folder / "settings.hcl").write_text('plugin "shell" {\n  config {\n    greeting = "hello"\n  }\n}\n')
-    drivers, devices = load_plugins(folder, supervisors, tmp_path / "output")
+        (directory / name).write_text(text)
+        (directory / name).chmod(0o755)
+    (directory / "fpga.py").write_text(DEVICES)
+    (directory / "settings.hcl").write_text('plugin "shell" {\n  config {\n    greeting = "hello"\n  }\n}\n')
+    drivers, devices = load_plugins(directory, supervisors, tmp_path / "output")
     assert [driver.name for driver in drivers] == ["shell"]
     [group] = devices[0].fingerprint()
     assert (group.vendor, group.type, group.attributes["memory"].int_) == ("acme", "fpga", 8)

@@ -16,7 +16,7 @@ from orch.model.errors import DriverError
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.supervisor.kill import start_time
-from tests.drivers.contract import PATIENCE, OwnDriverContract, Running
+from tests.drivers.contract import TIMEOUT, OwnDriverContract, Running
 from tests.support.wait import wait_until
 
 
@@ -39,8 +39,8 @@ class TestRawExec(OwnDriverContract):
 
     @pytest.mark.skipif(os.getuid() != 0, reason="only root can become another user")
     def test_a_task_runs_as_its_user(self, start: Any, tmp_path: Path) -> None:
-        for folder in (tmp_path, *tmp_path.parents[:2]):
-            folder.chmod(0o755)
+        for directory in (tmp_path, *tmp_path.parents[:2]):
+            directory.chmod(0o755)
         running = start("id -un; id -G", user="nobody")
         assert running.driver.wait_task(running.handle, 20).exit_code == 0
         assert running.output().split()[0] == "nobody"
@@ -74,7 +74,7 @@ class TestRawExec(OwnDriverContract):
         with ThreadPoolExecutor(1) as reader:
             rest = reader.submit(list, output)
             session.kill()
-            assert rest.result(PATIENCE) == []
+            assert rest.result(TIMEOUT) == []
         session.close()
 
     @pytest.mark.skipif(os.getuid() != 0, reason="only root can make control groups")
@@ -86,8 +86,8 @@ class TestRawExec(OwnDriverContract):
         group = cgroups.ROOT / ("" if is_v2 else "freezer") / name
         group.mkdir()
         try:
-            wish = {"cgroup_v2_override": name} if is_v2 else {"cgroup_v1_override": [{"freezer": name}]}
-            running = Running(driver, tmp_path, {"command": "/bin/sleep", "args": ["600"], **wish})
+            request = {"cgroup_v2_override": name} if is_v2 else {"cgroup_v1_override": [{"freezer": name}]}
+            running = Running(driver, tmp_path, {"command": "/bin/sleep", "args": ["600"], **request})
             pid = driver.inspect(running.handle).attributes["pid"]
             wait_until(lambda: pid in (group / "cgroup.procs").read_text().split(), "the task in its group")
             driver.destroy_task(running.handle)
@@ -121,13 +121,13 @@ def test_a_task_counts_as_running_until_its_exit_code_is_recorded(supervisors: S
     pid, supervisor = running.handle.state["pid"], running.handle.state["supervisor"]
     zygote = supervisors.ensure_zygote()
     supervisors.quit_zygote()  # the zygote would continue a stopped supervisor
-    wait_until(lambda: start_time(zygote) == 0, "the zygote to exit", PATIENCE)
+    wait_until(lambda: start_time(zygote) == 0, "the zygote to exit", TIMEOUT)
     os.kill(supervisor, signal.SIGSTOP)
     try:
         os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: start_time(pid) == 0, "the task to exit", PATIENCE)
+        wait_until(lambda: start_time(pid) == 0, "the task to exit", TIMEOUT)
         assert driver.inspect(running.handle).state == "running"
     finally:
         os.kill(supervisor, signal.SIGCONT)
-    assert driver.wait_task(running.handle, PATIENCE) == driver.inspect(running.handle).exit
+    assert driver.wait_task(running.handle, TIMEOUT) == driver.inspect(running.handle).exit
     driver.destroy_task(running.handle)

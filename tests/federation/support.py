@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from tests.support.regions import World
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 
 async def eventually(attempt: Callable[[], Awaitable[Any]]) -> Any:
     """Repeat an attempt until its result is true."""
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while not (result := await attempt()):
             await asyncio.sleep(0.05)
     return result

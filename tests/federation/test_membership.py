@@ -119,14 +119,14 @@ async def _send(world: World, name: str, other: str, first: Open) -> None:
             await stream.receive()
 
 
-def tls(folder: Path, region: str, *flags: str) -> dict[str, str]:
+def tls(directory: Path, region: str, *flags: str) -> dict[str, str]:
     """The options of a server with a new certificate from the directory's CA."""
-    certificates.make(folder, "-server", "-region", region, *flags)
+    certificates.make(directory, "-server", "-region", region, *flags)
     return {
         "tls.http": "1",
-        "tls.cert_file": str(folder / f"{region}-server-nomad.pem"),
-        "tls.key_file": str(folder / f"{region}-server-nomad-key.pem"),
-        "tls.ca_file": str(folder / "nomad-agent-ca.pem"),
+        "tls.cert_file": str(directory / f"{region}-server-nomad.pem"),
+        "tls.key_file": str(directory / f"{region}-server-nomad-key.pem"),
+        "tls.ca_file": str(directory / "nomad-agent-ca.pem"),
         "tls.verify_https_client": "1",
     }
 

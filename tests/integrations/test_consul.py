@@ -25,9 +25,9 @@ def test_addresses(address: str, place: Place) -> None:
 
 
 def test_wrong_addresses_are_refused_with_an_example() -> None:
-    with pytest.raises(UserError) as refused:
+    with pytest.raises(UserError) as rejected:
         check_options({"consul.address": "ftp://x", "consul.east.address": "a:b", "consul.east.tokn": "x"})
-    told = str(refused.value).splitlines()
+    told = str(rejected.value).splitlines()
     assert told[0].startswith("the option consul.address must be an address such as 127.0.0.1:8500, https://")
     assert told[1].startswith("the option consul.east.address must be")
     assert 'unknown node option "consul.east.tokn"; did you mean "consul.token"?' in told[2]

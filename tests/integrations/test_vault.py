@@ -37,9 +37,9 @@ def test_wrong_options_are_refused_together() -> None:
         "vault.east.namespace": "shop",
         "vault.east.adress": "http://b:8200",
     }
-    with pytest.raises(UserError) as refused:
+    with pytest.raises(UserError) as rejected:
         check_options(wrong)
-    assert str(refused.value).splitlines() == [
+    assert str(rejected.value).splitlines() == [
         'the option vault.address must be an address such as https://vault.example.org:8200, not "127.0.0.1:8200"',
         'the option vault.refresh must be a time such as 30s or 10m, not "often"',
         "the options vault.east.… need vault.east.address, the URL of that Vault cluster",
@@ -50,16 +50,16 @@ def test_wrong_options_are_refused_together() -> None:
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
     """Settings of a Vault that speaks TLS, with the certificate that vouches for it."""
-    program, folder, port = vault_program(), tmp_path_factory.mktemp("tls"), free_port()
+    program, directory, port = vault_program(), tmp_path_factory.mktemp("tls"), free_port()
     command = [
-        program, "server", "-dev-tls", f"-dev-tls-cert-dir={folder}", "-dev-root-token-id=root",
+        program, "server", "-dev-tls", f"-dev-tls-cert-dir={directory}", "-dev-root-token-id=root",
         "-dev-no-store-token", f"-dev-listen-address=127.0.0.1:{port}",
     ]  # fmt: skip
-    with (folder / "log").open("wb") as log:
-        server = subprocess.Popen(command, stdout=log, stderr=log, env={"HOME": str(folder)})
+    with (directory / "log").open("wb") as log:
+        server = subprocess.Popen(command, stdout=log, stderr=log, env={"HOME": str(directory)})
     try:
-        wait_until(lambda: "Root Token" in (folder / "log").read_text(), "vault")
-        yield {"address": f"https://127.0.0.1:{port}", "ca_file": str(folder / "vault-ca.pem")}
+        wait_until(lambda: "Root Token" in (directory / "log").read_text(), "vault")
+        yield {"address": f"https://127.0.0.1:{port}", "ca_file": str(directory / "vault-ca.pem")}
     finally:
         server.kill()
         server.wait()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from orch.lifecycle.health import CheckRestart, CheckStatus, HealthTracker, OverdueRestart, SteadyStatus, Verdict
+from orch.lifecycle.health import CheckRestart, CheckStatus, HealthResult, HealthTracker, OverdueRestart, SteadyStatus
 from orch.model.alloc import TaskState
 from orch.model.job import TaskGroup
 from orch.model.service import ServiceCheck
@@ -26,7 +26,7 @@ def look(
     *checks: CheckStatus,
     since: int = 0,
     failed: bool = False,
-) -> Verdict | None:
+) -> HealthResult | None:
     task = TaskState(state=state, started_at=START + since * SECOND, failed=failed)
     return health.observe({"main": task}, checks, START + seconds * SECOND)
 
@@ -35,14 +35,14 @@ def test_running_long_enough_is_healthy() -> None:
     health = tracker()
     assert look(health, 1) is None
     assert health.deadline == START + 10 * SECOND
-    assert look(health, 10) == Verdict(True, {})
+    assert look(health, 10) == HealthResult(True, {})
 
 
 def test_a_restart_begins_the_time_anew() -> None:
     health = tracker()
     assert look(health, 1) is None
     assert look(health, 11, since=5) is None
-    assert look(health, 15, since=5) == Verdict(True, {})
+    assert look(health, 15, since=5) == HealthResult(True, {})
 
 
 def test_checks_must_pass_for_as_long() -> None:
@@ -51,25 +51,25 @@ def test_checks_must_pass_for_as_long() -> None:
     assert look(health, 13, "running", "success") is None
     assert look(health, 20, "running", "failure") is None
     assert look(health, 21, "running", "success") is None
-    assert look(health, 31, "running", "success") == Verdict(True, {})
+    assert look(health, 31, "running", "success") == HealthResult(True, {})
 
 
 def test_a_failed_task_decides_at_once() -> None:
-    verdict = look(tracker(), 2, "dead", failed=True)
-    assert verdict == Verdict(False, {"main": "The task has failed"})
+    result = look(tracker(), 2, "dead", failed=True)
+    assert result == HealthResult(False, {"main": "The task has failed"})
 
 
 def test_the_deadline_says_why() -> None:
     reason = "healthy_deadline (1m0s) passed before the allocation was healthy for min_healthy_time (10s)"
-    assert look(tracker(), 60, since=55) == Verdict(False, {"main": reason})
-    assert look(tracker(), 60, "pending") == Verdict(
+    assert look(tracker(), 60, since=55) == HealthResult(False, {"main": reason})
+    assert look(tracker(), 60, "pending") == HealthResult(
         False, {"main": "The task had not started when healthy_deadline passed"}
     )
 
 
 def test_a_hook_that_ended_well_is_healthy() -> None:
     health = tracker(Lifecycle={"Hook": "prestart", "Sidecar": False})
-    assert look(health, 10, "dead") == Verdict(True, {})
+    assert look(health, 10, "dead") == HealthResult(True, {})
 
 
 def test_a_check_restarts_its_task_after_enough_failures_beyond_the_grace() -> None:

@@ -16,7 +16,7 @@ from typing import Any
 
 import orch
 from tests.support.cluster import LocalCluster, local_cluster
-from tests.support.wait import PATIENCE, wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 FOREIGN = re.compile(r"\w+://(?!127\.0\.0\.1:|localhost:4649/oidc|web;)\S+|:4646\b|/etc/orch|/usr/local|/var/tmp")
@@ -64,7 +64,7 @@ class Shell:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=2 * PATIENCE,
+            timeout=2 * TIMEOUT,
             check=False,
         )
 
@@ -135,4 +135,4 @@ def run_without_cluster(script: str, directory: Path) -> None:
     """Run a script that only writes files."""
     assert not FOREIGN.search(script), script
     environment = {"PATH": PATH, "NOMAD_ADDR": "http://127.0.0.1:9"}
-    subprocess.run(["bash", "-ec", script], cwd=directory, env=environment, check=True, timeout=PATIENCE)
+    subprocess.run(["bash", "-ec", script], cwd=directory, env=environment, check=True, timeout=TIMEOUT)

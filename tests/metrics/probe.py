@@ -13,7 +13,7 @@ import aiohttp
 from orch.api.encoding.metric_catalog import expand
 from orch.model.alloc import Allocation
 from tests.support.cluster import LocalCluster, until
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 Series = tuple[str, frozenset[tuple[str, str]]]
 Scrape = Mapping[Series, float]
@@ -127,7 +127,7 @@ class Probe:
 
     async def sees(self, expected: Mapping[str, Expected], **labels: str) -> None:
         """Scrape until all expectations hold in one scrape. A missing series counts as 0."""
-        deadline = asyncio.get_running_loop().time() + PATIENCE / 2
+        deadline = asyncio.get_running_loop().time() + TIMEOUT / 2
         while True:
             await self.scrape()
             if not (unmet := self.unmet(expected, **labels)):

@@ -24,7 +24,7 @@ from tests.metrics.test_servers import lead, sleeper
 from tests.support.ports import free_port
 from tests.support.programs import program
 from tests.support.secured import job_of, shell_task
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 RULES = yaml.safe_load((DEPLOY / "prometheus/alerts.yml").read_text())
@@ -108,7 +108,7 @@ async def test_alerts_fire_and_every_query_has_data(
     async with prometheus(tmp_path / "prometheus", targets) as query:
 
         async def has_data(*expressions: str) -> None:
-            deadline = asyncio.get_running_loop().time() + PATIENCE
+            deadline = asyncio.get_running_loop().time() + TIMEOUT
             for expression in expressions:
                 while not await query(expression):
                     assert asyncio.get_running_loop().time() < deadline, f"no data for {expression}"

@@ -12,7 +12,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from orch.actors.messages import Dequeue, Regroup
+from orch.actors.messages import Dequeue, MembershipChange
 from orch.actors.server import Server
 from orch.model.command import EvalUpdate, NodeUpdateEligibility
 from orch.model.errors import OrchError
@@ -39,7 +39,7 @@ async def lead(probe: Probe, server_id: int) -> None:
     """Transfer leadership. An overloaded machine may hold an election at any time, so it may take several tries."""
     while not probe.cluster.servers[server_id].replica.is_leader:
         with suppress(OrchError):
-            await probe.cluster.server.change_group(Regroup(what="transfer", server=server_id))
+            await probe.cluster.server.change_group(MembershipChange(what="transfer", server=server_id))
         await asyncio.sleep(0.1)
 
 

@@ -12,21 +12,21 @@ steps = st.lists(st.tuples(st.sampled_from(["put", "put", "drop", "take"]), st.i
 
 @given(steps)
 def test_agenda_gives_each_key_at_its_latest_time(script: list[tuple[str, int, int]]) -> None:
-    agenda: TimerHeap[int] = TimerHeap()
+    timers: TimerHeap[int] = TimerHeap()
     times: dict[int, int] = {}
     for operation, key, time in script:
         match operation:
             case "put":
-                agenda.put(key, time)
+                timers.put(key, time)
                 times[key] = time
             case "drop":
-                agenda.drop(key)
+                timers.drop(key)
                 times.pop(key, None)
             case "take":
-                taken = agenda.take(time)
+                taken = timers.take(time)
                 due = {key: when for key, when in times.items() if when <= time}
                 assert (taken is None) == (not due)
                 if taken is not None:
                     assert times.pop(taken) == min(due.values())
-        assert agenda.next_time() == min(times.values(), default=None)
-        assert len(agenda) == len(times)
+        assert timers.next_time() == min(times.values(), default=None)
+        assert len(timers) == len(times)

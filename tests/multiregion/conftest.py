@@ -15,7 +15,7 @@ from orch.cli.main import main
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError
 from tests.support.regions import World, local_regions
-from tests.support.wait import PATIENCE, wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 OPTIONS = {"acl_enabled": "1", "authoritative_region": "eu"}
 
@@ -34,7 +34,7 @@ class Federation:
         self.eu, self.us = (Client(world[name].address, token) for name in ("eu", "us"))
 
     def do(self, work: Coroutine[Any, Any, Any]) -> Any:
-        return asyncio.run_coroutine_threadsafe(work, self.loop).result(PATIENCE)
+        return asyncio.run_coroutine_threadsafe(work, self.loop).result(TIMEOUT)
 
     def cut(self) -> None:
         self.do(_call(lambda: self.world.cut("eu", "us")))
@@ -75,9 +75,9 @@ def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]
     made: list[Federation] = []
     ready, loop, stop = threading.Event(), asyncio.new_event_loop(), asyncio.Event()
 
-    async def serve(folder: Path) -> None:
+    async def serve(directory: Path) -> None:
         try:
-            async with local_regions(folder) as world:
+            async with local_regions(directory) as world:
                 await world.start("eu", nodes=1, options=OPTIONS)
                 token = (await world.http("eu", "PUT", "/v1/acl/bootstrap")).json()["SecretID"]
                 await world.start("us", nodes=1, options={**OPTIONS, "acl.replication_token": token})
@@ -91,12 +91,12 @@ def federation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federation]
     thread = threading.Thread(target=loop.run_until_complete, args=(serve(tmp_path_factory.mktemp("regions")),))
     thread.start()
     try:
-        assert ready.wait(PATIENCE) and made, "the regions did not start"
+        assert ready.wait(TIMEOUT) and made, "the regions did not start"
         wait_until(lambda: made[0].world["us"].server.replica.store.lasting().acl_token_by_secret(made[0].token))
         yield made[0]
     finally:
         loop.call_soon_threadsafe(stop.set)
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         loop.close()
 
 

@@ -16,7 +16,7 @@ from orch.model.errors import OrchError
 from orch.sdk.cluster import Cluster
 from orch.sdk.handle import JobHandle, register
 from tests.multiregion.conftest import Federation, Ran, found
-from tests.support.wait import PATIENCE, wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -34,7 +34,7 @@ def job(federation: Federation, job_id: str, script: str = "exec sleep 600", **m
 
 
 def fill(federation: Federation, client: Client) -> JobHandle:
-    return register(client, job(federation, "filler", Orch=None))[0].wait("running", PATIENCE)
+    return register(client, job(federation, "filler", Orch=None))[0].wait("running", TIMEOUT)
 
 
 def regions_with(federation: Federation, job_id: str) -> list[str]:
@@ -95,26 +95,26 @@ def test_a_job_waits_for_the_first_region_with_capacity(federation: Federation, 
     assert "No region has capacity" in run("job", "logs", "patient").err
     dropped.stop()
     with pytest.raises(OrchError, match="stopped before a region accepted it"):
-        dropped.wait("complete", PATIENCE)
+        dropped.wait("complete", TIMEOUT)
 
     filler.stop()
-    handle.wait("complete", PATIENCE)
+    handle.wait("complete", TIMEOUT)
     assert list(handle.logs()) == ["done in us"]
     assert (regions_with(federation, "patient"), regions_with(federation, "dropped")) == (["us"], [])
 
 
 def test_a_job_in_an_unreachable_region_goes_nowhere_else(federation: Federation, run: Run) -> None:
     filler = fill(federation, federation.eu)
-    register(federation.eu, job(federation, "held"))[0].wait("running", PATIENCE)
+    register(federation.eu, job(federation, "held"))[0].wait("running", TIMEOUT)
     federation.cut()
     filler.stop()
     handle, _ = register(federation.eu, job(federation, "held", Meta={"update": "1"}))
     register(federation.eu, job(federation, "skips", "true", Orch={"Regions": ["us", "eu"]}))[0].wait(
-        "complete", PATIENCE
+        "complete", TIMEOUT
     )
     assert 'Offered to region "us"' in run("job", "status", "held").out
     federation.heal()
-    handle.wait("running", PATIENCE)
+    handle.wait("running", TIMEOUT)
     assert handle.describe()["Meta"] == {"update": "1"}
     assert (regions_with(federation, "held"), regions_with(federation, "skips")) == (["us"], ["eu"])
 
@@ -122,7 +122,7 @@ def test_a_job_in_an_unreachable_region_goes_nowhere_else(federation: Federation
 def test_a_burst_runs_each_job_once(federation: Federation) -> None:
     documents = [job(federation, f"burst-{number}", "true") for number in range(4)]
     with ThreadPoolExecutor() as pool:
-        handles = list(pool.map(lambda one: register(federation.eu, one)[0].wait("complete", PATIENCE), documents))
+        handles = list(pool.map(lambda one: register(federation.eu, one)[0].wait("complete", TIMEOUT), documents))
     assert [(len(regions_with(federation, one.id)), len(one.allocations())) for one in handles] == [(1, 1)] * 4
 
 
@@ -133,4 +133,4 @@ def test_the_input_of_a_function_follows_the_job(federation: Federation) -> None
 
         return os.environ["NOMAD_REGION"], number + 1
 
-    assert where.submit(1).result(PATIENCE) == ("us", 2)
+    assert where.submit(1).result(TIMEOUT) == ("us", 2)

@@ -15,7 +15,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import BadRequest, Forbidden, OrchError
 from orch.sdk.handle import register
 from tests.multiregion.conftest import Federation, Ran, found
-from tests.support.wait import PATIENCE, wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -65,8 +65,8 @@ def source(job_id: str, **settings: str) -> str:
     return JOB % {"id": job_id, "on_failure": "", "second": "us", "health": "task_states", "text": "v0", **settings}
 
 
-def write(folder: Path, job_id: str, **settings: str) -> Path:
-    (path := folder / f"{job_id}.hcl").write_text(source(job_id, **settings))
+def write(directory: Path, job_id: str, **settings: str) -> Path:
+    (path := directory / f"{job_id}.hcl").write_text(source(job_id, **settings))
     return path
 
 
@@ -161,7 +161,7 @@ def test_failure_blocks_earlier_regions_or_reverts_all(federation: Federation, r
     mark(eu, "api", 1, 2)
     mark(us, "api", 1, 1, healthy=False)
     with pytest.raises(OrchError, match='Failed in region "us"'):
-        handle.wait("healthy", PATIENCE)
+        handle.wait("healthy", TIMEOUT)
     wait_until(lambda: states(eu, "api") == ("failed",) * 3, "the failure of both regions")
     assert "v0" in eu.get("/v1/job/api").data["TaskGroups"][0]["Tasks"][0]["Config"]["args"][1], "eu reverted"
     handle.stop(purge=True)
@@ -219,7 +219,7 @@ def test_every_region_checks_the_submission(federation: Federation, run: Run, tm
 
     accessor = everywhere.get("/v1/acl/token/self").data["AccessorID"]
     wait_until(lambda: accessor in {one["AccessorID"] for one in us.get("/v1/acl/tokens").data}, "replication")
-    register(everywhere, job)[0].wait("healthy", PATIENCE)
+    register(everywhere, job)[0].wait("healthy", TIMEOUT)
     assert rollout(local, "acl")["Regions"][1]["DeploymentID"] == "", "us does not show its state to this token"
     with pytest.raises(Forbidden, match='region "us"'):
         local.delete("/v1/job/acl", **{"global": True})

@@ -26,13 +26,13 @@ from orch.platform import processes, sockets
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs.confined import Confined
 from orch.runtime.run_directory import read_state
-from tests.drivers.conftest import other_supervisors, run_folder, supervisors
-from tests.drivers.contract import PATIENCE, DriverContract, OwnDriverContract, Running, Start
+from tests.drivers.conftest import other_supervisors, run_directory, supervisors
+from tests.drivers.contract import TIMEOUT, DriverContract, OwnDriverContract, Running, Start
 from tests.support.docker import IMAGE, docker_daemon
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 
-__all__ = ["other_supervisors", "run_folder", "supervisors"]
+__all__ = ["other_supervisors", "run_directory", "supervisors"]
 
 assert not platform.LINUX
 
@@ -72,14 +72,14 @@ class TestRawExec(OwnDriverContract):
         assert running.handle.state["cgroups"] == []
         assert orphan.ppid() != running.handle.state["supervisor"]
         running.driver.signal(running.handle, "SIGKILL")
-        assert running.driver.wait_task(running.handle, PATIENCE) is not None
+        assert running.driver.wait_task(running.handle, TIMEOUT) is not None
         assert members(running) == []
 
     def test_stop_kills_the_sessions_that_the_task_started(self, start: Start) -> None:
         running = start("""setsid sh -c '(sleep 600 &); setsid sh -c "echo up; sleep 600" & wait' & wait""")
         running.says("up")
-        running.driver.stop_task(running.handle, "SIGTERM", PATIENCE)
-        result = running.driver.wait_task(running.handle, PATIENCE)
+        running.driver.stop_task(running.handle, "SIGTERM", TIMEOUT)
+        result = running.driver.wait_task(running.handle, TIMEOUT)
         assert result is not None
         assert result.signal == signal.SIGTERM
         assert members(running) == []
@@ -90,17 +90,17 @@ class TestRawExec(OwnDriverContract):
             running.says("up")
         before = members(second)
         first.driver.stop_task(first.handle, "SIGKILL", 0)
-        assert first.driver.wait_task(first.handle, PATIENCE) is not None
+        assert first.driver.wait_task(first.handle, TIMEOUT) is not None
         assert {process.pid for process in before} <= {process.pid for process in members(second)}
 
     def test_a_task_is_killed_when_its_supervisor_dies(self, start: Start, supervisors: Supervisors) -> None:
         running = start("(sleep 600 &); sleep 600 & echo up; wait")
         running.says("up")
         os.kill(read_state(supervisors.run_folder(running.task.id))["supervisor"], signal.SIGKILL)
-        result = running.driver.wait_task(running.handle, PATIENCE)
+        result = running.driver.wait_task(running.handle, TIMEOUT)
         assert result is not None
         assert "exit code is lost" in result.error
-        wait_until(lambda: not members(running), "the task's processes to exit", PATIENCE)
+        wait_until(lambda: not members(running), "the task's processes to exit", TIMEOUT)
 
     def test_keys_that_need_linux_are_rejected(self, driver: Driver, tmp_path: Path) -> None:
         with pytest.raises(DriverError, match="oom_score_adj needs a Linux node"):
@@ -141,7 +141,7 @@ def test_java_runs_a_class_on_the_host(supervisors: Supervisors, tmp_path: Path)
         with pytest.raises(DriverError, match=problem):
             Running(driver, tmp_path, config)
     running = Running(driver, tmp_path, {"class": "Main", "class_path": str(tmp_path), "args": ["fits: "]})
-    result = driver.wait_task(running.handle, 2 * PATIENCE)
+    result = driver.wait_task(running.handle, 2 * TIMEOUT)
     driver.destroy_task(running.handle)
     assert result is not None
     assert (result.exit_code, running.output()) == (3, "fits: true\n")
@@ -163,7 +163,7 @@ def test_python_runs_the_agents_interpreter(tmp_path: Path) -> None:
     task = {"Driver": "python", "Config": {"args": ["-c", "import sys; print(sys.prefix)"]}}
     with contextlib.closing(TestNode(tmp_path, options={"docker.endpoint": f"unix://{tmp_path}/none"})) as host:
         alloc = host.submit(job(task, type="batch"))
-        host.wait(alloc, "complete", 2 * PATIENCE)
+        host.wait(alloc, "complete", 2 * TIMEOUT)
         assert host.log(alloc) == f"{sys.prefix}\n"
 
 
@@ -198,4 +198,4 @@ def test_a_process_has_a_start_time_until_it_exits() -> None:
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
         assert processes.start_time(child.pid) == processes.start_time(child.pid) != 0
         child.kill()
-        wait_until(lambda: processes.start_time(child.pid) == 0, "the zombie to count as exited", PATIENCE)
+        wait_until(lambda: processes.start_time(child.pid) == 0, "the zombie to count as exited", TIMEOUT)

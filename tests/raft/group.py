@@ -103,6 +103,6 @@ class Group:
         return max(leaders, key=lambda status: status.term).id if leaders else 0
 
     def write(self, server: int, *data: bytes) -> Accepted:
-        answer = self.cores[server].propose(*data)
-        assert isinstance(answer, Accepted), answer
-        return answer
+        response = self.cores[server].propose(*data)
+        assert isinstance(response, Accepted), response
+        return response

@@ -26,8 +26,8 @@ from orch.raft.messages import (
     Message,
     MessageKind,
     Ready,
-    Refusal,
-    RefusalReason,
+    Rejection,
+    RejectionReason,
     Role,
     Snapshot,
     SnapshotMeta,
@@ -92,7 +92,7 @@ class Node:
         for entry in entries:
             if entry.kind is not EntryKind.NORMAL:
                 changed = apply_change(self.conf, decode_conf_change(entry.data))
-                assert not isinstance(changed, Refusal), changed.message
+                assert not isinstance(changed, Rejection), changed.message
                 self.conf = changed.conf
             self.newest = Snapshot(SnapshotMeta(entry.index, entry.term, self.conf))
             self.core.compact(0, self.newest)
@@ -258,8 +258,8 @@ class Script:
         self.say(tell_message(message))
 
     def do_propose(self, stanza: Stanza) -> None:
-        answer = self.nodes[int(stanza.arguments[0])].core.propose(stanza.arguments[1].encode())
-        if isinstance(answer, Refusal):
+        response = self.nodes[int(stanza.arguments[0])].core.propose(stanza.arguments[1].encode())
+        if isinstance(response, Rejection):
             self.complain(DROPPED)
 
     def do_propose_conf_change(self, stanza: Stanza) -> None:
@@ -267,10 +267,10 @@ class Script:
         change = ConfChange(parse_changes(stanza.body), _TRANSITIONS[stanza.option("transition", "auto")])
         is_simple = stanza.option("v1", "false") == "true"
         kind = EntryKind.CONF_CHANGE if is_simple else EntryKind.CONF_CHANGE_V2
-        answer = core.propose_conf_change(change, kind)
-        if not isinstance(answer, Refusal):
+        response = core.propose_conf_change(change, kind)
+        if not isinstance(response, Rejection):
             return
-        if answer.reason is RefusalReason.MEMBERSHIP:
+        if response.reason is RejectionReason.MEMBERSHIP:
             # The scripts know no answer to a proposal, as if it had come from another server.
             entries = (Entry(0, 0, kind, encode_conf_change(change)),)
             core.step(Message(MessageKind.PROPOSE, to=core.config.id, entries=entries))

@@ -16,8 +16,8 @@ from orch.raft.messages import (
     HardState,
     Message,
     MessageKind,
-    Refusal,
-    RefusalReason,
+    Rejection,
+    RejectionReason,
     Role,
     Snapshot,
     SnapshotMeta,
@@ -34,9 +34,9 @@ def remove(server: int) -> Change:
     return Change(ChangeKind.REMOVE, server)
 
 
-def refused(answer: object) -> RefusalReason:
-    assert isinstance(answer, Refusal), answer
-    return answer.reason
+def rejection_reason(response: object) -> RejectionReason:
+    assert isinstance(response, Rejection), response
+    return response.reason
 
 
 def test_silence_elects_a_leader_that_commits_writes() -> None:
@@ -88,7 +88,7 @@ def test_leader_without_majority_steps_down_and_its_write_is_replaced() -> None:
     group.write(1, b"lost")
     group.tick(20, 1)
     assert group.cores[1].status().role is not Role.LEADER
-    assert refused(group.cores[1].propose(b"x")) is RefusalReason.NO_LEADER
+    assert rejection_reason(group.cores[1].propose(b"x")) is RejectionReason.NO_LEADER
     group.tick(25, 2, 3)
     group.write(group.leader, b"kept")
     group.settle()
@@ -100,17 +100,17 @@ def test_leader_without_majority_steps_down_and_its_write_is_replaced() -> None:
 def test_follower_refuses_writes_and_names_the_leader() -> None:
     group = Group(1, 2, 3)
     group.elect(2)
-    answer = group.cores[1].propose(b"x")
-    assert isinstance(answer, Refusal)
-    assert (answer.reason, answer.leader) == (RefusalReason.NOT_LEADER, 2)
+    response = group.cores[1].propose(b"x")
+    assert isinstance(response, Rejection)
+    assert (response.reason, response.leader) == (RejectionReason.NOT_LEADER, 2)
 
 
 def test_large_and_too_many_writes_are_refused_until_there_is_room() -> None:
     group = Group(1, 2, 3, max_entry_bytes=100, max_uncommitted_bytes=150)
     group.elect(1)
-    assert refused(group.cores[1].propose(b"x" * 101)) is RefusalReason.TOO_LARGE
+    assert rejection_reason(group.cores[1].propose(b"x" * 101)) is RejectionReason.TOO_LARGE
     group.write(1, b"x" * 100)
-    assert refused(group.cores[1].propose(b"x" * 60)) is RefusalReason.QUEUE_FULL
+    assert rejection_reason(group.cores[1].propose(b"x" * 60)) is RejectionReason.QUEUE_FULL
     group.settle()
     group.write(1, b"x" * 60)
 
@@ -214,14 +214,14 @@ def test_one_membership_change_at_a_time() -> None:
     group.join(4)
     core = group.cores[1]
     assert isinstance(core.propose_conf_change(ConfChange((add(4),))), Accepted)
-    assert refused(core.propose_conf_change(ConfChange((add(5),)))) is RefusalReason.MEMBERSHIP
+    assert rejection_reason(core.propose_conf_change(ConfChange((add(5),)))) is RejectionReason.MEMBERSHIP
     group.settle()
     for change in (
         ConfChange((remove(1), remove(2), remove(3), remove(4))),
         ConfChange(),
         ConfChange((remove(1), remove(2), remove(3), remove(4)), Transition.JOINT_EXPLICIT),
     ):
-        assert refused(core.propose_conf_change(change)) is RefusalReason.MEMBERSHIP
+        assert rejection_reason(core.propose_conf_change(change)) is RejectionReason.MEMBERSHIP
     group.settle()
     assert core.status().conf.voters == (1, 2, 3, 4)
 
@@ -234,7 +234,7 @@ def test_leadership_is_handed_over_when_the_successor_has_everything() -> None:
     group.settle()
     group.cut = set()
     assert group.cores[1].transfer_leader(3) is None
-    assert refused(group.cores[1].propose(b"b")) is RefusalReason.TRANSFERRING
+    assert rejection_reason(group.cores[1].propose(b"b")) is RejectionReason.TRANSFERRING
     group.settle()
     assert group.leader == 3
     assert group.applied[3] == [b"a"]
@@ -248,7 +248,7 @@ def test_transfer_to_a_dead_server_is_given_up() -> None:
     group.tick(10)
     assert group.leader == 1
     group.write(1, b"a")
-    assert refused(group.cores[1].transfer_leader(9)) is RefusalReason.NOT_A_MEMBER
+    assert rejection_reason(group.cores[1].transfer_leader(9)) is RejectionReason.NOT_A_MEMBER
 
 
 @pytest.mark.parametrize("by", ["time", "word"])
@@ -417,5 +417,5 @@ def test_restarted_server_remembers_its_vote() -> None:
         Message(MessageKind.VOTE, to=2, sender=3, term=group.cores[1].status().term, log_term=9, index=99)
     )
     group.work(2)
-    answer = group.network[-1]
-    assert (answer.kind, answer.to, answer.reject) == (MessageKind.VOTE_REPLY, 3, True)
+    response = group.network[-1]
+    assert (response.kind, response.to, response.reject) == (MessageKind.VOTE_REPLY, 3, True)

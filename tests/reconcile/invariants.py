@@ -106,11 +106,11 @@ def _check_group(
 
 def check_nodes(view: NodeReconcileInput, result: NodeReconcileResult) -> None:
     """Fail with the rule that an answer of `reconcile_nodes` breaks."""
-    verdicts = chain(
+    results = chain(
         (update.alloc for update in result.updates),
         result.migrates, result.stops, result.ignores, result.lost, result.disconnecting, result.reconnecting,
     )  # fmt: skip
-    judged = Counter(alloc.id for alloc in verdicts)
+    judged = Counter(alloc.id for alloc in results)
     live = {alloc.id for alloc in view.allocs if not alloc.is_terminal}
     assert live <= judged.keys(), "every living allocation is judged"
     assert all(number == 1 for number in judged.values()), "and only once"

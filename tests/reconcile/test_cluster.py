@@ -213,9 +213,9 @@ def test_a_deployment_waits_for_no_more_than_the_count() -> None:
 
 def test_no_more_are_replaced_at_once_than_the_count() -> None:
     """An unknown allocation does not count for scaling down, so Nomad replaces it beside the one that runs (R-409)."""
-    silent = {"n1": Node(id="n1", status=DISCONNECTED)}
+    disconnected = {"n1": Node(id="n1", status=DISCONNECTED)}
     both = [_alloc(0), _alloc(1, "unknown")]
-    view = _view(both, version=1, count=1, tainted=silent, update=UpdateStrategy(max_parallel=2))
+    view = _view(both, version=1, count=1, tainted=disconnected, update=UpdateStrategy(max_parallel=2))
     assert [update.stop.id for update in reconcile_cluster(view).destructive_updates] == ["a0"]
 
 

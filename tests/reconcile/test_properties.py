@@ -130,10 +130,10 @@ def test_the_order_of_allocations_and_nodes_does_not_matter() -> None:
         draw = Random(seed)
         view, nodes = cluster_view(draw), nodes_view(draw)
         shuffled = replace(view, allocs=tuple(draw.sample(view.allocs, len(view.allocs))))
-        answers = [reconcile_cluster(view), reconcile_cluster(shuffled)]
-        assert _fields(answers[0], answers[0].__struct_fields__) == _fields(answers[1], answers[1].__struct_fields__), (
-            seed
-        )
+        responses = [reconcile_cluster(view), reconcile_cluster(shuffled)]
+        assert _fields(responses[0], responses[0].__struct_fields__) == _fields(
+            responses[1], responses[1].__struct_fields__
+        ), seed
         mixed = replace(
             nodes,
             allocs=tuple(draw.sample(nodes.allocs, len(nodes.allocs))),
@@ -145,7 +145,7 @@ def test_the_order_of_allocations_and_nodes_does_not_matter() -> None:
         )
 
 
-PRINT_ANSWERS: Final = """
+PRINT_RESULTS: Final = """
 from random import Random
 from orch.reconcile import reconcile_cluster, reconcile_nodes
 from tests.reconcile.worlds import cluster_view, nodes_view
@@ -157,13 +157,13 @@ for seed in range(100):
 
 @pytest.mark.slow
 def test_the_hash_seed_does_not_matter() -> None:
-    def answers(hash_seed: str) -> str:
+    def responses(hash_seed: str) -> str:
         environment = os.environ | {"PYTHONHASHSEED": hash_seed}
         run = subprocess.run(
-            [sys.executable, "-c", PRINT_ANSWERS], env=environment, capture_output=True, text=True, check=True
+            [sys.executable, "-c", PRINT_RESULTS], env=environment, capture_output=True, text=True, check=True
         )
         return run.stdout
 
-    first = answers("1")
+    first = responses("1")
     assert first.count("ReconcileResult(") == 200
-    assert first == answers("2")
+    assert first == responses("2")

@@ -12,7 +12,7 @@ from orch.requests import Context, execute
 from orch.state.store import StateStore
 
 
-class Desk:
+class Endpoint:
     """Decides requests and applies what they command, as the leader does."""
 
     def __init__(self) -> None:
@@ -27,11 +27,11 @@ class Desk:
         decision = execute(operation, self.store.snapshot(), arguments, context)
         for command in decision.commands[:-1]:
             self.store.apply(self.store.index + 1, command)
-        answer = decision.answer(self.store.index + bool(decision.commands), self.store.snapshot())
+        response = decision.answer(self.store.index + bool(decision.commands), self.store.snapshot())
         for command in decision.commands[-1:]:
             self.store.apply(self.store.index + 1, command)
         self.store.validate()
-        return answer
+        return response
 
     def register(self, job_id: str = "web", **fields: Any) -> Any:
         """Register a job that sleeps."""
@@ -45,6 +45,6 @@ def job(job_id: str = "web", **fields: Any) -> dict[str, Any]:
 
 
 @pytest.fixture
-def desk() -> Desk:
+def endpoint() -> Endpoint:
     """An empty cluster."""
-    return Desk()
+    return Endpoint()

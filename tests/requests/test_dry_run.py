@@ -11,7 +11,7 @@ from orch.requests import Context
 from orch.requests.dry_run import DryRun, prepare_run, run
 from orch.requests.jobs import accept
 from orch.scheduling.view import ClusterView
-from tests.requests.conftest import Desk, job
+from tests.requests.conftest import Endpoint, job
 
 ROOM = NodeResources(
     cpu=NodeCPU(cpu_shares=4000),
@@ -26,28 +26,28 @@ NODE = Node(
 )  # fmt: skip
 
 
-def plan(desk: Desk, document: dict[str, Any], view: ClusterView) -> DryRun:
-    context = Context(now=desk.now, ids=lambda: "00000000-0000-0000-0000-000000000001")
-    state = desk.store.snapshot()
+def plan(endpoint: Endpoint, document: dict[str, Any], view: ClusterView) -> DryRun:
+    context = Context(now=endpoint.now, ids=lambda: "00000000-0000-0000-0000-000000000001")
+    state = endpoint.store.snapshot()
     bundle = prepare_run(state, accept(document, state, context).job, context)
-    view.apply(desk.store.view_delta(view.index))
-    return run(bundle, view, state.job("default", document["ID"]), now=desk.now)
+    view.apply(endpoint.store.view_delta(view.index))
+    return run(bundle, view, state.job("default", document["ID"]), now=endpoint.now)
 
 
-def test_a_plan_tells_what_would_be_placed_and_leaves_no_trace(desk: Desk) -> None:
-    desk.store.apply(1, NodeRegister(node=NODE))
+def test_a_plan_tells_what_would_be_placed_and_leaves_no_trace(endpoint: Endpoint) -> None:
+    endpoint.store.apply(1, NodeRegister(node=NODE))
     view = ClusterView()
     for _ in range(2):  # the second run finds the room that the first one pretended to use
-        done = plan(desk, job(), view)
+        done = plan(endpoint, job(), view)
         assert done.evaluation.plan_annotations is not None
         assert done.evaluation.plan_annotations.desired_tg_updates["g"].place == 2
         assert not done.evaluation.failed_tg_allocs and done.diff().type == "Added"
-    assert desk.store.index == 1
+    assert endpoint.store.index == 1
 
 
-def test_a_plan_names_what_finds_no_place(desk: Desk) -> None:
-    desk.store.apply(1, NodeRegister(node=NODE))
+def test_a_plan_names_what_finds_no_place(endpoint: Endpoint) -> None:
+    endpoint.store.apply(1, NodeRegister(node=NODE))
     big = job(Constraints=[{"LTarget": "${node.class}", "Operand": "=", "RTarget": "huge"}])
-    done = plan(desk, big, ClusterView())
+    done = plan(endpoint, big, ClusterView())
     assert done.evaluation.failed_tg_allocs["g"].nodes_filtered == 1
     assert [one.status for one in done.created] == ["blocked"]

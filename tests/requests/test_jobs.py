@@ -8,37 +8,37 @@ from orch.model.errors import BadRequest, Conflict, NotFound, UserError
 from orch.model.security import Namespace
 from orch.requests.jobs import check_ahead
 from orch.spec.settings import ServerSettings
-from tests.requests.conftest import Desk, job
+from tests.requests.conftest import Endpoint, job
 
 
-def test_a_new_job_is_stored_with_its_evaluation(desk: Desk) -> None:
-    reply = desk.register()
-    state = desk.store.snapshot()
+def test_a_new_job_is_stored_with_its_evaluation(endpoint: Endpoint) -> None:
+    reply = endpoint.register()
+    state = endpoint.store.snapshot()
     stored, evaluation = state.job("default", "web"), state.eval(reply["EvalID"])
     assert stored is not None and evaluation is not None
     assert reply["JobModifyIndex"] == stored.job_modify_index == evaluation.create_index
     assert evaluation.triggered_by == "job-register"
 
 
-def test_the_same_job_again_is_no_new_version_but_looked_at(desk: Desk) -> None:
-    desk.register()
-    reply = desk.register()
-    state = desk.store.snapshot()
+def test_the_same_job_again_is_no_new_version_but_looked_at(endpoint: Endpoint) -> None:
+    endpoint.register()
+    reply = endpoint.register()
+    state = endpoint.store.snapshot()
     assert len(state.job_versions("default", "web")) == 1
     assert state.eval(reply["EvalID"]) is not None
 
 
-def test_scaling_policies_keep_their_id_from_version_to_version(desk: Desk) -> None:
+def test_scaling_policies_keep_their_id_from_version_to_version(endpoint: Endpoint) -> None:
     group = {**job()["TaskGroups"][0], "Scaling": {"Min": 1, "Max": 9}}
-    desk.register(TaskGroups=[group])
-    (before,) = desk.store.snapshot().scaling_policies()
-    desk.register(TaskGroups=[{**group, "Count": 3}])
-    (after,) = desk.store.snapshot().scaling_policies()
+    endpoint.register(TaskGroups=[group])
+    (before,) = endpoint.store.snapshot().scaling_policies()
+    endpoint.register(TaskGroups=[{**group, "Count": 3}])
+    (after,) = endpoint.store.snapshot().scaling_policies()
     assert before.id and after.id == before.id
 
 
-def test_a_periodic_job_gets_no_evaluation(desk: Desk) -> None:
-    reply = desk.register(Type="batch", Periodic={"Specs": ["@daily"]})
+def test_a_periodic_job_gets_no_evaluation(endpoint: Endpoint) -> None:
+    reply = endpoint.register(Type="batch", Periodic={"Specs": ["@daily"]})
     assert reply["EvalID"] == "" and reply["EvalCreateIndex"] == 0
 
 
@@ -49,70 +49,70 @@ def test_a_periodic_job_gets_no_evaluation(desk: Desk) -> None:
         (7, "Enforcing job modify index 7: job exists with conflicting job modify index: 1"),
     ],
 )
-def test_a_write_for_another_version_is_refused(desk: Desk, index: int, text: str) -> None:
-    desk.register()
-    with pytest.raises(Conflict) as refusal:
-        desk.ask("job.register", Job=job(Priority=70), EnforceIndex=True, JobModifyIndex=index)
-    assert str(refusal.value) == text
+def test_a_write_for_another_version_is_refused(endpoint: Endpoint, index: int, text: str) -> None:
+    endpoint.register()
+    with pytest.raises(Conflict) as rejection:
+        endpoint.ask("job.register", Job=job(Priority=70), EnforceIndex=True, JobModifyIndex=index)
+    assert str(rejection.value) == text
 
 
-def test_a_document_that_is_no_job_is_told_from_one_that_is_wrong(desk: Desk) -> None:
+def test_a_document_that_is_no_job_is_told_from_one_that_is_wrong(endpoint: Endpoint) -> None:
     with pytest.raises(BadRequest, match=r"Job\.Priority must be a 64-bit integer, not a string"):
-        desk.register(Priority="high")
-    with pytest.raises(UserError, match="priority must be from") as refusal:
-        desk.register(Priority=999)
-    assert not isinstance(refusal.value, BadRequest)
+        endpoint.register(Priority="high")
+    with pytest.raises(UserError, match="priority must be from") as rejection:
+        endpoint.register(Priority=999)
+    assert not isinstance(rejection.value, BadRequest)
 
 
-def test_purging_leaves_nothing_and_stopping_leaves_the_job(desk: Desk) -> None:
-    desk.register("one")
-    desk.register("two")
-    desk.ask("job.deregister", Namespace="default", JobID="one")
-    desk.ask("job.deregister", Namespace="default", JobID="two", Purge=True)
-    one = desk.store.snapshot().job("default", "one")
+def test_purging_leaves_nothing_and_stopping_leaves_the_job(endpoint: Endpoint) -> None:
+    endpoint.register("one")
+    endpoint.register("two")
+    endpoint.ask("job.deregister", Namespace="default", JobID="one")
+    endpoint.ask("job.deregister", Namespace="default", JobID="two", Purge=True)
+    one = endpoint.store.snapshot().job("default", "one")
     assert one is not None and one.stop
-    assert desk.store.snapshot().job("default", "two") is None
+    assert endpoint.store.snapshot().job("default", "two") is None
 
 
-def test_stopping_a_job_that_is_not_there_writes_nothing(desk: Desk) -> None:
-    reply = desk.ask("job.deregister", Namespace="default", JobID="none")
-    assert reply["Index"] == 0 and desk.store.index == 0
+def test_stopping_a_job_that_is_not_there_writes_nothing(endpoint: Endpoint) -> None:
+    reply = endpoint.ask("job.deregister", Namespace="default", JobID="none")
+    assert reply["Index"] == 0 and endpoint.store.index == 0
 
 
-def test_templates_cannot_be_evaluated(desk: Desk) -> None:
-    desk.register(Type="batch", ParameterizedJob={"Payload": "optional"})
+def test_templates_cannot_be_evaluated(endpoint: Endpoint) -> None:
+    endpoint.register(Type="batch", ParameterizedJob={"Payload": "optional"})
     with pytest.raises(UserError, match="a parameterized job has no evaluations"):
-        desk.ask("job.evaluate", Namespace="default", JobID="web")
+        endpoint.ask("job.evaluate", Namespace="default", JobID="web")
     with pytest.raises(NotFound):
-        desk.ask("job.evaluate", Namespace="default", JobID="none")
+        endpoint.ask("job.evaluate", Namespace="default", JobID="none")
 
 
-def test_a_request_that_is_repeated_with_its_token_changes_nothing(desk: Desk) -> None:
-    first = desk.ask("job.register", Job=job(), IdempotencyToken="once")
-    again = desk.ask("job.register", Job=job(), IdempotencyToken="once")
+def test_a_request_that_is_repeated_with_its_token_changes_nothing(endpoint: Endpoint) -> None:
+    first = endpoint.ask("job.register", Job=job(), IdempotencyToken="once")
+    again = endpoint.ask("job.register", Job=job(), IdempotencyToken="once")
     assert again["EvalID"] == first["EvalID"]
-    assert len(desk.store.snapshot().evals_by_job("default", "web")) == 1
-    other = desk.ask("job.register", Job=job(), IdempotencyToken="twice")
+    assert len(endpoint.store.snapshot().evals_by_job("default", "web")) == 1
+    other = endpoint.ask("job.register", Job=job(), IdempotencyToken="twice")
     assert other["EvalID"] != first["EvalID"]
 
 
-def test_a_job_that_was_checked_beforehand_is_checked_again_if_the_cluster_has_changed(desk: Desk) -> None:
+def test_a_job_that_was_checked_beforehand_is_checked_again_if_the_cluster_has_changed(endpoint: Endpoint) -> None:
     checked = check_ahead(job(Namespace="prod"), ServerSettings(namespaces={"prod": Namespace(name="prod")}))
     assert checked.prepared.is_accepted
     with pytest.raises(UserError, match='namespace "prod" of job "web" does not exist'):
-        desk.ask("job.register", Job=checked)
+        endpoint.ask("job.register", Job=checked)
 
 
 @pytest.mark.parametrize("target", ["${arch}", "${ attr.cpu.arch }", "${node.name}", "${NOMAD_META_rack}"])
-def test_a_constraint_on_what_no_node_has_gives_a_warning(desk: Desk, target: str) -> None:
+def test_a_constraint_on_what_no_node_has_gives_a_warning(endpoint: Endpoint, target: str) -> None:
     rule = {"LTarget": target, "Operand": "=", "RTarget": "x"}
-    assert "No node has an attribute" in desk.register(Constraints=[rule])["Warnings"]
-    assert not desk.register(Constraints=[{**rule, "LTarget": "${node.unique.name}"}])["Warnings"]
+    assert "No node has an attribute" in endpoint.register(Constraints=[rule])["Warnings"]
+    assert not endpoint.register(Constraints=[{**rule, "LTarget": "${node.unique.name}"}])["Warnings"]
 
 
-def test_a_job_may_name_one_of_several_consuls(desk: Desk) -> None:
+def test_a_job_may_name_one_of_several_consuls(endpoint: Endpoint) -> None:
     group = {**job()["TaskGroups"][0], "Services": [{"Name": "web", "Cluster": "east"}]}
-    desk.register(TaskGroups=[group])
-    stored = desk.store.snapshot().job("default", "web")
+    endpoint.register(TaskGroups=[group])
+    stored = endpoint.store.snapshot().job("default", "web")
     assert stored is not None
     assert "${attr.consul.east.version}" in {one.left_target for one in stored.task_groups[0].constraints}

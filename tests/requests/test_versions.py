@@ -5,31 +5,31 @@ from __future__ import annotations
 import pytest
 
 from orch.model.errors import Conflict, NotFound, UserError
-from tests.requests.conftest import Desk
+from tests.requests.conftest import Endpoint
 
 
 @pytest.fixture
-def versions(desk: Desk) -> Desk:
+def versions(endpoint: Endpoint) -> Endpoint:
     """A job of three versions, with priorities 10, 20, 30."""
     for priority in (10, 20, 30):
-        desk.register(Priority=priority)
-    return desk
+        endpoint.register(Priority=priority)
+    return endpoint
 
 
-def test_going_back_makes_a_new_version_of_the_old(versions: Desk) -> None:
+def test_going_back_makes_a_new_version_of_the_old(versions: Endpoint) -> None:
     versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=0)
     job = versions.store.snapshot().job("default", "web")
     assert job is not None and (job.version, job.priority, job.stable) == (3, 10, False)
 
 
-def test_going_back_can_ask_for_a_certain_current_version(versions: Desk) -> None:
+def test_going_back_can_ask_for_a_certain_current_version(versions: Endpoint) -> None:
     with pytest.raises(Conflict, match="is at version 2, but the request expects version 1"):
         versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=0, EnforcePriorVersion=1)
     with pytest.raises(NotFound, match="has no version 9"):
         versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=9)
 
 
-def test_going_back_to_the_current_version_only_takes_its_tag(versions: Desk) -> None:
+def test_going_back_to_the_current_version_only_takes_its_tag(versions: Endpoint) -> None:
     with pytest.raises(UserError, match="the job is already at this version: choose an earlier version"):
         versions.ask("job.revert", Namespace="default", JobID="web", JobVersion=2)
     versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", Version=2)
@@ -38,7 +38,7 @@ def test_going_back_to_the_current_version_only_takes_its_tag(versions: Desk) ->
     assert job is not None and (job.version, job.version_tag) == (2, None)
 
 
-def test_names_of_versions_are_given_and_taken(versions: Desk) -> None:
+def test_names_of_versions_are_given_and_taken(versions: Endpoint) -> None:
     versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", Version=1, Description="good")
     tagged = versions.store.snapshot().job_version("default", "web", 1)
     assert tagged is not None and tagged.version_tag is not None and tagged.version_tag.description == "good"
@@ -49,14 +49,14 @@ def test_names_of_versions_are_given_and_taken(versions: Desk) -> None:
         versions.ask("job.tag", Namespace="default", JobID="web", Name="gold", IsRemoved=True)
 
 
-def test_a_name_is_nothing_that_a_job_asks_for(versions: Desk) -> None:
+def test_a_name_is_nothing_that_a_job_asks_for(versions: Endpoint) -> None:
     versions.ask("job.tag", Namespace="default", JobID="web", Name="gold")
     versions.register(Priority=30)
     job = versions.store.snapshot().job("default", "web")
     assert job is not None and (job.version, job.version_tag is None) == (2, False)
 
 
-def test_a_version_is_marked_as_one_to_go_back_to(versions: Desk) -> None:
+def test_a_version_is_marked_as_one_to_go_back_to(versions: Endpoint) -> None:
     versions.ask("job.stable", Namespace="default", JobID="web", JobVersion=1, Stable=True)
     found = versions.store.snapshot().job_versions("default", "web")
     assert [job.version for job in found if job.stable] == [1]

@@ -41,8 +41,10 @@ def test_why_no_host_fits_is_counted() -> None:
 
 
 def test_several_mistakes_are_told_together() -> None:
-    wish = VolumeCapability(access_mode="single-node-writer", attachment_mode="tape")
-    wrong = HostVolume(requested_capabilities=(wish,), requested_capacity_min_bytes=5, requested_capacity_max_bytes=2)
+    request = VolumeCapability(access_mode="single-node-writer", attachment_mode="tape")
+    wrong = HostVolume(
+        requested_capabilities=(request,), requested_capacity_min_bytes=5, requested_capacity_max_bytes=2
+    )
     with pytest.raises(UserError) as caught:
         check_volume(wrong)
     assert "has 3 errors" in str(caught.value)

@@ -20,15 +20,15 @@ from tests.support.wait import wait_until
 @pytest.fixture(params=["v1", "v2"])
 def root(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
     """A tree of control groups of that version."""
-    folder = tmp_path / "cgroup"
-    place = folder / "pids" if request.param == "v1" else folder
+    directory = tmp_path / "cgroup"
+    place = directory / "pids" if request.param == "v1" else directory
     place.mkdir(parents=True)
     options = ["-t", "cgroup", "-o", "pids"] if request.param == "v1" else ["-t", "cgroup2"]
     mounted = subprocess.run(["mount", *options, "none", place], capture_output=True, text=True)
     if mounted.returncode:
         pytest.skip(f"this kernel lends no control groups {request.param}: {mounted.stderr.strip()}")
-    assert cgroups.version(folder) == request.param
-    yield folder
+    assert cgroups.version(directory) == request.param
+    yield directory
     subprocess.run(["umount", place], check=True)
 
 

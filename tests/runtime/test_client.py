@@ -58,8 +58,8 @@ def test_a_task_whose_supervisor_is_killed_ends_with_it_and_starts_again_by_its_
     restart = {"Attempts": 1, "Interval": 60_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
     alloc = node.submit(job({"script": "exec sleep 1000", "RestartPolicy": restart}))
     node.wait(alloc, "running")
-    folder = node.supervisors.run_folder(f"{alloc.id}.main")
-    first = read_state(folder)
+    directory = node.supervisors.run_folder(f"{alloc.id}.main")
+    first = read_state(directory)
     os.kill(first["supervisor"], signal.SIGKILL)
 
     def restarted() -> bool:
@@ -70,7 +70,7 @@ def test_a_task_whose_supervisor_is_killed_ends_with_it_and_starts_again_by_its_
     assert not is_alive(first)
     ends = [event.type for event in node.seen[alloc.id][-1].task_states["main"].events]
     assert ends.count("Terminated") == 1
-    os.kill(read_state(folder)["supervisor"], signal.SIGKILL)
+    os.kill(read_state(directory)["supervisor"], signal.SIGKILL)
     assert node.wait(alloc, "failed").task_states["main"].failed
 
 
@@ -229,9 +229,9 @@ def test_operators_requests_are_carried_out_or_refused_in_nomads_words(node: Tes
             request()
     node.stop(alloc)
     node.wait(alloc, "complete")
-    folder = node.client.runner(alloc.id).folders.root
+    directory = node.client.runner(alloc.id).folders.root
     ask.collect(alloc.id)
-    assert not folder.exists()
+    assert not directory.exists()
 
 
 def test_a_token_is_renewed_before_it_expires_and_the_task_hears_of_it(
@@ -264,8 +264,8 @@ def test_metadata_changed_at_run_time_stays(tmp_path: Path) -> None:
 
 def test_a_task_that_the_disk_does_not_remember_is_ended_and_never_called_running(node: TestNode) -> None:
     database = sqlite3.connect(node.folder / "data" / "node.db")
-    refuse = "BEFORE INSERT ON records WHEN NEW.kind = 'run' BEGIN SELECT RAISE(ABORT, 'no room'); END"
-    database.execute(f"CREATE TRIGGER refuse {refuse}")
+    reject = "BEFORE INSERT ON records WHEN NEW.kind = 'run' BEGIN SELECT RAISE(ABORT, 'no room'); END"
+    database.execute(f"CREATE TRIGGER refuse {reject}")
     database.close()
     alloc = node.submit(job({"script": "exec sleep 1000"}))
     failed = node.wait(alloc, "failed")

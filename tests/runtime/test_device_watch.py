@@ -65,30 +65,30 @@ def test_a_task_is_given_up_when_its_device_is_broken_at_two_looks_in_a_row(tmp_
     object.__setattr__(node.client._shared, "devices", (gpus,))
     watch = DeviceWatch(lambda: [node.client.runner(alloc.id) for alloc in node.client.allocs()])
 
-    def look() -> None:
+    def poll() -> None:
         watch.look(*probe_devices(node.client._shared))
 
     try:
         first, second = holding(node, "g1"), holding(node, "g2")
         gpus.health["g1"] = "3 uncorrected memory errors"
-        look()
+        poll()
         gpus.health["g1"] = ""  # it was but slow
-        look()
+        poll()
         gpus.is_silent = True  # says nothing about the devices
-        look()
-        look()
+        poll()
+        poll()
         gpus.is_silent = False
         gpus.health["g1"] = "3 uncorrected memory errors"
-        look()
+        poll()
         assert node.client.runner(first.id).running_tasks() == ("main",)
-        look()
+        poll()
         failed = node.wait(first, "failed")
         messages = [event.display_message for event in failed.task_states["main"].events]
         assert "device acme/gpu/a1 g1: 3 uncorrected memory errors" in messages
         assert node.client.runner(second.id).running_tasks() == ("main",)
         del gpus.health["g2"]
-        look()
-        look()
+        poll()
+        poll()
         failed = node.wait(second, "failed")
         assert "it is gone" in "".join(event.display_message for event in failed.task_states["main"].events)
     finally:

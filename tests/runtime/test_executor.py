@@ -32,10 +32,10 @@ def supervisors(tmp_path: Path) -> Iterator[Supervisors]:
     made.close()
 
 
-def shell(folder: Path, script: str, **more: Any) -> dict[str, Any]:
-    """A start request that runs `script` and logs into `folder`."""
-    logs = {"folder": str(folder), "name": "t", "max_files": 3, "max_bytes": 1_000_000}
-    spec = {"argv": ["sh", "-c", script], "path": "/bin/sh", "env": {"A": "1"}, "cwd": str(folder), "logs": logs}
+def shell(directory: Path, script: str, **more: Any) -> dict[str, Any]:
+    """A start request that runs `script` and logs into `directory`."""
+    logs = {"folder": str(directory), "name": "t", "max_files": 3, "max_bytes": 1_000_000}
+    spec = {"argv": ["sh", "-c", script], "path": "/bin/sh", "env": {"A": "1"}, "cwd": str(directory), "logs": logs}
     return {**spec, **more}
 
 
@@ -130,10 +130,10 @@ def test_a_stopped_reader_of_output_does_not_hold_up_its_task(supervisors: Super
 
 
 def test_a_stranger_with_the_pid_of_a_task_is_never_signalled(supervisors: Supervisors, tmp_path: Path) -> None:
-    folder = supervisors.run_folder("old")
-    folder.mkdir()
+    directory = supervisors.run_folder("old")
+    directory.mkdir()
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    (folder / "state.json").write_text(f'{{"pid": {os.getpid()}, "start": 1, "boot_id": "{boot}"}}')
+    (directory / "state.json").write_text(f'{{"pid": {os.getpid()}, "start": 1, "boot_id": "{boot}"}}')
     assert not supervisors.recover("old")
     supervisors.destroy("old")
     assert supervisors.known() == ()

@@ -17,16 +17,16 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
     """A disk of 16 MB that holds all data of a node."""
-    folder = tmp_path / "small"
-    folder.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16m,mode=0711", "tmpfs", folder], check=True)
-    yield folder
-    wait_until(lambda: subprocess.run(["umount", folder], capture_output=True).returncode == 0, "all files to close")
+    directory = tmp_path / "small"
+    directory.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16m,mode=0711", "tmpfs", directory], check=True)
+    yield directory
+    wait_until(lambda: subprocess.run(["umount", directory], capture_output=True).returncode == 0, "all files to close")
 
 
-def fill(folder: Path) -> Path:
+def fill(directory: Path) -> Path:
     """A file that takes all the room there is."""
-    path = folder / "ballast"
+    path = directory / "ballast"
     with path.open("wb", buffering=0) as file:
         try:
             while file.write(bytes(4096)):

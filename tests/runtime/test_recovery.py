@@ -27,9 +27,9 @@ from tests.support.wait import wait_until
 pytestmark = pytest.mark.slow
 
 
-def host(folder: str, document: str) -> None:
+def host(directory: str, document: str) -> None:
     """What the doomed process does: run one allocation and say so."""
-    node = TestNode(Path(folder))
+    node = TestNode(Path(directory))
     alloc = node.submit(type(job()).model_validate_json(document))
     node.wait(alloc, "running")  # at least one task does
     last = wait_until(lambda: all(task.state != "pending" or name == "cleanup"
@@ -41,12 +41,12 @@ def host(folder: str, document: str) -> None:
 
 @contextmanager
 def node_after_kill(
-    folder: Path, *tasks: dict[str, Any], settings: Mapping[str, Any] | None = None, **fields: Any
+    directory: Path, *tasks: dict[str, Any], settings: Mapping[str, Any] | None = None, **fields: Any
 ) -> Iterator[tuple[TestNode, Allocation]]:
     """A job that was running when its node was killed, and the next node, which has these `settings`."""
     wanted = job(*tasks, **fields)
     document = json.dumps(wanted.to_json())
-    code = f"from tests.runtime.test_recovery import host; host({str(folder)!r}, {document!r})"
+    code = f"from tests.runtime.test_recovery import host; host({str(directory)!r}, {document!r})"
     root = Path(__file__).parents[2]
     environment = {**os.environ, "RAY_SECRET": "x"}
     with subprocess.Popen(
@@ -55,7 +55,7 @@ def node_after_kill(
         assert first.stdout is not None
         alloc = from_json(json.loads(first.stdout.readline()), Allocation)
         first.kill()
-    node = TestNode(folder, **(settings or {}))
+    node = TestNode(directory, **(settings or {}))
     node.jobs[alloc.job_id] = wanted
     try:
         yield node, alloc
@@ -74,8 +74,8 @@ def other_process() -> Iterator[subprocess.Popen[bytes]]:
 
 
 def task_pid(node: TestNode, alloc: Allocation) -> int:
-    folder = node.supervisors.run_folder(f"{alloc.id}.main")
-    return int(json.loads((folder / "state.json").read_text())["pid"])
+    directory = node.supervisors.run_folder(f"{alloc.id}.main")
+    return int(json.loads((directory / "state.json").read_text())["pid"])
 
 
 def test_a_running_task_is_taken_over_without_a_restart_or_a_gap_in_its_log(tmp_path: Path) -> None:
@@ -112,8 +112,8 @@ def test_an_exit_while_the_node_was_away_is_reported_with_its_code(tmp_path: Pat
 def test_a_task_that_vanished_is_left_to_its_restart_policy(tmp_path: Path) -> None:
     restart = {"Attempts": 1, "Interval": 60_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
     with node_after_kill(tmp_path, {"script": "exec sleep 1000", "RestartPolicy": restart}) as (node, alloc):
-        folder = node.supervisors.run_folder(f"{alloc.id}.main")
-        state = json.loads((folder / "state.json").read_text())
+        directory = node.supervisors.run_folder(f"{alloc.id}.main")
+        state = json.loads((directory / "state.json").read_text())
         os.kill(state["supervisor"], signal.SIGKILL)
         os.kill(state["pid"], signal.SIGKILL)
         wait_until(lambda: start_time(state["pid"]) == start_time(state["supervisor"]) == 0)
@@ -178,14 +178,14 @@ def test_templates_of_a_task_that_was_taken_over_are_kept_up_to_date(tmp_path: P
 
 
 def test_a_damaged_database_is_put_aside(tmp_path: Path) -> None:
-    folder = tmp_path / "data"
-    folder.mkdir()
-    (folder / "node.db").write_bytes(b"not a database" * 1000)
+    directory = tmp_path / "data"
+    directory.mkdir()
+    (directory / "node.db").write_bytes(b"not a database" * 1000)
     node = TestNode(tmp_path)
     try:
         node.client.recover()
         assert node.client.allocs() == ()
-        assert [path.name for path in folder.glob("node.unreadable-*")]
+        assert [path.name for path in directory.glob("node.unreadable-*")]
     finally:
         node.close()
 
@@ -211,14 +211,16 @@ def test_templates_and_tokens_of_a_task_that_was_taken_over_go_on_changing(tmp_p
     task = {"script": "exec sleep 1000", "Templates": [template], "Identities": [identity]}
     with node_after_kill(tmp_path, task) as (node, alloc):
         pid = task_pid(node, alloc)
-        folder = tmp_path / "data" / "alloc" / alloc.id / "main"
-        (folder / "secrets" / "nomad_bank.jwt").write_text("an old one")
+        directory = tmp_path / "data" / "alloc" / alloc.id / "main"
+        (directory / "secrets" / "nomad_bank.jwt").write_text("an old one")
         node.client.recover()
         wait_until(lambda: node.servers.tokens == ["bank"], "a new token: nobody knows how old the last one is")
-        wait_until(lambda: "token-of" in (folder / "secrets" / "nomad_bank.jwt").read_text(), "the token in its file")
-        assert (folder / "local" / "list").read_text() == "end"
+        wait_until(
+            lambda: "token-of" in (directory / "secrets" / "nomad_bank.jwt").read_text(), "the token in its file"
+        )
+        assert (directory / "local" / "list").read_text() == "end"
         node.servers.stored["app"] = {"k": "v"}
-        wait_until(lambda: (folder / "local" / "list").read_text() == "app end", "the template to follow")
+        wait_until(lambda: (directory / "local" / "list").read_text() == "app end", "the template to follow")
         assert task_pid(node, alloc) == pid
         node.stop(alloc)
         node.wait(alloc, "complete")

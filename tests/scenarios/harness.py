@@ -35,15 +35,15 @@ from typing import Any, TypeVar
 
 import pytest
 
+from tests.support import wait
 from tests.support.cluster import local_cluster
-from tests.support.wait import PATIENCE
 
 T = TypeVar("T")
 Json = Any
 Scenario = Callable[["Run"], None]
 
 CONCURRENCY = 16
-TIMEOUT = float(os.environ.get("SCENARIO_TIMEOUT", PATIENCE))
+TIMEOUT = float(os.environ.get("SCENARIO_TIMEOUT", wait.TIMEOUT))
 FOREVER = "trap 'exit 0' INT TERM; sleep 1000 & wait"
 """The end of a script that runs until it is stopped."""
 NO_RETRY = "restart {\nattempts = 0\n}\nreschedule {\nattempts = 0\nunlimited = false\n}\n"

@@ -80,7 +80,7 @@ def test_new_jobs_are_placed_by_precedent_in_thousands_of_worlds() -> None:
 
 
 def test_precedents_are_forgotten_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(eval_cache, "MAX_PRECEDENTS", 2)
+    monkeypatch.setattr(eval_cache, "MAX_CACHED_EVALS", 2)
     nodes, (job, _), _ = random_world(random.Random(3))
     view = ClusterView()
     view.apply(ViewDelta(index=1, full=True, nodes=tuple(nodes)))

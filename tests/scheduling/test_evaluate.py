@@ -51,8 +51,8 @@ def make_bundle(job: Job, allocs: tuple[Allocation, ...] = ()) -> EvalBundle:
     return EvalBundle(eval=evaluation, index=1, job=job, allocs=allocs)
 
 
-def run(evaluator: Evaluator, answer: Any) -> tuple[list[Plan], list[Evaluation], Finish]:
-    """Carry an evaluation out; `answer` tells what becomes of each plan."""
+def run(evaluator: Evaluator, result: Any) -> tuple[list[Plan], list[Evaluation], Finish]:
+    """Carry an evaluation out; `result` tells what becomes of each plan."""
     plans: list[Plan] = []
     created: list[Evaluation] = []
     request: Request = evaluator.begin()
@@ -62,7 +62,7 @@ def run(evaluator: Evaluator, answer: Any) -> tuple[list[Plan], list[Evaluation]
             request = evaluator.resume()
         else:
             plans.append(request)
-            request = evaluator.resume(answer(request))
+            request = evaluator.resume(result(request))
     return plans, created, request
 
 
@@ -83,10 +83,10 @@ def test_what_was_refused_is_placed_in_the_next_try() -> None:
         if accepted:
             accepted.extend(placed_in(plan))
             return accept(plan)
-        refused, *others = sorted(plan.node_allocation)
+        rejected, *others = sorted(plan.node_allocation)
         part = {node: plan.node_allocation[node] for node in others}
         accepted.extend(alloc for allocs in part.values() for alloc in allocs)
-        result = PlanResult(node_allocation=part, rejected_nodes=(refused,), refresh_index=9)
+        result = PlanResult(node_allocation=part, rejected_nodes=(rejected,), refresh_index=9)
         return Committed(result=result, bundle=make_bundle(job, tuple(accepted)))
 
     plans, created, end = run(Evaluator(make_bundle(job), view, now=1, seed="s"), refuse_the_first_node)
@@ -100,10 +100,10 @@ def test_an_evaluation_that_gets_nowhere_ends_and_waits() -> None:
     job = make_job(1)
     view = view_of(make_nodes(1), [], [job], {})
 
-    def refuse(plan: Plan) -> Committed:
+    def reject(plan: Plan) -> Committed:
         return Committed(result=PlanResult(rejected_nodes=("n0",), refresh_index=9), bundle=make_bundle(job))
 
-    plans, created, end = run(Evaluator(make_bundle(job), view, now=1, seed="s"), refuse)
+    plans, created, end = run(Evaluator(make_bundle(job), view, now=1, seed="s"), reject)
     assert len(plans) == 5
     assert (end.eval.status, end.eval.status_description) == (FAILED, "maximum attempts reached (5)")
     assert [(item.status, item.triggered_by) for item in created] == [(BLOCKED, "max-plan-attempts")]

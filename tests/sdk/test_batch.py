@@ -16,7 +16,7 @@ from tests.support.wait import wait_until
 from tests.tidy.test_docs import ROOT
 
 pytestmark = pytest.mark.slow
-PATIENCE = 120
+TIMEOUT = 120
 ONCE = {"restart": {"attempts": 0, "mode": "fail"}, "reschedule": {"attempts": 0, "unlimited": False}}
 
 
@@ -43,7 +43,7 @@ def _train(running, directory, *variables):
     for rank in (0, 1):
         assert f"rank {rank} starts after step 9" in done.stdout
         assert f"rank {rank} finished with weight 3.000" in done.stdout
-    assert len(running.cluster.job("train").wait("complete", PATIENCE).allocations()) >= 4
+    assert len(running.cluster.job("train").wait("complete", TIMEOUT).allocations()) >= 4
     running.cluster.job("train").stop(purge=True)
 
 
@@ -73,28 +73,28 @@ def test_preempted_gang_writes_its_checkpoint_before_the_preemptor_starts(runnin
     stopping = {"kill_signal": "SIGUSR1", "kill_timeout": "30s"}
     low = _job("low", script + _until_exists("/never"), count=2, cpu=7000, task=stopping, gang=True, priority=20)
     gang = running.cluster.submit(low)
-    wait_until(lambda: len(list(tmp_path.glob("up-*"))) == 2, "both members", timeout=PATIENCE)
+    wait_until(lambda: len(list(tmp_path.glob("up-*"))) == 2, "both members", timeout=TIMEOUT)
     urgent = running.cluster.submit(_job("urgent", f"ls {tmp_path} | grep -c saved", cpu=10000, priority=80))
-    assert list(urgent.wait("complete", PATIENCE).logs()) == ["2"]
-    assert len(gang.wait("complete", PATIENCE).allocations()) == 4
+    assert list(urgent.wait("complete", TIMEOUT).logs()) == ["2"]
+    assert len(gang.wait("complete", TIMEOUT).allocations()) == 4
 
 
 def test_restart_of_one_task_restarts_the_gang(running, tmp_path):
     script = f"echo $ORCH_GANG_ATTEMPT: $RANK/$WORLD_SIZE; {_until_exists('/never')}"
-    gang = running.cluster.submit(_job("again", script, count=2, gang=True)).wait("running", PATIENCE)
+    gang = running.cluster.submit(_job("again", script, count=2, gang=True)).wait("running", TIMEOUT)
     running.cluster.client.put(f"/v1/client/allocation/{gang.allocations()[0]['ID']}/restart", {})
-    wait_until(lambda: len(gang.allocations()) == 4, "the second attempt", timeout=PATIENCE)
-    gang.wait("running", PATIENCE)
+    wait_until(lambda: len(gang.allocations()) == 4, "the second attempt", timeout=TIMEOUT)
+    gang.wait("running", TIMEOUT)
     assert _cli(running, "job", "restart", "-yes", "again").returncode == 0
-    gang.wait("running", PATIENCE)
+    gang.wait("running", TIMEOUT)
     assert len(gang.allocations()) == 6
-    wait_until(lambda: set(gang.logs()) >= {"3: 0/2", "3: 1/2"}, "the third attempt's output", timeout=PATIENCE)
+    wait_until(lambda: set(gang.logs()) >= {"3: 0/2", "3: 1/2"}, "the third attempt's output", timeout=TIMEOUT)
     gang.stop()
 
 
 def test_waiting_gang_and_failed_gang_say_why(running):
     large = running.cluster.submit(_job("large", "true", count=3, cpu=9000, gang=True))
-    wait_until(lambda: large.describe()["StatusDescription"], "the blocked evaluation", timeout=PATIENCE)
+    wait_until(lambda: large.describe()["StatusDescription"], "the blocked evaluation", timeout=TIMEOUT)
     with pytest.raises(Timeout, match="waiting until all 3 gang members fit at once"):
         large.wait(timeout=0)
     assert "all 3 gang members fit at once" in _cli(running, "job", "status", "large").stdout
@@ -104,7 +104,7 @@ def test_waiting_gang_and_failed_gang_say_why(running):
     large.stop(purge=True)
     script = f'[ "$RANK" = 1 ] && echo broken >&2 && exit 7; {_until_exists("/never")}'
     with pytest.raises(OrchError, match=r"(?s)gang will not be restarted after doomed.g\[1\].*Exit Code: 7.*broken"):
-        running.cluster.submit(_job("doomed", script, count=2, gang=True)).wait("complete", PATIENCE)
+        running.cluster.submit(_job("doomed", script, count=2, gang=True)).wait("complete", TIMEOUT)
 
 
 def test_failed_dependency_is_reported_everywhere(running, tmp_path):
@@ -118,7 +118,7 @@ def test_failed_dependency_is_reported_everywhere(running, tmp_path):
     (tmp_path / "go").touch()
     why = 'job "first" failed: task "t" of allocation first.g[0] exited with code 3'
     with pytest.raises(OrchError) as raised:
-        third.result(PATIENCE)
+        third.result(TIMEOUT)
     assert why in str(raised.value)
     status = _cli(running, "job", "status", third.id).stdout
     assert why in status and "dead (failed)" in status
@@ -135,9 +135,9 @@ def test_max_parallel_keeps_allocations_and_children_from_overlapping(running, t
     array = running.cluster.submit(_job("array", exclusive("a"), count=3, max_parallel=1))
     running.cluster.submit(_job("parent", exclusive("b"), max_parallel=1, parameterized={"payload": "optional"}))
     children = [running.cluster.client.put("/v1/job/parent/dispatch", {}).data["DispatchedJobID"] for _ in range(3)]
-    assert len(array.wait("complete", PATIENCE).allocations()) == 3
+    assert len(array.wait("complete", TIMEOUT).allocations()) == 3
     for child in children:
-        assert len(running.cluster.job(child).wait("complete", PATIENCE).allocations()) == 1
+        assert len(running.cluster.job(child).wait("complete", TIMEOUT).allocations()) == 1
 
 
 def test_the_pipeline_example_adds_up(running, tmp_path):

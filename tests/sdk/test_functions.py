@@ -17,7 +17,7 @@ from orch.sdk import bundle, functions
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
-PATIENCE = 60
+TIMEOUT = 60
 
 
 @pytest.fixture
@@ -33,10 +33,10 @@ def test_a_call_returns_its_value_also_to_another_process(running, remote):
         return numpy.arange(a).sum() + b, os.getuid(), os.urandom(9 << 20)
 
     run = identify.submit(4, b=1)
-    total, uid, large = run.result(PATIENCE)
+    total, uid, large = run.result(TIMEOUT)
     assert (total, len(large)) == (7, 9 << 20)
     assert uid != 0
-    assert running.cluster.job(run.id).result(PATIENCE)[2] == large
+    assert running.cluster.job(run.id).result(TIMEOUT)[2] == large
     assert identify(2, b=0)[0] == 1
 
 
@@ -48,16 +48,16 @@ def test_an_exception_is_retried_and_raised_with_its_traceback(remote):
 
     run = divide.options(retries=2).map([1, 0])
     with pytest.raises(orch.RemoteError, match=r"(?s)call 1 .*in divide.*ZeroDivisionError"):
-        run.results(PATIENCE)
-    first, second = run.results(PATIENCE, return_errors=True)
+        run.results(TIMEOUT)
+    first, second = run.results(TIMEOUT, return_errors=True)
     assert (first, second.call) == (1, 1)
     assert list(run.logs(follow=True)) == ["attempt"] * 4
-    assert divide.map([]).results(PATIENCE) == []
+    assert divide.map([]).results(TIMEOUT) == []
 
 
 def test_a_crash_and_an_unpicklable_value_are_errors(remote):
     run = remote(lambda how: os._exit(7) if how else threading.Lock()).map([True, False], max_parallel=1)
-    crash, value = run.results(PATIENCE, return_errors=True)
+    crash, value = run.results(TIMEOUT, return_errors=True)
     assert "status 7" in str(crash)
     assert "return value cannot be pickled" in str(value)
 
@@ -77,7 +77,7 @@ def test_bad_input_is_rejected_before_a_job_exists(running, remote, monkeypatch)
 def test_another_python_version_is_named(remote, monkeypatch):
     monkeypatch.setattr(functions, "sys", type("sys", (), {"version_info": (3, 7)}))
     with pytest.raises(orch.OrchError, match=r"submitted from Python 3.7, but this task has Python 3\.1"):
-        remote(int).submit().result(PATIENCE)
+        remote(int).submit().result(TIMEOUT)
 
 
 def test_packages_are_installed_once_and_a_failed_install_says_why(remote, tmp_path):
@@ -87,13 +87,13 @@ def test_packages_are_installed_once_and_a_failed_install_says_why(remote, tmp_p
         wheel.writestr("tiny-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
         wheel.writestr("tiny-1.0.dist-info/RECORD", "")
     offline = {"working_dir": tmp_path, "env": {"UV_FIND_LINKS": ".", "UV_OFFLINE": "1"}}
-    answer = remote(lambda: __import__("tiny").ANSWER).options(pip=["tiny"], **offline)
+    response = remote(lambda: __import__("tiny").ANSWER).options(pip=["tiny"], **offline)
     for installs in (True, False):
-        run = answer.submit()
-        assert run.result(PATIENCE) == 42
+        run = response.submit()
+        assert run.result(TIMEOUT) == 42
         assert ("installing tiny" in run.logs(stderr=True, follow=True)) == installs
     with pytest.raises(orch.OrchError, match="could not install absent"):
-        answer.options(pip=["absent"]).submit().result(PATIENCE)
+        response.options(pip=["absent"]).submit().result(TIMEOUT)
 
 
 def test_orch_run_uploads_the_directory_and_returns_the_exit_code(running, tmp_path):
@@ -104,7 +104,7 @@ def test_orch_run_uploads_the_directory_and_returns_the_exit_code(running, tmp_p
     (tmp_path / "train.py").write_text(script)
     done = subprocess.run(
         [Path(sys.executable).with_name("orch"), "run", "-memory=100MiB", "train.py", "--", "-gpus", "${a}"],
-        cwd=tmp_path, capture_output=True, text=True, timeout=PATIENCE,
+        cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT,
         env={**os.environ, "ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token},
     )  # fmt: skip
     assert (done.returncode, done.stdout) == (3, "helper ['-gpus', '${a}'] False\n"), done.stderr
@@ -112,7 +112,7 @@ def test_orch_run_uploads_the_directory_and_returns_the_exit_code(running, tmp_p
 
 def test_only_a_jobs_own_tasks_write_its_results(running, remote):
     victim = remote(str).submit("secret")
-    assert victim.result(PATIENCE) == "secret"
+    assert victim.result(TIMEOUT) == "secret"
 
     @remote
     def read_other(job_id):
@@ -122,7 +122,7 @@ def test_only_a_jobs_own_tasks_write_its_results(running, remote):
         return runner.get("result-0")
 
     with pytest.raises(orch.RemoteError, match="Permission denied"):
-        read_other.submit(victim.id).result(PATIENCE)
+        read_other.submit(victim.id).result(TIMEOUT)
     client = running.cluster.client
     client.put(
         "/v1/acl/policy/submit", {"Name": "submit", "Rules": 'namespace "default" { capabilities = ["submit-job"] }'}
@@ -143,17 +143,17 @@ def test_only_a_jobs_own_tasks_write_its_results(running, remote):
 
 def test_servers_copy_missing_blobs_and_collect_those_of_purged_jobs(running, remote):
     kept, purged = remote(int).submit("1"), remote(int).submit("2")
-    assert [kept.result(PATIENCE), purged.result(PATIENCE)] == [1, 2]
+    assert [kept.result(TIMEOUT), purged.result(TIMEOUT)] == [1, 2]
     purged.stop(purge=True)
     blobs, directory = running.follower.blobs, Path(running.follower.settings["data_dir"], "blobs")
     running.do(blobs.maintain(time.time()))
     assert ("default", purged.id) in blobs._store.jobs()
     with pytest.raises(NotFound):
-        purged.result(PATIENCE)
+        purged.result(TIMEOUT)
     running.do(blobs.maintain(time.time() + 7200))
     assert ("default", purged.id) not in blobs._store.jobs()
     shutil.rmtree(directory)
-    assert kept.result(PATIENCE) == 1
+    assert kept.result(TIMEOUT) == 1
     running.do(blobs.maintain(time.time()))
     assert "result-0" in blobs._store.names(("default", kept.id))
 
@@ -162,6 +162,6 @@ def test_a_map_of_1000_returns_every_result_across_the_loss_of_the_leader(runnin
     run = remote(lambda number: number * number).map(range(1000), max_parallel=4)
     wait_until(lambda: len(running.follower.blobs._store.names(("default", run.id))) > 50, "first results")
     running.do(running.local.end_server(running.local.server.id))
-    assert run.results(PATIENCE, progress=True) == [number * number for number in range(1000)]
+    assert run.results(TIMEOUT, progress=True) == [number * number for number in range(1000)]
     assert "1000/1000" in capsys.readouterr().err
     assert len(run.allocations()) == 4

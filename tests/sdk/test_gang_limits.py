@@ -3,7 +3,7 @@
 import pytest
 
 from orch.model.errors import Timeout
-from tests.sdk.test_batch import PATIENCE, _job, _until_exists
+from tests.sdk.test_batch import TIMEOUT, _job, _until_exists
 from tests.support.cluster import until
 from tests.support.wait import wait_until
 
@@ -15,14 +15,14 @@ def test_gang_holds_nothing_until_its_quota_allows_every_member(running, tmp_pat
     client.put("/v1/quota", {"Name": "team", "Limits": [{"Region": "global", "RegionLimit": {"CPU": 300}}]})
     client.put("/v1/namespace", {"Name": "team", "Quota": "team"})
     first = _job("first", _until_exists(tmp_path / "go"), cpu=100, namespace="team")
-    running.cluster.submit(first).wait("running", PATIENCE)
+    running.cluster.submit(first).wait("running", TIMEOUT)
     gang = running.cluster.submit(_job("gang", "echo $RANK", count=3, cpu=100, gang=True, namespace="team"))
-    wait_until(lambda: gang.describe()["StatusDescription"], "the blocked evaluation", timeout=PATIENCE)
+    wait_until(lambda: gang.describe()["StatusDescription"], "the blocked evaluation", timeout=TIMEOUT)
     with pytest.raises(Timeout, match="quota is exhausted"):
         gang.wait(timeout=0)
     assert gang.allocations() == []
     (tmp_path / "go").touch()
-    assert sorted(gang.wait("complete", PATIENCE).logs()) == ["0", "1", "2"]
+    assert sorted(gang.wait("complete", TIMEOUT).logs()) == ["0", "1", "2"]
 
 
 def test_gang_waits_for_a_rack_that_has_room_for_every_member(running):
@@ -36,7 +36,7 @@ def test_gang_waits_for_a_rack_that_has_room_for_every_member(running):
     running.do(add_nodes("a1", "b1"))
     job = _job("racked", "echo ${node.unique.name}", count=2, cpu=700, gang=True, gang_within="${meta.rack}")
     gang = running.cluster.submit(job)
-    wait_until(lambda: gang.describe()["StatusDescription"], "the blocked evaluation", timeout=PATIENCE)
+    wait_until(lambda: gang.describe()["StatusDescription"], "the blocked evaluation", timeout=TIMEOUT)
     assert gang.allocations() == []
     running.do(add_nodes("b2"))
-    assert sorted(gang.wait("complete", PATIENCE).logs()) == ["b1", "b2"]
+    assert sorted(gang.wait("complete", TIMEOUT).logs()) == ["b1", "b2"]

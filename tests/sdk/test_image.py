@@ -18,7 +18,7 @@ from tests.support.docker import IMAGE, docker_daemon
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 PYTHON_IMAGE = "orch-test-python:1"
-PATIENCE = 120
+TIMEOUT = 120
 
 
 def _make_image(address, archive):
@@ -61,7 +61,7 @@ def test_function_runs_in_an_image_without_orch(remote, tmp_path):
         return 6 // number, Path("/.dockerenv").exists(), has_orch, Path("data.txt").read_text()
 
     run = inspect.options(working_dir=tmp_path).map([2, 0], max_parallel=1)
-    value, error = run.results(PATIENCE, return_errors=True)
+    value, error = run.results(TIMEOUT, return_errors=True)
     assert value == (3, True, False, "uploaded")
     assert "ZeroDivisionError" in error.traceback
     assert list(run.logs(follow=True)) == ["called 2", "called 0"]
@@ -69,6 +69,6 @@ def test_function_runs_in_an_image_without_orch(remote, tmp_path):
 
 def test_image_without_python_or_pip_says_so(remote):
     with pytest.raises(OrchError, match="python3"):
-        remote(abs).options(image=IMAGE).submit(1).result(PATIENCE)
+        remote(abs).options(image=IMAGE).submit(1).result(TIMEOUT)
     with pytest.raises(OrchError, match=r"(?s)No module named pip.*could not install anything"):
-        remote(abs).options(pip=["anything"]).submit(1).result(PATIENCE)
+        remote(abs).options(pip=["anything"]).submit(1).result(TIMEOUT)

@@ -143,13 +143,13 @@ def soon(check: Callable[[int, list[Edit]], None], number: int, changes: list[Ed
 def try_random(seconds: float, seed: int, only: str = "") -> None:
     """Random changes for some time; prints what failed, how to repeat it, and the number of runs."""
     gc.set_threshold(100_000)
-    chance, end, runs = random.Random(seed), monotonic() + seconds, Counter[str]()
+    rng, end, runs = random.Random(seed), monotonic() + seconds, Counter[str]()
     weights = [weight * (only in check.__name__) for check, weight in zip(CHECKS, WEIGHTS, strict=True)]
     while monotonic() < end:
-        run = chance.choices(CHECKS, weights)[0]
-        number = chance.randrange(1000)
-        kinds = chance.choices(range(6), (4, 2, 1, 1, 2, 2), k=chance.randint(1, 3))
-        changes = [(kind, chance.randrange(2**20), chance.randrange(2**20)) for kind in kinds]
+        run = rng.choices(CHECKS, weights)[0]
+        number = rng.randrange(1000)
+        kinds = rng.choices(range(6), (4, 2, 1, 1, 2, 2), k=rng.randint(1, 3))
+        changes = [(kind, rng.randrange(2**20), rng.randrange(2**20)) for kind in kinds]
         runs[run.__name__] += 1
         try:
             soon(run, number, changes)

@@ -1,6 +1,6 @@
 """Has atheris, which is not among the requirements, look for changes that reach new code.
 
-`python -m tests.spec.guided -max_total_time=600 FOLDER`, with libFuzzer's options; what is interesting is kept there.
+`python -m tests.spec.guided -max_total_time=600 DIRECTORY`, with libFuzzer's options; new inputs are saved there.
 """
 
 from __future__ import annotations

@@ -79,9 +79,9 @@ def answer(text: str) -> list[str]:
 
 def test_every_trap_is_refused_in_bounded_time_and_memory() -> None:
     done = subprocess.run([sys.executable, "-m", __name__], capture_output=True, text=True)
-    answers = [json.loads(line) for line in done.stdout.splitlines()]
-    assert done.returncode == 0, f"after {list(CASES)[: len(answers)]}: {done.stderr[-500:]}"
-    for (name, (_, wanted)), found in zip(CASES.items(), answers, strict=True):
+    responses = [json.loads(line) for line in done.stdout.splitlines()]
+    assert done.returncode == 0, f"after {list(CASES)[: len(responses)]}: {done.stderr[-500:]}"
+    for (name, (_, wanted)), found in zip(CASES.items(), responses, strict=True):
         assert any(one.startswith(wanted) for one in found) if wanted else not found, f"{name}: {found[:3]}"
 
 

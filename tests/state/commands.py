@@ -231,7 +231,7 @@ def deployment_commands() -> list[st.SearchStrategy[Command]]:
 
 def any_command() -> st.SearchStrategy[Command]:
     """Any command about jobs, nodes and what runs there; some are refused."""
-    wishes = st.dictionaries(ALLOCS, st.just(DesiredTransition(migrate=True)), max_size=2)
+    changes = st.dictionaries(ALLOCS, st.just(DesiredTransition(migrate=True)), max_size=2)
     service = st.builds(
         ServiceRegistration,
         id=st.sampled_from(["s1", "s2"]),
@@ -244,6 +244,6 @@ def any_command() -> st.SearchStrategy[Command]:
         *node_commands(),
         *deployment_commands(),
         *[some_plans(), some_reports()] * 4,
-        st.builds(commands.AllocUpdateDesiredTransition, allocs=wishes),
+        st.builds(commands.AllocUpdateDesiredTransition, allocs=changes),
         st.builds(commands.ServiceRegistrationUpsert, services=st.tuples(service)),
     )

@@ -50,9 +50,9 @@ def test_commands_of_one_request_are_carried_out_together_or_not_at_all() -> Non
     assert [event.type for event in events] == ["NodeDeregistration", "EvaluationUpdated"]
     assert store.snapshot().node("n1") is None and store.snapshot().eval("after") is not None
     impossible = DeploymentPromote(deployment_id="nobody", all=True)
-    with pytest.raises(UserError) as refused:
+    with pytest.raises(UserError) as rejected:
         store.apply(store.index + 1, together((NodeDeregister(node_id="n2"), impossible)))
-    assert refused.value.events == () and store.snapshot().node("n2") is not None
+    assert rejected.value.events == () and store.snapshot().node("n2") is not None
 
 
 def test_what_a_node_lived_through_stays_the_same_object_while_nothing_is_added() -> None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from orch.model.codec import decode_command, encode_command
 from orch.model.command import ClusterMetadata, Command
-from orch.model.command_base import Receipt
+from orch.model.command_base import IdempotencyRecord
 from orch.model.errors import UserError
 from orch.state import tables
 from orch.state.archive import digest, dump, load
@@ -38,8 +38,8 @@ def test_any_commands_keep_the_invariants(sequence: list[Command]) -> None:
         before = store.export()
         try:
             store.apply(index, command)
-        except UserError as refusal:
-            if not refusal.events:
+        except UserError as rejection:
+            if not rejection.events:
                 assert store.export()[1:] == before[1:], f"a refused {type(command).__name__} left traces"
         store.validate()
         with contextlib.suppress(UserError):
@@ -59,11 +59,11 @@ def test_whatever_is_asked_for_again_is_done_once(sequence: list[tuple[Command, 
         careful.apply(index, command)
     done: dict[str, bytes] = {}
     for index, (command, request) in enumerate(sequence, len(FOUNDATION) + 1):
-        receipt = Receipt(request_id=request, answer=b"%d" % index)
+        record = IdempotencyRecord(request_id=request, answer=b"%d" % index)
         is_new = request not in done
         with contextlib.suppress(UserError):
-            store.apply(index, replace(command, receipt=receipt))
-            done.setdefault(request, receipt.answer)
+            store.apply(index, replace(command, receipt=record))
+            done.setdefault(request, record.answer)
         if is_new:
             with contextlib.suppress(UserError):  # what is refused may change something nevertheless
                 careful.apply(index, command)
@@ -76,11 +76,11 @@ def test_whatever_is_asked_for_again_is_done_once(sequence: list[tuple[Command, 
 
 
 def test_receipts_are_forgotten_in_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tables, "RECEIPTS", 10)
+    monkeypatch.setattr(tables, "IDEMPOTENCY_SLOTS", 10)
     store = StateStore()
     for index in range(1, 100):
-        receipt = Receipt(request_id=f"r{index}", answer=b"")
-        store.apply(index, ClusterMetadata(cluster_id="c", receipt=receipt))
+        record = IdempotencyRecord(request_id=f"r{index}", answer=b"")
+        store.apply(index, ClusterMetadata(cluster_id="c", receipt=record))
         store.validate()
     kept = {row.request_id for row in store.snapshot().rows("receipts").values()}
     assert kept == {f"r{index}" for index in range(90, 100)}
@@ -112,11 +112,11 @@ run()
 
 
 def test_state_does_not_depend_on_the_seed_of_hashes() -> None:
-    answers = set()
+    responses = set()
     for hash_seed in ("1", "2"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
         command = [sys.executable, "-c", REPLAY]
         result = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
         assert len(result.stdout.splitlines()) >= 15
-        answers.add(result.stdout)
-    assert len(answers) == 1
+        responses.add(result.stdout)
+    assert len(responses) == 1

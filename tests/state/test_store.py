@@ -54,8 +54,8 @@ def test_a_plan_that_is_older_than_a_verdict_does_not_take_it_back() -> None:
     store = founded()
     planned = store.snapshot().alloc("alloc0")
     assert planned is not None
-    verdict = replace(planned, client_status="running", deployment_status=AllocDeploymentStatus(healthy=True))
-    store.apply(store.index + 1, commands.AllocClientUpdate(alloc=(verdict,)))
+    result = replace(planned, client_status="running", deployment_status=AllocDeploymentStatus(healthy=True))
+    store.apply(store.index + 1, commands.AllocClientUpdate(alloc=(result,)))
     store.apply(store.index + 1, commands.ApplyPlanResults(allocs_updated=(planned,), job=make_job("a")))
     written = store.snapshot().alloc("alloc0")
     assert written is not None and written.deployment_status is not None and written.deployment_status.healthy
@@ -72,9 +72,9 @@ def test_refused_command_changes_nothing_and_uses_up_its_index() -> None:
         allocs_updated=(make_alloc("new", "a", job_create_index=4), make_alloc("bad", "a", previous_allocation="gone")),
         job=make_job("a"),
     )
-    with pytest.raises(NotFound, match='allocation "gone" not found') as refusal:
+    with pytest.raises(NotFound, match='allocation "gone" not found') as rejection:
         store.apply(store.index + 1, plan)
-    assert refusal.value.events == ()
+    assert rejection.value.events == ()
     assert store.export()[1:] == (marks, rows)
     with pytest.raises(AssertionError, match="was already applied"):
         store.apply(store.index, plan)
@@ -94,9 +94,9 @@ def test_bug_in_a_command_changes_nothing_and_stops_nobody() -> None:
 def test_refused_purge_still_tells_of_its_evaluation() -> None:
     store = StateStore()
     command = commands.JobDeregister(namespace="default", job_id="ghost", purge=True, eval=make_eval("e", "ghost"))
-    with pytest.raises(NotFound) as refusal:
+    with pytest.raises(NotFound) as rejection:
         store.apply(1, command)
-    assert [(event.topic, event.key) for event in refusal.value.events] == [("Evaluation", "e")]
+    assert [(event.topic, event.key) for event in rejection.value.events] == [("Evaluation", "e")]
     assert store.snapshot().eval("e") is not None
 
 
@@ -280,9 +280,9 @@ def test_variable_is_written_only_by_who_knows_it_and_holds_its_lock() -> None:
     store = StateStore()
     first = StoredVariable(namespace="default", path="p", data=b"1")
     store.apply(1, commands.VarApplyState(op="cas", var=first))
-    with pytest.raises(Conflict) as refusal:
+    with pytest.raises(Conflict) as rejection:
         store.apply(2, commands.VarApplyState(op="cas", var=first))
-    assert refusal.value.current == store.snapshot().variable("default", "p")
+    assert rejection.value.current == store.snapshot().variable("default", "p")
     locked = StoredVariable(namespace="default", path="p", data=b"1", lock=VariableLock(id="mine"))
     store.apply(3, commands.VarApplyState(op="lock-acquire", var=locked))
     with pytest.raises(Conflict):

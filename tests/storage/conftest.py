@@ -18,5 +18,5 @@ def tmp_path(tmp_path: Path) -> Iterator[Path]:
     if not os.access(IN_MEMORY, os.W_OK):
         yield tmp_path
         return
-    with tempfile.TemporaryDirectory(dir=IN_MEMORY, prefix="orch-test-") as folder:
-        yield Path(folder)
+    with tempfile.TemporaryDirectory(dir=IN_MEMORY, prefix="orch-test-") as directory:
+        yield Path(directory)

@@ -7,21 +7,21 @@ from pathlib import Path
 import pytest
 
 from orch.model.errors import StorageError
-from orch.storage.data_dir import Identity, claim_folder, read_identity, write_file
+from orch.storage.data_dir import Identity, claim_directory, read_identity, write_file
 
 
 def test_folder_keeps_its_first_identity(tmp_path: Path) -> None:
     assert read_identity(tmp_path) is None
     first = Identity(server_id=2, cluster_id="c")
-    assert claim_folder(tmp_path, first) == first
-    assert claim_folder(tmp_path, Identity(server_id=2, cluster_id="c", is_reader=True)) == first
+    assert claim_directory(tmp_path, first) == first
+    assert claim_directory(tmp_path, Identity(server_id=2, cluster_id="c", is_reader=True)) == first
 
 
 @pytest.mark.parametrize("other", [Identity(server_id=3), Identity(server_id=2, cluster_id="d")])
 def test_folder_of_another_server_or_cluster_is_refused(tmp_path: Path, other: Identity) -> None:
-    claim_folder(tmp_path, Identity(server_id=2, cluster_id="c"))
+    claim_directory(tmp_path, Identity(server_id=2, cluster_id="c"))
     with pytest.raises(StorageError, match="two identities must never share a log"):
-        claim_folder(tmp_path, other)
+        claim_directory(tmp_path, other)
 
 
 def test_file_is_replaced_as_a_whole(tmp_path: Path) -> None:

@@ -23,11 +23,15 @@ def number(text: str) -> int:
 def test_what_is_sealed_opens_with_its_key_in_its_place() -> None:
     first, other = Keyring(), Keyring()
     key, second = first.make("k1", now=1), first.make("k2", now=2)
-    sealed = first.seal(key, "default/app", b"secret")
-    assert b"secret" not in sealed
-    assert sealed != first.seal(key, "default/app", b"secret"), "the same text must not look the same twice"
-    assert other.unseal(key, "default/app", sealed) == b"secret", "any server opens it"
-    for wrong in ((key, "default/other", sealed), (second, "default/app", sealed), (key, "default/app", sealed[:-1])):
+    encrypted = first.seal(key, "default/app", b"secret")
+    assert b"secret" not in encrypted
+    assert encrypted != first.seal(key, "default/app", b"secret"), "the same text must not look the same twice"
+    assert other.unseal(key, "default/app", encrypted) == b"secret", "any server opens it"
+    for wrong in (
+        (key, "default/other", encrypted),
+        (second, "default/app", encrypted),
+        (key, "default/app", encrypted[:-1]),
+    ):
         with pytest.raises(StorageError, match="damaged"):
             other.unseal(*wrong)
 
@@ -35,12 +39,12 @@ def test_what_is_sealed_opens_with_its_key_in_its_place() -> None:
 def test_a_master_key_keeps_root_keys_from_whoever_has_the_log() -> None:
     key = Keyring(MASTER).make("k1", now=1)
     assert MASTER.hex() not in str(key)
-    sealed = Keyring(MASTER).seal(key, "a", b"x")
-    assert Keyring(MASTER).unseal(key, "a", sealed) == b"x"
+    encrypted = Keyring(MASTER).seal(key, "a", b"x")
+    assert Keyring(MASTER).unseal(key, "a", encrypted) == b"x"
     with pytest.raises(StorageError, match="no keyring file"):
-        Keyring().unseal(key, "a", sealed)
+        Keyring().unseal(key, "a", encrypted)
     with pytest.raises(StorageError, match="another master key"):
-        Keyring(bytes(32)).unseal(key, "a", sealed)
+        Keyring(bytes(32)).unseal(key, "a", encrypted)
 
 
 def test_others_can_check_a_token() -> None:

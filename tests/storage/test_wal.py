@@ -24,12 +24,12 @@ def entries(first: int, count: int, term: int = 1, size: int = 40) -> tuple[Entr
     return tuple(Entry(term, index, data=bytes([index % 251]) * size) for index in range(first, first + count))
 
 
-def open_log(folder: Path) -> WriteAheadLog:
-    return WriteAheadLog(folder, segment_bytes=SMALL)
+def open_log(directory: Path) -> WriteAheadLog:
+    return WriteAheadLog(directory, segment_bytes=SMALL)
 
 
-def fill(folder: Path, syncs: int, *, per_sync: int = 2, size: int = 40) -> None:
-    with open_log(folder) as log:
+def fill(directory: Path, syncs: int, *, per_sync: int = 2, size: int = 40) -> None:
+    with open_log(directory) as log:
         for number in range(syncs):
             log.append(HardState(1, 1, number), entries(1 + number * per_sync, per_sync, size=size))
             log.sync()
@@ -77,15 +77,15 @@ def test_log_goes_on_over_many_segments_and_forgets_those_before_a_snapshot(tmp_
 def test_snapshot_at_the_end_of_a_deleted_segment_keeps_the_entries_after_it(tmp_path: Path) -> None:
     fill(tmp_path, 60, size=500)
     for index in range(1, 121, 7):
-        folder = tmp_path / f"copy{index}"
-        folder.mkdir()
+        directory = tmp_path / f"copy{index}"
+        directory.mkdir()
         for path in tmp_path.glob("*.log"):
-            (folder / path.name).write_bytes(path.read_bytes())
-        with open_log(folder) as log:
+            (directory / path.name).write_bytes(path.read_bytes())
+        with open_log(directory) as log:
             log.mark_snapshot(SnapshotMeta(index, 1))
             log.sync()
             log.compact()
-        with open_log(folder) as log:
+        with open_log(directory) as log:
             assert log.recovered.entries == entries(index + 1, 120 - index, size=500)
 
 
@@ -232,10 +232,10 @@ def test_full_disk_is_seen_one_segment_ahead_and_can_be_mended(tmp_path: Path, m
 
 
 def test_a_disk_with_little_room_takes_smaller_segments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    allocate, room = disk.preallocate, 0
+    allocate, capacity = disk.preallocate, 0
 
     def allocate_little(file: int, size: int) -> None:
-        if size > room:
+        if size > capacity:
             raise OSError(28, "No space left on device")
         allocate(file, size)
 
@@ -243,14 +243,14 @@ def test_a_disk_with_little_room_takes_smaller_segments(tmp_path: Path, monkeypa
         usual = (tmp_path / SPARE).stat().st_size
         (tmp_path / SPARE).unlink()
         monkeypatch.setattr(disk, "preallocate", allocate_little)
-        room = usual // 4 - 1
+        capacity = usual // 4 - 1
         assert not log.has_space()
-        room = usual // 4
+        capacity = usual // 4
         assert log.has_space()
         for first in range(1, 200, 5):
             log.append(None, entries(first, 5, size=100))
             log.sync()
-        assert {path.stat().st_size for path in tmp_path.glob("*.log")} & {room}
+        assert {path.stat().st_size for path in tmp_path.glob("*.log")} & {capacity}
         with pytest.raises(DiskFull):
             log.append(None, entries(201, 20, size=500))
             log.sync()

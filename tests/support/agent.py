@@ -1,6 +1,6 @@
 """A cluster of one server and one node as a process of its own, as the recorded API scenarios ask for it.
 
-python -m tests.support.agent FOLDER PORT [dev|acl|tls CERTIFICATES]
+python -m tests.support.agent DIRECTORY PORT [dev|acl|tls CERTIFICATES]
     dev: as `orch dev` runs it, open to whoever looks for a fault; acl: with access control; tls: with the certificates
     of a folder
 """
@@ -24,14 +24,14 @@ RECORDED_HOST = {"cpu_total_compute": "4890", "memory_total_mb": "24105"}
 OPTIONS = {"dev": {"enable_debug": "1"}, "acl": {"acl_enabled": "1", "acl_token_min_expiration_ttl": "1s"}}
 
 
-async def main(folder: Path, port: int, profile: str = "", certificates: str = "") -> None:
+async def main(directory: Path, port: int, profile: str = "", certificates: str = "") -> None:
     """Run until the process is told to stop; then its tasks end too."""
     own = asyncio.current_task()
     assert own is not None, "main runs as a task"
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, own.cancel)
-    volume = folder / "shared_volume"
+    volume = directory / "shared_volume"
     volume.mkdir(parents=True, exist_ok=True)
-    cluster = LocalCluster(folder)
+    cluster = LocalCluster(directory)
     options = server_options(Path(certificates)) if certificates else OPTIONS.get(profile, {})
     server = cluster.start_server(1, (1,), name="n1", http_port=port, options=options)
     cluster.start_scheduler("scheduler-1")

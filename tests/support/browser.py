@@ -16,8 +16,8 @@ from urllib.request import Request, urlopen
 def log_in(address: str, token: str) -> str:
     """Agree to a login, and say where the browser goes then."""
     asked = Request(address.replace("/ui/vault/", "/v1/"), headers={"X-Vault-Token": token})
-    with urlopen(asked, timeout=10) as answer:
-        back = json.load(answer)
+    with urlopen(asked, timeout=10) as response:
+        back = json.load(response)
     return f"{parse_qs(urlsplit(address).query)['redirect_uri'][0]}?{urlencode(back)}"
 
 

@@ -12,36 +12,36 @@ from orch.client.base import TLS
 SERVER, CLIENT = "global-server-nomad", "global-cli-nomad"
 
 
-def make(folder: Path, *role: str) -> None:
+def make(directory: Path, *role: str) -> None:
     """A new certificate of the folder's authority, which is made first if there is none; the old one is replaced."""
-    folder.mkdir(exist_ok=True)
-    with chdir(folder):
+    directory.mkdir(exist_ok=True)
+    with chdir(directory):
         if not Path("nomad-agent-ca.pem").exists():
             assert main(["tls", "ca", "create"]) == 0
-        fresh = folder / "fresh"
+        fresh = directory / "fresh"
         fresh.mkdir()
         with chdir(fresh):
             authority = ["-ca", "../nomad-agent-ca.pem", "-key", "../nomad-agent-ca-key.pem"]
             assert main(["tls", "cert", "create", *authority, *role]) == 0
         for path in fresh.iterdir():
-            path.replace(folder / path.name)
+            path.replace(directory / path.name)
         shutil.rmtree(fresh)
 
 
-def server_options(folder: Path) -> dict[str, str]:
+def server_options(directory: Path) -> dict[str, str]:
     """A server's options for those files; clients must show a certificate too."""
     return {
         "tls.http": "1",
-        "tls.cert_file": str(folder / f"{SERVER}.pem"),
-        "tls.key_file": str(folder / f"{SERVER}-key.pem"),
-        "tls.ca_file": str(folder / "nomad-agent-ca.pem"),
+        "tls.cert_file": str(directory / f"{SERVER}.pem"),
+        "tls.key_file": str(directory / f"{SERVER}-key.pem"),
+        "tls.ca_file": str(directory / "nomad-agent-ca.pem"),
         "tls.verify_https_client": "1",
     }
 
 
-def client_tls(folder: Path, *, own: Path | None = None) -> TLS:
+def client_tls(directory: Path, *, own: Path | None = None) -> TLS:
     """What a client needs that trusts the folder's authority, with its certificate from there or from `own`."""
-    own = own or folder
+    own = own or directory
     return TLS(
-        ca=str(folder / "nomad-agent-ca.pem"), cert=str(own / f"{CLIENT}.pem"), key=str(own / f"{CLIENT}-key.pem")
+        ca=str(directory / "nomad-agent-ca.pem"), cert=str(own / f"{CLIENT}.pem"), key=str(own / f"{CLIENT}-key.pem")
     )

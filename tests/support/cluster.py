@@ -25,7 +25,7 @@ from orch.api.server.http import serve
 from orch.model.errors import Conflict, NotFound, Timeout
 from orch.storage.data_dir import Identity
 from tests.support.ports import free_port
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 
 @dataclass
@@ -51,7 +51,7 @@ class LocalCluster:
         settings_.setdefault("host", f"h{server_id}")
         settings = ServerSettings(id=server_id, voters=voters, data_dir=self.server_dir(server_id), **settings_)
         self.start_broker(server_id)
-        server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalFleet(self))
+        server = open_server(settings, self.peers.seen_from(f"server-{server_id}"), LocalLauncher(self))
         self.peers.add(f"server-{server_id}", server)
         self.servers[server_id] = server
         return server
@@ -106,7 +106,7 @@ class LocalCluster:
             await self.servers.pop(next(iter(self.servers))).close()
 
 
-class LocalFleet:
+class LocalLauncher:
     """Starts servers in the same process. Hosts are `h1` to `h9`."""
 
     def __init__(self, cluster: LocalCluster) -> None:
@@ -132,7 +132,7 @@ class LocalFleet:
 
 @asynccontextmanager
 async def local_cluster(
-    folder: Path,
+    directory: Path,
     *,
     servers: int = 1,
     nodes: int = 1,
@@ -142,7 +142,7 @@ async def local_cluster(
     **node: Any,
 ) -> AsyncIterator[LocalCluster]:
     """A cluster with a leader and ready nodes, which is stopped afterwards."""
-    cluster = LocalCluster(folder)
+    cluster = LocalCluster(directory)
     voters = tuple(range(1, servers + 1))
     try:
         for server_id in voters:
@@ -163,7 +163,7 @@ async def local_cluster(
         await cluster.close()
 
 
-async def until(condition: Callable[[], Any], timeout: float = PATIENCE) -> None:
+async def until(condition: Callable[[], Any], timeout: float = TIMEOUT) -> None:
     """Wait for a condition; fail after `timeout` seconds."""
     deadline = asyncio.get_running_loop().time() + timeout
     while not condition():

@@ -77,8 +77,8 @@ class TestConsul:
         address = f"http://127.0.0.1:{self.port}/v1/{path}"
         request = urllib.request.Request(address, data, {"X-Consul-Token": self._token}, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=10) as answer:
-                return json.load(answer)
+            with urllib.request.urlopen(request, timeout=10) as response:
+                return json.load(response)
         except (OSError, ValueError):
             return None
 

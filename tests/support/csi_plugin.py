@@ -1,10 +1,10 @@
 """A real storage plugin for tests: volumes are folders of this host, mounted where they are wanted.
 
-python -m tests.support.csi_plugin FOLDER [NODE]
-    listens at $CSI_ENDPOINT, keeps its volumes and all that it must remember in FOLDER, and calls its node NODE;
+python -m tests.support.csi_plugin DIRECTORY [NODE]
+    listens at $CSI_ENDPOINT, keeps its volumes and all that it must remember in DIRECTORY, and calls its node NODE;
     several may share a folder, as if it were a storage elsewhere
 
-While FOLDER/hold names a call, the plugin does what that call asks for, but answers only when the file is gone.
+While DIRECTORY/hold names a call, the plugin does what that call asks for, but answers only when the file is gone.
 
 It does what the specification (Container Storage Interface, version 1) asks of a plugin whose controller attaches
 volumes and whose node stages them, and refuses what must be refused: missing names, unknown volumes, a wrong order.
@@ -56,12 +56,12 @@ def demand(value: Any, what: str) -> Any:
 class Plugin:
     """One method for each call of the protocol. Everything is written down before it is answered."""
 
-    def __init__(self, folder: Path, node: str) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, node: str) -> None:
+        self.folder = directory
         self.node = node
         self.lock = threading.Lock()
-        (folder / "data").mkdir(parents=True, exist_ok=True)
-        self.file = folder / "state.json"
+        (directory / "data").mkdir(parents=True, exist_ok=True)
+        self.file = directory / "state.json"
         self.state: dict[str, Any] = {}
         with self.turn():
             self.state["nodes"] = sorted({node, *self.state["nodes"]})
@@ -327,12 +327,12 @@ def unmount(target: str) -> None:
 def answering(plugin: Plugin, method: str) -> Any:
     call: Callable[[Any], dict[str, Any]] = getattr(plugin, method)
 
-    def answer(request: Any, context: Any) -> Any:
+    def respond(request: Any, context: Any) -> Any:
         with plugin.turn():
             try:
                 answered = find_message(f"{method}Response")(**call(request))
-            except Rejected as refused:
-                context.abort(refused.code, str(refused))
+            except Rejected as rejected:
+                context.abort(rejected.code, str(rejected))
             if "Get" not in method and method != "Probe":
                 plugin.state["calls"].append(f"{method} {plugin.node}")
         hold = plugin.folder / "hold"
@@ -342,7 +342,7 @@ def answering(plugin: Plugin, method: str) -> Any:
         return answered
 
     return grpc.unary_unary_rpc_method_handler(
-        answer, find_message(f"{method}Request").FromString, lambda message: message.SerializeToString()
+        respond, find_message(f"{method}Request").FromString, lambda message: message.SerializeToString()
     )
 
 

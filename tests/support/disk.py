@@ -15,23 +15,23 @@ PIECE = bytes(65536)
 
 
 @contextmanager
-def small_disk(folder: Path, mebibytes: int) -> Iterator[Path]:
+def small_disk(directory: Path, mebibytes: int) -> Iterator[Path]:
     """A new folder with a disk of its own; the test is skipped where nothing can be mounted."""
     if os.geteuid() != 0:
         pytest.skip("only root can mount a small disk")
-    folder.mkdir()
-    mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "orch-test", folder], check=False)
+    directory.mkdir()
+    mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "orch-test", directory], check=False)
     if mounted.returncode:
         pytest.skip("nothing can be mounted here")
     try:
-        yield folder
+        yield directory
     finally:
-        subprocess.run(["umount", "-l", folder], check=True)
+        subprocess.run(["umount", "-l", directory], check=True)
 
 
-def fill(folder: Path) -> Path:
+def fill(directory: Path) -> Path:
     """Write a file until there is no room for more; removing it makes room again."""
-    ballast = folder / "ballast"
+    ballast = directory / "ballast"
     with ballast.open("wb", buffering=0) as file:
         while True:
             try:

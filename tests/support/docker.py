@@ -28,7 +28,7 @@ IMAGE = "orch-test:1"
 def docker_daemon() -> Iterator[str]:
     """Address of a docker daemon that has `IMAGE`; skips the test where there can be none."""
     address = os.environ.get("DOCKER_HOST") or "unix:///var/run/docker.sock"
-    if _answers(address):
+    if _is_responding(address):
         make_image(address)
         yield address
         return
@@ -53,31 +53,31 @@ class PrivateDaemon:
 
     def __init__(self, *, live_restore: bool = True) -> None:
         self._options = ("--live-restore",) if live_restore else ()
-        self._folder = Path(tempfile.mkdtemp(prefix="orch-docker-"))
-        self.address = f"unix://{self._folder}/d.sock"
+        self._directory = Path(tempfile.mkdtemp(prefix="orch-docker-"))
+        self.address = f"unix://{self._directory}/d.sock"
         self._process: subprocess.Popen[bytes] | None = None
         self._containerd: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         """Start it and wait until it answers. Its containerd is a process of its own, which stays."""
-        folder = self._folder
-        socket = folder / "containerd.sock"
+        directory = self._directory
+        socket = directory / "containerd.sock"
         if self._containerd is None:
             self._containerd = self._run(
-                "containerd", f"--root={folder}/c", f"--state={folder}/cs", f"--address={socket}"
+                "containerd", f"--root={directory}/c", f"--state={directory}/cs", f"--address={socket}"
             )
             wait_until(socket.exists, "containerd")
-        (folder / "d.pid").unlink(missing_ok=True)
+        (directory / "d.pid").unlink(missing_ok=True)
         self._process = process = self._run(
-            "dockerd", *self._options, f"--containerd={socket}", f"--data-root={folder}/data",
-            f"--exec-root={folder}/exec", f"--pidfile={folder}/d.pid", f"--host={self.address}",
+            "dockerd", *self._options, f"--containerd={socket}", f"--data-root={directory}/data",
+            f"--exec-root={directory}/exec", f"--pidfile={directory}/d.pid", f"--host={self.address}",
         )  # fmt: skip
-        wait_until(lambda: _answers(self.address) or process.poll() is not None, "dockerd")
+        wait_until(lambda: _is_responding(self.address) or process.poll() is not None, "dockerd")
         if process.poll() is not None:
-            pytest.skip(f"dockerd does not start: {(folder / 'log').read_text()[-500:]}")
+            pytest.skip(f"dockerd does not start: {(directory / 'log').read_text()[-500:]}")
 
     def _run(self, *command: str) -> subprocess.Popen[bytes]:
-        with (self._folder / "log").open("ab") as log:
+        with (self._directory / "log").open("ab") as log:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
     def kill(self) -> None:
@@ -106,7 +106,7 @@ class PrivateDaemon:
         try:
             self.start()
         except BaseException:
-            _clean(self._folder)
+            _clean(self._directory)
             raise
         return self
 
@@ -120,10 +120,10 @@ class PrivateDaemon:
                 if process is not None:
                     process.terminate()
                     process.wait(30)
-            _clean(self._folder)
+            _clean(self._directory)
 
 
-def _answers(address: str, version: str = "auto") -> bool:
+def _is_responding(address: str, version: str = "auto") -> bool:
     try:
         with contextlib.closing(APIClient(address, version=version, timeout=5)) as client:
             return bool(client.ping())
@@ -137,16 +137,16 @@ def _remove_containers(address: str, version: str = "auto") -> None:
             client.remove_container(container["Id"], force=True)
 
 
-def _clean(folder: Path) -> None:
+def _clean(directory: Path) -> None:
     """End helpers of the daemon that are still there, unmount and delete its folder."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if str(folder).encode() in (process / "cmdline").read_bytes():
+            if str(directory).encode() in (process / "cmdline").read_bytes():
                 os.kill(int(process.name), signal.SIGKILL)
-    mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines() if str(folder) in line]
+    mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines() if str(directory) in line]
     for mount in reversed(mounts):
         subprocess.run(["umount", "-l", mount], check=False)
-    shutil.rmtree(folder, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 def make_image(address: str, version: str = "auto") -> None:

@@ -13,12 +13,12 @@ from orch.entry import make_server
 from orch.model.codec import unpack
 
 AGE_SECONDS: Final = 5.0
-REFUSED: Final = "fake-1"
+REJECTED: Final = "fake-1"
 """Name of the node on which no plan is accepted."""
 
 ENTRIES: Final = {
     "orch.entry:make_scheduler": "tests.support.faults:make_late_scheduler",
-    "orch.entry:make_server": "tests.support.faults:make_refusing_server",
+    "orch.entry:make_server": "tests.support.faults:make_rejecting_server",
 }
 """What runs instead of what."""
 
@@ -33,10 +33,10 @@ class _Late:
         return getattr(self._peers, name)
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
-        answer = await self._peers.call(target, method, payload, timeout=timeout)
+        response = await self._peers.call(target, method, payload, timeout=timeout)
         if method == "eval.dequeue":
             await asyncio.sleep(AGE_SECONDS)  # the fault itself
-        return answer
+        return response
 
 
 def make_late_scheduler(config: bytes) -> Receiver:
@@ -44,17 +44,17 @@ def make_late_scheduler(config: bytes) -> Receiver:
     return open_scheduler(unpack(config, SchedulerSettings), _Late(RayPeers()))
 
 
-def make_refusing_server(config: bytes) -> Receiver:
+def make_rejecting_server(config: bytes) -> Receiver:
     """A server that finds something wrong with one node, which schedulers do not see."""
     check, is_plain = verify.check_node, verify._is_plain
 
     def is_refused(snapshot: Any, node_id: str) -> bool:
         node = snapshot.node(node_id)
-        return node is not None and node.name == REFUSED
+        return node is not None and node.name == REJECTED
 
-    def check_node(snapshot: Any, plan: Any, node_id: str, **others: Any) -> verify.Verdict:
+    def check_node(snapshot: Any, plan: Any, node_id: str, **others: Any) -> verify.NodeResult:
         if is_refused(snapshot, node_id) and plan.node_allocation.get(node_id):
-            return verify.Verdict(False, "a test refuses it")
+            return verify.NodeResult(False, "a test refuses it")
         return check(snapshot, plan, node_id, **others)
 
     def plain(snapshot: Any, plan: Any, node_id: str, **others: Any) -> bool:

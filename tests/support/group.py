@@ -92,7 +92,7 @@ class Group:
     def is_back(self, place: int) -> bool:
         """Whether a server follows a leader. Ray may have ended on its host meanwhile, and is started there again."""
         self.ray.revive()
-        return answers(self.clients[place - 1])
+        return is_responding(self.clients[place - 1])
 
 
 def listener(port: int, inside: Sequence[str] = ()) -> int:
@@ -102,7 +102,7 @@ def listener(port: int, inside: Sequence[str] = ()) -> int:
     return int(found[1]) if found else 0
 
 
-def answers(client: Client) -> bool:
+def is_responding(client: Client) -> bool:
     """Whether a server follows a leader."""
     try:
         client.get("/v1/namespaces")
@@ -117,8 +117,8 @@ def three_servers(data: Path, network: Network | None = None, *, founders: int =
 
     With more than one of the `founders`, as many people run `orch up` at the same time.
     """
-    folder = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))
-    ray = RayCluster(folder, hosts=3, network=network)
+    directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))
+    ray = RayCluster(directory, hosts=3, network=network)
     group = Group(ray, data)
     try:
         for host in HOSTS:
@@ -136,4 +136,4 @@ def three_servers(data: Path, network: Network | None = None, *, founders: int =
             ray.orch("down", "--address", ray.address, "--stop-tasks", timeout=240)
         finally:
             ray.kill()
-            shutil.rmtree(folder, ignore_errors=True)
+            shutil.rmtree(directory, ignore_errors=True)

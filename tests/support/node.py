@@ -78,17 +78,17 @@ class TestNode:
 
     __test__ = False
 
-    def __init__(self, folder: Path, drivers: Mapping[str, Driver] | None = None, **settings: Any) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, drivers: Mapping[str, Driver] | None = None, **settings: Any) -> None:
+        self.folder = directory
         self.servers = FakeServers()
-        self.supervisors = Supervisors(folder / "data" / "run")
+        self.supervisors = Supervisors(directory / "data" / "run")
         self.seen: dict[str, list[Allocation]] = {}
         self.jobs: dict[str, Job] = {}
         self.index = 0
         self.is_cut_off = False
         options = {"driver.raw_exec.enable": "1", **settings.pop("options", {})}
         self.client = open_client(
-            ClientConfig(data_dir=folder / "data", name="n1", options=options, **settings),
+            ClientConfig(data_dir=directory / "data", name="n1", options=options, **settings),
             servers=self.servers,
             on_updates=self._remember,
             drivers=drivers,
@@ -168,8 +168,8 @@ class TestNode:
 
     def log(self, alloc: Allocation, task: str = "main", stream: str = "stdout") -> str:
         """All output of a task."""
-        folder = self.client.runner(alloc.id).folders.logs
-        return "".join(path.read_text() for path in sorted(folder.glob(f"{task}.{stream}.*")))
+        directory = self.client.runner(alloc.id).folders.logs
+        return "".join(path.read_text() for path in sorted(directory.glob(f"{task}.{stream}.*")))
 
     def close(self) -> None:
         """End everything that runs here."""

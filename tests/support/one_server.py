@@ -25,11 +25,11 @@ class Cluster:
         self.port = free_port()
 
     def up(self) -> None:
-        answer = self.ray.orch(
+        response = self.ray.orch(
             "up", "--address", self.ray.address, "--raw-exec",
             "--data-dir", str(self.data_dir), "--http-port", str(self.port),
         )  # fmt: skip
-        assert answer.returncode == 0, answer.stdout + answer.stderr
+        assert response.returncode == 0, response.stdout + response.stderr
 
     def call(self, path: str, body: Any = None) -> Any:
         """Ask the API; None while it does not answer."""
@@ -39,8 +39,8 @@ class Cluster:
             data=None if body is None else json.dumps(body).encode(),
         )
         try:
-            with urllib.request.urlopen(request, timeout=10) as answer:
-                return json.load(answer)
+            with urllib.request.urlopen(request, timeout=10) as response:
+                return json.load(response)
         except (urllib.error.URLError, OSError):
             return None
 
@@ -53,8 +53,8 @@ class Cluster:
 @contextmanager
 def one_server(data: Path, *hosts: str) -> Iterator[Cluster]:
     """orch on a raylet for each of the hosts; all of it is gone afterwards."""
-    folder = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))
-    ray = RayCluster(folder, hosts=len(hosts))
+    directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))
+    ray = RayCluster(directory, hosts=len(hosts))
     try:
         for host in hosts:
             ray.start(host)
@@ -64,4 +64,4 @@ def one_server(data: Path, *hosts: str) -> Iterator[Cluster]:
     finally:
         ray.orch("down", "--address", ray.address, "--stop-tasks")
         ray.kill()
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)

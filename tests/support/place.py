@@ -15,10 +15,10 @@ from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
 NODES: Final = 60
-ROOM: Final = 40
+CAPACITY: Final = 40
 """Allocations of 100 MHz that fit on a pretended node."""
 SCHEDULERS: Final = 4
-PATIENCE: Final = 300.0
+TIMEOUT: Final = 300.0
 
 
 class Place(NamedTuple):
@@ -41,13 +41,13 @@ class Place(NamedTuple):
     def ask(self, path: str) -> Any:
         """An answer of the API, from the next leader if this one is gone."""
 
-        def answer() -> Any:
+        def respond() -> Any:
             try:
                 return (self.client.get(path).data,)
             except OrchError:
                 return None
 
-        return wait_until(answer, f"an answer to {path}", PATIENCE)[0]
+        return wait_until(respond, f"an answer to {path}", TIMEOUT)[0]
 
     def live(self, job_id: str) -> list[dict[str, Any]]:
         """Allocations of a job that the servers want and that did not end."""
@@ -64,7 +64,7 @@ class Place(NamedTuple):
 
 
 @contextmanager
-def pretended_cluster(**options: str) -> Iterator[Place]:
+def fake_node_cluster(**options: str) -> Iterator[Place]:
     """It has one server, `SCHEDULERS` and `NODES`; `options` are those of the server."""
     settings = ClusterSettings(http_port=free_port(), schedulers=SCHEDULERS, server_options=options)
     with cluster.dev(settings) as alive:

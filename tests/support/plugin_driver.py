@@ -64,11 +64,11 @@ class Shell:
         task = request.task
         config = msgspec.msgpack.decode(task.msgpack_driver_config)
         command = [config["command"], *(config["args"] or [])]
-        folder = Path(task.alloc_dir, task.name)
+        directory = Path(task.alloc_dir, task.name)
         try:
             with open(task.stdout_path, "wb") as out, open(task.stderr_path, "wb") as err:
                 process = subprocess.Popen(
-                    command, env=dict(task.env), cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=err
+                    command, env=dict(task.env), cwd=directory, stdin=subprocess.DEVNULL, stdout=out, stderr=err
                 )
         except OSError as error:
             return make("Started", result=2, driver_error_msg=f"cannot run {command[0]}: {error.strerror}")
@@ -119,17 +119,19 @@ class Shell:
 
     def execute(self, request: Any) -> Any:
         task = self.configs[request.task_id]
-        folder = Path(task.alloc_dir, task.name)
-        done = subprocess.run(list(request.command), env=dict(task.env), cwd=folder, capture_output=True, check=False)
+        directory = Path(task.alloc_dir, task.name)
+        done = subprocess.run(
+            list(request.command), env=dict(task.env), cwd=directory, capture_output=True, check=False
+        )
         return make("Executed", stdout=done.stdout, stderr=done.stderr, result=_result(done.returncode))
 
     def converse(self, requests: Iterator[Any]) -> Iterator[Any]:
         """A command with open input and output, without a terminal; its errors come with its output."""
         setup = next(requests).setup
-        folder = Path(self.configs[setup.task_id].alloc_dir, "main")
+        directory = Path(self.configs[setup.task_id].alloc_dir, "main")
         pipe = subprocess.PIPE
         with subprocess.Popen(
-            list(setup.command), cwd=folder, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT
+            list(setup.command), cwd=directory, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT
         ) as run:
             assert run.stdin is not None and run.stdout is not None
             for request in requests:
@@ -182,11 +184,11 @@ def serve() -> None:
                 return grpc.stream_stream_rpc_method_handler(
                     lambda messages, _: shell.converse(messages), kind("ExecInput").FromString, pack
                 )
-            request, answer = unary.get(path) or streams.get(path) or ("", None)
-            if answer is None:
+            request, response = unary.get(path) or streams.get(path) or ("", None)
+            if response is None:
                 return None
             wrap = grpc.unary_unary_rpc_method_handler if path in unary else grpc.unary_stream_rpc_method_handler
-            found = answer
+            found = response
             return wrap(lambda message, _: found(message), kind(request).FromString, pack)
 
     server = grpc.server(futures.ThreadPoolExecutor(64), handlers=[Calls()])

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from orch.drivers.podman import API_VERSION
-from tests.support.docker import _answers, _clean, _remove_containers, make_image
+from tests.support.docker import _clean, _is_responding, _remove_containers, make_image
 from tests.support.wait import wait_until
 
 SETTINGS = """
@@ -34,33 +34,33 @@ def podman_service(registry: str = "") -> Iterator[str]:
     """
     if shutil.which("podman") is None or shutil.which("runc") is None or os.getuid() != 0:
         pytest.skip("podman and runc are needed, and root")
-    folder = Path(tempfile.mkdtemp(prefix="orch-podman-"))
-    (folder / "containers.conf").write_text(SETTINGS)
-    (folder / "registries.conf").write_text(
+    directory = Path(tempfile.mkdtemp(prefix="orch-podman-"))
+    (directory / "containers.conf").write_text(SETTINGS)
+    (directory / "registries.conf").write_text(
         f'[[registry]]\nlocation = "{registry}"\ninsecure = true\n' if registry else ""
     )
-    address = f"unix://{folder}/p.sock"
+    address = f"unix://{directory}/p.sock"
     command = [
-        "podman", f"--root={folder}/root", f"--runroot={folder}/run", f"--tmpdir={folder}/tmp",
+        "podman", f"--root={directory}/root", f"--runroot={directory}/run", f"--tmpdir={directory}/tmp",
         "system", "service", "--time=0", address,
     ]  # fmt: skip
     environment = {
         **os.environ,
-        "CONTAINERS_CONF": f"{folder}/containers.conf",
-        "CONTAINERS_REGISTRIES_CONF": f"{folder}/registries.conf",
+        "CONTAINERS_CONF": f"{directory}/containers.conf",
+        "CONTAINERS_REGISTRIES_CONF": f"{directory}/registries.conf",
     }
-    with (folder / "log").open("wb") as log:
+    with (directory / "log").open("wb") as log:
         service = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True
         )
     try:
-        wait_until(lambda: _answers(address, API_VERSION) or service.poll() is not None, "podman")
+        wait_until(lambda: _is_responding(address, API_VERSION) or service.poll() is not None, "podman")
         if service.poll() is not None:
-            pytest.skip(f"podman does not start: {(folder / 'log').read_text()[-500:]}")
+            pytest.skip(f"podman does not start: {(directory / 'log').read_text()[-500:]}")
         make_image(address, API_VERSION)
         yield address
         _remove_containers(address, API_VERSION)
     finally:
         service.terminate()
         service.wait(30)
-        _clean(folder)
+        _clean(directory)

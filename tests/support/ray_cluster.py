@@ -22,14 +22,14 @@ BIN = Path(sys.executable).parent
 class RayCluster:
     """One head and any number of further raylets, each with a resource of its own: `orch_host_<name>`."""
 
-    def __init__(self, folder: Path, *, hosts: int = 1, network: Network | None = None) -> None:
+    def __init__(self, directory: Path, *, hosts: int = 1, network: Network | None = None) -> None:
         """With a `network` each raylet runs on the host of its name there, the head on its first."""
-        self.folder = folder  # short: Ray puts sockets there, whose paths have at most 107 bytes
+        self.folder = directory  # short: Ray puts sockets there, whose paths have at most 107 bytes
         self.port = free_port()
         self.environment = {
             **os.environ,
             **RAY_ENVIRONMENT,
-            **private_home(folder),
+            **private_home(directory),
             "RAY_gcs_rpc_server_reconnect_timeout_s": "3600",  # as docs/deployment.md tells those who start Ray
             "ORCH_CONFIG": "",  # ignore /etc/orch
             "RAY_AUTH_TOKEN": os.environ.get("RAY_AUTH_TOKEN", "t" * 40),
@@ -125,8 +125,8 @@ def worker_of(cluster: RayCluster, actor: str) -> int:
         "import sys, ray, json; from orch import cluster; cluster.connect(sys.argv[1]); "
         "print(json.dumps(cluster.ask_actor(sys.argv[2], 'ping')))"
     )
-    answer = subprocess.run(
+    response = subprocess.run(
         [sys.executable, "-c", script, cluster.address, actor],
         env=cluster.environment, capture_output=True, text=True, check=False,
     )  # fmt: skip
-    return json.loads(answer.stdout.splitlines()[-1])["pid"] if answer.returncode == 0 else 0
+    return json.loads(response.stdout.splitlines()[-1])["pid"] if response.returncode == 0 else 0

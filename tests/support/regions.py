@@ -25,10 +25,10 @@ from tests.support.ports import free_port
 class World:
     """The regions by name. Every server has an HTTP API; a cluster's `address` is that of server 1."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.clusters: dict[str, LocalCluster] = {}
         self.options: dict[str, dict[str, str]] = {}
-        self._folder = folder
+        self._directory = directory
         self._regions: dict[str, str] = {}
         self._ports: dict[tuple[str, int], int] = {}
         self._proxies: dict[tuple[str, str], str] = {}
@@ -50,7 +50,7 @@ class World:
         options: Mapping[str, str] = MappingProxyType({}),
     ) -> LocalCluster:
         """Start a cluster that has joined no region. `region` defaults to `name`."""
-        cluster = self.clusters[name] = LocalCluster(self._folder / name)
+        cluster = self.clusters[name] = LocalCluster(self._directory / name)
         self._regions[name], self.options[name] = region or name, dict(options)
         voters = tuple(range(1, servers + 1))
         for server_id in voters:
@@ -179,14 +179,14 @@ class World:
 
 @asynccontextmanager
 async def local_regions(
-    folder: Path,
+    directory: Path,
     *names: str,
     servers: int = 1,
     nodes: int = 1,
     server_options: Mapping[str, str] = MappingProxyType({}),
 ) -> AsyncIterator[World]:
     """Regions that have joined each other. Without names the world is empty; see `World.start`."""
-    world = World(folder)
+    world = World(directory)
     try:
         await asyncio.gather(*(world.start(one, servers=servers, nodes=nodes, options=server_options) for one in names))
         for name in names[1:]:

@@ -69,11 +69,11 @@ class Secured:
 
 
 @asynccontextmanager
-async def secured(folder: Path, *, nodes: int = 0, **options: str) -> AsyncIterator[Secured]:
+async def secured(directory: Path, *, nodes: int = 0, **options: str) -> AsyncIterator[Secured]:
     """A bootstrapped cluster; `options` are further server options."""
     settings = {"acl_enabled": "1", "audit.enabled": "1", **options}
     async with (
-        local_cluster(folder, nodes=nodes, http=True, server_options=settings) as cluster,
+        local_cluster(directory, nodes=nodes, http=True, server_options=settings) as cluster,
         aiohttp.ClientSession(cluster.address, connector=aiohttp.TCPConnector(limit=0)) as session,
     ):
         made = Secured(cluster, session)

@@ -42,7 +42,7 @@ class LeaderDied(Exception):
     """The leader died with what it was doing."""
 
 
-class Office:
+class Harness:
     """What one leader keeps in memory: all of it is lost with it."""
 
     def __init__(self, store: StateStore, now: int, ids: Callable[[], str]) -> None:
@@ -73,7 +73,7 @@ class SmallWorld:
         self.pretended = FakeNodes(Script(start_after=SECOND, run_for=10 * SECOND), Random(3))
         self.silent: set[str] = set()
         self.seen: Callable[[SmallWorld], None] = lambda _: None
-        self.office = Office(self.store, self.now, self.ids)
+        self.leadership = Harness(self.store, self.now, self.ids)
         for number in range(1, size + 1):
             node = fake_node(number)
             self.write(nodes.register(self.store.snapshot(), node, now=self.now, ids=self.ids))
@@ -91,13 +91,13 @@ class SmallWorld:
                 raise LeaderDied
             try:
                 events = self.store.apply(self.store.index + 1, command)
-            except UserError as refusal:
-                events = refusal.events
+            except UserError as rejection:
+                events = rejection.events
             self.seen(self)
             if dies:
                 raise LeaderDied
-            self.office.queues.observe(events, self.store.snapshot(), now=self.now)
-            for watcher in self.office.watchers:
+            self.leadership.queues.observe(events, self.store.snapshot(), now=self.now)
+            for watcher in self.leadership.watchers:
                 watcher.observe(events, now=self.now)
             changed = [event.payload for event in events if isinstance(event.payload, Allocation) and not event.deleted]
             self.tell_nodes(changed)
@@ -123,7 +123,7 @@ class SmallWorld:
 
     def elect(self) -> None:
         """Another server takes office, and knows what is in the state alone."""
-        self.office = Office(self.store, self.now, self.ids)
+        self.leadership = Harness(self.store, self.now, self.ids)
         self.write(nodes.after_election(self.store.snapshot(), now=self.now, ids=self.ids))
         self.tell_nodes(self.store.snapshot().allocs())
 
@@ -144,22 +144,22 @@ class SmallWorld:
 
     def parts(self) -> tuple[Any, ...]:
         """All that waits for a time."""
-        return (self.office.queues, self.office.heartbeats, *self.office.watchers, self.pretended)
+        return (self.leadership.queues, self.leadership.heartbeats, *self.leadership.watchers, self.pretended)
 
     def settle(self) -> None:
         """Do all that is due now."""
-        office = self.office
+        harness = self.leadership
         for node in tuple(self.store.snapshot().nodes()):
             if node.id not in self.silent:
-                office.heartbeats.hear(node.id, now=self.now)
-        if late := office.heartbeats.silent(now=self.now):
+                harness.heartbeats.hear(node.id, now=self.now)
+        if late := harness.heartbeats.silent(now=self.now):
             self.write(nodes.miss_heartbeats(self.store.snapshot(), late, now=self.now, ids=self.ids))
-        if ended := office.queues.tick(self.store.snapshot(), now=self.now):
+        if ended := harness.queues.tick(self.store.snapshot(), now=self.now):
             self.write((ended,))
-        for watcher in office.watchers:
+        for watcher in harness.watchers:
             self.write(watcher.tick(self.store.snapshot(), now=self.now))
         self.report()
-        while given := office.queues.broker.dequeue(KINDS, 1, now=self.now):
+        while given := harness.queues.broker.dequeue(KINDS, 1, now=self.now):
             self.evaluate(*given[0])
 
     def report(self) -> None:
@@ -181,7 +181,7 @@ class SmallWorld:
         """Carry out one evaluation as schedulers do."""
         view = ClusterView()
         view.apply(self.store.view_delta(0))
-        bundle = self.office.queues.bundle(self.store.snapshot(), evaluation, token)
+        bundle = self.leadership.queues.bundle(self.store.snapshot(), evaluation, token)
         evaluator = Evaluator(bundle, view, now=self.now, seed=token)
         request = evaluator.begin()
         while True:
@@ -195,7 +195,7 @@ class SmallWorld:
                     request = evaluator.resume()
                 case finish:
                     if finish.reblock:
-                        self.office.queues.reblock(finish.eval, token, now=self.now)
+                        self.leadership.queues.reblock(finish.eval, token, now=self.now)
                     self.write((EvalUpdate(evals=(finish.eval,)),))
-                    self.office.queues.broker.ack(evaluation.id, token, now=self.now)
+                    self.leadership.queues.broker.ack(evaluation.id, token, now=self.now)
                     return

@@ -32,19 +32,19 @@ def vault_program() -> str:
 class RealVault:
     """One server. `call` asks it as its operator."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.program = vault_program()
-        self.folder = folder
+        self.folder = directory
         self.address = f"http://127.0.0.1:{free_port()}"
         self._key = self._token = ""
         self._process: subprocess.Popen[bytes] | None = None
         config = {
-            "storage": {"file": {"path": str(folder / "data")}},
+            "storage": {"file": {"path": str(directory / "data")}},
             "listener": {"tcp": {"address": self.address.removeprefix("http://"), "tls_disable": True}},
             "api_addr": self.address,
             "disable_mlock": True,
         }
-        (folder / "config.json").write_text(json.dumps(config))
+        (directory / "config.json").write_text(json.dumps(config))
 
     def start(self) -> None:
         """Start it, or start it again with the same data."""
@@ -86,5 +86,5 @@ class RealVault:
         """One request to `/v1/PATH`. Raises: HTTPError."""
         data = None if body is None else json.dumps(body).encode()
         headers = {"X-Vault-Token": token or self._token}
-        with urlopen(Request(f"{self.address}/v1/{path}", data, headers, method=method), timeout=10) as answer:
-            return json.loads(answer.read() or b"{}")
+        with urlopen(Request(f"{self.address}/v1/{path}", data, headers, method=method), timeout=10) as response:
+            return json.loads(response.read() or b"{}")

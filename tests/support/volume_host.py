@@ -1,7 +1,7 @@
 """The volumes of a host in a process of their own, to kill it at any moment.
 
-python -m tests.support.volume_host FOLDER mount|unmount
-    does that for allocation `a1` with the storage plugin that listens in FOLDER
+python -m tests.support.volume_host DIRECTORY mount|unmount
+    does that for allocation `a1` with the storage plugin that listens in DIRECTORY
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ GROUP = TaskGroup.model_validate({"Name": "g", "Volumes": {"mine": {"Type": "csi
 class VolumeHost:
     """What an agent has of them. `endpoint` is where the plugin must listen."""
 
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        self.store = NodeDatabase(folder / "node.db")
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self.store = NodeDatabase(directory / "node.db")
         self.servers = FakeServers()
-        self.plugins = StoragePlugins(folder / "csi", CsiPlugin)
+        self.plugins = StoragePlugins(directory / "csi", CsiPlugin)
         self.volumes = StorageVolumes(self.plugins, self.store, self.servers)
 
     def grant(self, external_id: str) -> None:

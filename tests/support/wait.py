@@ -8,11 +8,11 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-PATIENCE = 120.0
+TIMEOUT = 120.0
 """Seconds that a test waits for what should take one: a busy machine is slow, not wrong."""
 
 
-def wait_until(condition: Callable[[], T], what: str = "the condition", timeout: float = PATIENCE) -> T:
+def wait_until(condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT) -> T:
     """Ask until `condition` gives something true, and return that; fail after `timeout` seconds."""
     deadline = time.monotonic() + timeout
     while True:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 
-PATIENCE = 3.0
+TIMEOUT = 3.0
 """Seconds after which a writer asks another server for the same write."""
 
 GIVE_UP = 60.0
@@ -51,7 +51,7 @@ class Writers:
             thread.start()
 
     def _write(self, writer: int) -> None:
-        clients = deque(_Sender(address, timeout=PATIENCE) for address in self._addresses)
+        clients = deque(_Sender(address, timeout=TIMEOUT) for address in self._addresses)
         number = 0
         while not self._stop.is_set():
             number += 1

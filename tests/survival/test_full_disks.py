@@ -10,7 +10,7 @@ import pytest
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError, SystemFailure
 from tests.support.disk import fill, small_disk
-from tests.support.group import HOSTS, Group, answers, three_servers
+from tests.support.group import HOSTS, Group, is_responding, three_servers
 from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 from tests.support.writes import Writers, check_writes
@@ -37,8 +37,8 @@ def grow(group: Group, place: int = 1) -> str:
     """Write something large at a server; returns what it said against it."""
     try:
         group.clients[place - 1].put("/v1/namespace", {"Name": "large", "Meta": {"text": LARGE}})
-    except OrchError as refusal:
-        return str(refusal)
+    except OrchError as rejection:
+        return str(rejection)
     return ""
 
 
@@ -88,7 +88,7 @@ def test_full_disks_refuse_writes_and_answer_reads(group: Group) -> None:
     for client in group.clients:
         wait_until(lambda client=client: reads(client), "what a server knows to be read")
     for client in group.clients:
-        wait_until(lambda client=client: answers(client), "the newest at each address, whoever answers there")
+        wait_until(lambda client=client: is_responding(client), "the newest at each address, whoever answers there")
         check_writes(writers.acks, client)
     wait_until(lambda: "is full" in status(), "`orch status` to tell")
 

@@ -19,7 +19,7 @@ import psutil
 import pytest
 
 from orch.model.values import SECOND
-from tests.support.group import Group, answers, three_servers
+from tests.support.group import Group, is_responding, three_servers
 from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 from tests.support.writes import Writers
@@ -101,7 +101,7 @@ def test_ray_dies_on_one_host_and_its_tasks_go_on(group: Group, tmp_path: Path) 
     group.ray.start("b")
     for actor in ("server-2", "node-b"):
         wait_until(partial(worker_of, group.ray, actor), f"{actor} to be back")
-    wait_until(lambda: answers(client), "a leader")  # the one that was lost may have led
+    wait_until(lambda: is_responding(client), "a leader")  # the one that was lost may have led
     wait_until(lambda: running() == 3, "the node to reconnect, if its heartbeat expired")
     assert pids_in(tmp_path) == pids, "a task was started again"
     assert all(psutil.pid_exists(pid) for pid in pids)
@@ -109,12 +109,12 @@ def test_ray_dies_on_one_host_and_its_tasks_go_on(group: Group, tmp_path: Path) 
     wait_until(lambda: not any(psutil.pid_exists(pid) for pid in pids), "all to be stopped, also by the new agent")
 
 
-def one_on_each_host(folder: Path) -> dict[str, Any]:
+def one_on_each_host(directory: Path) -> dict[str, Any]:
     """A job whose tasks write their process ids, and that waits for hosts that are silent."""
     task = {
         "Name": "t",
         "Driver": "raw_exec",
-        "Config": {"command": "/bin/sh", "args": ["-c", f"echo $$ >> {folder}/pids; exec sleep 3600"]},
+        "Config": {"command": "/bin/sh", "args": ["-c", f"echo $$ >> {directory}/pids; exec sleep 3600"]},
         "Resources": {"CPU": 20, "MemoryMB": 16},
     }
     group = {"Name": "g", "Count": 3, "Tasks": [task], "Disconnect": {"LostAfter": 600 * SECOND, "Replace": False},
@@ -122,7 +122,7 @@ def one_on_each_host(folder: Path) -> dict[str, Any]:
     return {"ID": "everywhere", "Type": "service", "TaskGroups": [group]}
 
 
-def pids_in(folder: Path) -> set[int]:
+def pids_in(directory: Path) -> set[int]:
     """What the tasks wrote."""
-    file = folder / "pids"
+    file = directory / "pids"
     return set(map(int, file.read_text().split())) if file.exists() else set()

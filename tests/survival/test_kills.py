@@ -24,9 +24,9 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield started
 
 
-def heartbeat_job(folder: Path) -> dict[str, Any]:
+def heartbeat_job(directory: Path) -> dict[str, Any]:
     """A task that writes its process id and then a line every tenth of a second: a gap or a second start shows."""
-    script = f"echo $$ >> {folder}/pids; i=0; while true; do i=$((i+1)); echo $i; sleep 0.1; done"
+    script = f"echo $$ >> {directory}/pids; i=0; while true; do i=$((i+1)); echo $i; sleep 0.1; done"
     task = {
         "Name": "main",
         "Driver": "raw_exec",

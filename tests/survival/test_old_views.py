@@ -11,13 +11,13 @@ import pytest
 
 from orch import cluster
 from orch.actors import supervisor
-from tests.support.faults import ENTRIES, REFUSED
-from tests.support.place import PATIENCE, ROOM, SCHEDULERS, Place, pretended_cluster
+from tests.support.faults import ENTRIES, REJECTED
+from tests.support.place import CAPACITY, SCHEDULERS, TIMEOUT, Place, fake_node_cluster
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
-REFUSALS = 5
+REJECTIONS = 5
 
 
 @pytest.fixture
@@ -27,14 +27,14 @@ def place() -> Iterator[Place]:
     def start_with_fault(name: str, host: supervisor.Host, entry: str, config: bytes) -> Any:
         return start(name, host, ENTRIES.get(entry, entry), config)
 
-    options = {"plan_rejection_tracker.enabled": "1", "plan_rejection_tracker.node_threshold": str(REFUSALS)}
+    options = {"plan_rejection_tracker.enabled": "1", "plan_rejection_tracker.node_threshold": str(REJECTIONS)}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(supervisor, "ensure_actor", start_with_fault)
-        with pretended_cluster(**options) as place:
+        with fake_node_cluster(**options) as place:
             yield place
 
 
-def _refused_plans() -> int:
+def _rejected_plans() -> int:
     """How many plans schedulers had to make anew."""
     return sum(cluster.ask_actor(f"scheduler-1-{number + 1}", "ping")["refused_plans"] for number in range(SCHEDULERS))
 
@@ -43,20 +43,20 @@ def test_no_node_gets_too_much_and_the_one_that_refuses_all_is_taken_out(place: 
     jobs, count = 40, 50  # 2000 allocations where 2360 fit
     with ThreadPoolExecutor(8) as users:
         evals = set(users.map(lambda number: place.submit(f"crowd-{number}", count=count), range(jobs)))
-    wait_until(lambda: all(len(place.live(f"crowd-{number}")) == count for number in range(jobs)), "all jobs", PATIENCE)
+    wait_until(lambda: all(len(place.live(f"crowd-{number}")) == count for number in range(jobs)), "all jobs", TIMEOUT)
     assert Counter(one["Status"] for one in place.ask("/v1/evaluations") if one["ID"] in evals) == {"complete": jobs}
     found = [one for number in range(jobs) for one in place.live(f"crowd-{number}")]
     assert len({one["Name"] for one in found}) == jobs * count
-    assert max(Counter(one["NodeID"] for one in found).values()) <= ROOM
-    assert REFUSED not in {one["NodeName"] for one in found}
-    assert _refused_plans() > REFUSALS, "schedulers collided on other nodes, too"
+    assert max(Counter(one["NodeID"] for one in found).values()) <= CAPACITY
+    assert REJECTED not in {one["NodeName"] for one in found}
+    assert _rejected_plans() > REJECTIONS, "schedulers collided on other nodes, too"
 
     # How often the crowd picked that node is chance; these jobs bring it to the threshold in any case.
-    only_there = [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": REFUSED}]
-    for number in range(REFUSALS):
+    only_there = [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": REJECTED}]
+    for number in range(REJECTIONS):
         place.submit(f"pinned-{number}", count=1, Constraints=only_there)
 
     def eligibility() -> list[str]:
-        return [one["SchedulingEligibility"] for one in place.ask("/v1/nodes") if one["Name"] == REFUSED]
+        return [one["SchedulingEligibility"] for one in place.ask("/v1/nodes") if one["Name"] == REJECTED]
 
-    wait_until(lambda: eligibility() == ["ineligible"], "the node to become ineligible", PATIENCE)
+    wait_until(lambda: eligibility() == ["ineligible"], "the node to become ineligible", TIMEOUT)

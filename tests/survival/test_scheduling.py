@@ -16,7 +16,7 @@ import pytest
 
 from orch import cluster
 from orch.model.values import MILLISECOND, SECOND
-from tests.support.place import NODES, PATIENCE, ROOM, SCHEDULERS, Place, pretended_cluster
+from tests.support.place import CAPACITY, NODES, SCHEDULERS, TIMEOUT, Place, fake_node_cluster
 from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 @pytest.fixture(scope="module")
 def place() -> Iterator[Place]:
-    with pretended_cluster() as place:
+    with fake_node_cluster() as place:
         yield place
 
 
@@ -37,7 +37,7 @@ def strike(actor: str, number: signal.Signals) -> None:
         except Exception:  # Ray has an error for each way in which an actor can be away
             return 0
 
-    os.kill(wait_until(pid, f"{actor} to run", PATIENCE), number)
+    os.kill(wait_until(pid, f"{actor} to run", TIMEOUT), number)
 
 
 def test_schedulers_die_and_sleep_and_every_job_is_placed_once(place: Place) -> None:
@@ -51,11 +51,11 @@ def test_schedulers_die_and_sleep_and_every_job_is_placed_once(place: Place) -> 
             wait_for_more(lambda: _completed(place), upto=jobs)
             _wake_all()
         evals = set(submitted)
-    wait_until(lambda: all(len(place.live(f"crowd-{number}")) == count for number in range(jobs)), "all jobs", PATIENCE)
+    wait_until(lambda: all(len(place.live(f"crowd-{number}")) == count for number in range(jobs)), "all jobs", TIMEOUT)
     assert Counter(one["Status"] for one in place.ask("/v1/evaluations") if one["ID"] in evals) == {"complete": jobs}
     found = [one for number in range(jobs) for one in place.live(f"crowd-{number}")]
     assert len({one["Name"] for one in found}) == jobs * count
-    assert max(Counter(one["NodeID"] for one in found).values()) <= ROOM
+    assert max(Counter(one["NodeID"] for one in found).values()) <= CAPACITY
     for number in range(jobs):
         place.client.delete(f"/v1/job/crowd-{number}", purge=True)
 
@@ -63,13 +63,13 @@ def test_schedulers_die_and_sleep_and_every_job_is_placed_once(place: Place) -> 
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["dies", "hangs"])
 def test_the_broker_fails_and_is_replaced_and_every_job_is_placed_once(place: Place, fault: signal.Signals) -> None:
     names = [f"brokered-{fault}-{number}" for number in range(60)]
-    first = wait_until(_active_broker, "the leader to use its broker", PATIENCE)
+    first = wait_until(_active_broker, "the leader to use its broker", TIMEOUT)
     with ThreadPoolExecutor(8) as users:
         submitted = users.map(lambda name: place.submit(name, count=3), names)
         evals = {next(submitted) for _ in range(10)}
         os.kill(first["pid"], fault)
         evals |= set(submitted)
-    wait_until(lambda: evals <= _completed(place), "all evaluations to complete", PATIENCE)
+    wait_until(lambda: evals <= _completed(place), "all evaluations to complete", TIMEOUT)
     assert [len(place.ask(f"/v1/job/{name}/allocations")) for name in names] == [3] * len(names)
 
     def delivers() -> bool:
@@ -77,7 +77,7 @@ def test_the_broker_fails_and_is_replaced_and_every_job_is_placed_once(place: Pl
         status = _active_broker()
         return bool(status and status["pid"] != first["pid"] and status["deliveries"])
 
-    wait_until(delivers, "a new broker to deliver evaluations", PATIENCE)
+    wait_until(delivers, "a new broker to deliver evaluations", TIMEOUT)
     for name in names:
         place.client.delete(f"/v1/job/{name}", purge=True)
 
@@ -93,7 +93,7 @@ def _active_broker() -> dict[str, Any] | None:
 def wait_for_more(found: Callable[[], Collection[Any]], *, upto: int) -> None:
     """Wait until there are more of something than now, or all."""
     now = len(found())
-    wait_until(lambda: len(found()) > now or now >= upto, "progress", PATIENCE)
+    wait_until(lambda: len(found()) > now or now >= upto, "progress", TIMEOUT)
 
 
 def _wake_all() -> None:
@@ -112,7 +112,7 @@ def test_a_rolling_update_goes_on_while_its_leader_is_killed_again_and_again(pla
     update = {"MaxParallel": parallel, "MinHealthyTime": 100 * MILLISECOND, "HealthyDeadline": 60 * SECOND,
               "ProgressDeadline": 600 * SECOND}  # fmt: skip
     place.submit("rolling", count=count, Update=update)
-    wait_until(lambda: place.deployment("rolling", 0).get("Status") == "successful", "the first version", PATIENCE)
+    wait_until(lambda: place.deployment("rolling", 0).get("Status") == "successful", "the first version", TIMEOUT)
     place.submit("rolling", count=count, command="second", Update=update)
     kills, fewest = 0, count
     while _healthy(place) < count:
@@ -120,7 +120,7 @@ def test_a_rolling_update_goes_on_while_its_leader_is_killed_again_and_again(pla
         kills += 1
         wait_for_more(lambda: range(_healthy(place)), upto=count)
         fewest = min(fewest, len(place.live("rolling")))
-    wait_until(lambda: place.deployment("rolling", 1)["Status"] == "successful", "the second version", PATIENCE)
+    wait_until(lambda: place.deployment("rolling", 1)["Status"] == "successful", "the second version", TIMEOUT)
     assert kills > 1
     assert fewest >= count - parallel
     assert {one["JobVersion"] for one in place.live("rolling")} == {1}
@@ -134,20 +134,20 @@ def _healthy(place: Place) -> int:
 def test_a_drain_of_canaries_ends_in_time_though_its_leader_dies(place: Place) -> None:
     update = {"MaxParallel": 1, "Canary": 2, "MinHealthyTime": 100 * MILLISECOND, "ProgressDeadline": 600 * SECOND}
     place.submit("trial", count=4, Update=update)
-    wait_until(lambda: place.deployment("trial", 0).get("Status") == "successful", "the first version", PATIENCE)
+    wait_until(lambda: place.deployment("trial", 0).get("Status") == "successful", "the first version", TIMEOUT)
     place.submit("trial", count=4, command="second", Update=update)
 
     def canaries() -> list[dict[str, Any]]:
         return [one for one in place.live("trial") if one["JobVersion"] == 1 and one["ClientStatus"] == "running"]
 
-    wait_until(lambda: len(canaries()) == 2, "two canaries", PATIENCE)
+    wait_until(lambda: len(canaries()) == 2, "two canaries", TIMEOUT)
     node = canaries()[0]["NodeID"]
     place.client.put(f"/v1/node/{node}/drain", {"DrainSpec": {"Deadline": 30 * SECOND}})
     strike("server-1", signal.SIGKILL)
-    wait_until(lambda: place.ask(f"/v1/node/{node}")["DrainStrategy"] is None, "the drain to end", 60 + PATIENCE)
+    wait_until(lambda: place.ask(f"/v1/node/{node}")["DrainStrategy"] is None, "the drain to end", 60 + TIMEOUT)
     assert place.ask(f"/v1/node/{node}")["SchedulingEligibility"] == "ineligible"
-    wait_until(lambda: node not in {one["NodeID"] for one in place.live("trial")}, "the last to leave", PATIENCE)
-    wait_until(lambda: len(canaries()) == 2, "canaries elsewhere", PATIENCE)
+    wait_until(lambda: node not in {one["NodeID"] for one in place.live("trial")}, "the last to leave", TIMEOUT)
+    wait_until(lambda: len(canaries()) == 2, "canaries elsewhere", TIMEOUT)
     assert len([one for one in place.live("trial") if one["JobVersion"] == 0]) == 4
 
 
@@ -155,7 +155,7 @@ def test_a_storm_of_jobs_costs_no_node_its_place(place: Place) -> None:
     jobs = 1_000
     with ThreadPoolExecutor(16) as users:
         evals = set(users.map(lambda number: place.submit(f"storm-{number}", count=1), range(jobs)))
-    wait_until(lambda: len(_completed(place) & evals) == jobs, "all evaluations to complete", PATIENCE)
+    wait_until(lambda: len(_completed(place) & evals) == jobs, "all evaluations to complete", TIMEOUT)
     nodes = [one for one in place.ask("/v1/nodes") if one["NodePool"] == "pretended"]
     assert Counter(one["Status"] for one in nodes) == {"ready": NODES}
     assert not [one["ID"] for one in nodes if _was_lost(place, one["ID"])]

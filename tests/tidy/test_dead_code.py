@@ -87,8 +87,8 @@ def unused(product: Mapping[str, str], known: set[str]) -> list[str]:
 def test_the_product_uses_all_its_functions() -> None:
     product = {
         str(path.relative_to(ROOT)): path.read_text("utf-8")
-        for folder in ("orch", "examples", "benchmarks", "scripts")
-        for path in (ROOT / folder).rglob("*.py")
+        for directory in ("orch", "examples", "benchmarks", "scripts")
+        for path in (ROOT / directory).rglob("*.py")
     }
     released = json.loads((ROOT / "tests/compat/v1/surface.json").read_text())
     known = set(WORD.findall(" ".join(released["python"]))) | CALLED_BY_LIBRARIES

@@ -59,8 +59,8 @@ def anchors(page: Path) -> set[str]:
 def cited_rules() -> dict[str, set[str]]:
     """The rules that code and tests name, each with the files that do."""
     cited: dict[str, set[str]] = {}
-    for folder in ("orch", "tests", "benchmarks"):
-        for path in (ROOT / folder).rglob("*.py"):
+    for directory in ("orch", "tests", "benchmarks"):
+        for path in (ROOT / directory).rglob("*.py"):
             for rule in RULE.findall(path.read_text(encoding="utf-8")):
                 cited.setdefault(rule, set()).add(str(path.relative_to(ROOT)))
     return cited

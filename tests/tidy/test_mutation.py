@@ -14,8 +14,8 @@ from orch.model.alloc import Allocation, TaskState
 from orch.reconcile import changes, group, view
 from tests.tidy.mutation import dropped_results, hidden_outputs, mutable_fields, returning_nothing, unchanged
 
-FOLDER: Final = Path(view.__file__).parent
-SOURCES: Final = {path.name: path.read_text(encoding="utf-8") for path in sorted(FOLDER.glob("*.py"))}
+DIRECTORY: Final = Path(view.__file__).parent
+SOURCES: Final = {path.name: path.read_text(encoding="utf-8") for path in sorted(DIRECTORY.glob("*.py"))}
 SILENT: Final = frozenset(chain.from_iterable(map(returning_nothing, SOURCES.values())))
 
 

@@ -46,8 +46,8 @@ def banned_names(tree: ast.AST) -> Iterator[str]:
 def test_cores_import_nothing_that_acts() -> None:
     found = [
         f"{path.relative_to(ROOT.parent)} imports {name}"
-        for folder in PURE
-        for path in sorted((ROOT / folder).rglob("*.py"))
+        for directory in PURE
+        for path in sorted((ROOT / directory).rglob("*.py"))
         for name in banned_names(ast.parse(path.read_text(encoding="utf-8")))
     ]
     assert not found, "\n".join(found)

@@ -30,7 +30,7 @@ FLAGS: Final = (
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--remote-debugging-port=0",
     *(["--no-sandbox"] if os.geteuid() == 0 else []),
 )  # fmt: skip
-PATIENCE: Final = 90.0
+TIMEOUT: Final = 90.0
 AXE: Final = Path(__file__).with_name("vendor") / "axe.min.js.gz"
 KEY_CODES: Final = {"Enter": 13, "Escape": 27, "Tab": 9, "ArrowRight": 39, "ArrowDown": 40}
 CONTROL: Final = 2
@@ -73,7 +73,7 @@ class Browser:
         reply = self._replies[number] = asyncio.get_running_loop().create_future()
         target = {"sessionId": session} if session else {}
         await self._socket.send_json({"id": number, "method": method, "params": params, **target})
-        data = await asyncio.wait_for(reply, PATIENCE)
+        data = await asyncio.wait_for(reply, TIMEOUT)
         if "error" in data:
             raise ProtocolError(f"{method}: {data['error']}")
         return data["result"]
@@ -133,7 +133,7 @@ class Page:
 
     async def wait(self, expression: str, pause: float = 0.05) -> Any:
         """The expression's value, once it is truthy."""
-        deadline = asyncio.get_running_loop().time() + PATIENCE
+        deadline = asyncio.get_running_loop().time() + TIMEOUT
         while asyncio.get_running_loop().time() < deadline:
             with suppress(ProtocolError):
                 if value := await self.evaluate(expression):
@@ -148,9 +148,9 @@ class Page:
         await self.send("Page.navigate", url=path if "://" in path else f"{self.address}/ui/{path}")
         await self.wait("!window.isOldDocument && document.readyState === 'complete'")
 
-    async def see(self, *texts: str, row: str = "") -> None:
+    async def see(self, *strings: str, row: str = "") -> None:
         await self.wait(
-            f"rows({json.dumps(row)}).some((one) => {json.dumps(texts)}.every((t) => words(one).includes(t)))"
+            f"rows({json.dumps(row)}).some((one) => {json.dumps(strings)}.every((t) => words(one).includes(t)))"
         )
 
     async def see_no(self, text: str) -> None:
@@ -240,7 +240,7 @@ async def chromium(profile: Path) -> AsyncIterator[Browser]:
     )  # fmt: skip
     try:
         announced = profile / "DevToolsActivePort"
-        await until(lambda: announced.exists() and "/devtools/" in announced.read_text(), PATIENCE)
+        await until(lambda: announced.exists() and "/devtools/" in announced.read_text(), TIMEOUT)
         port, path = announced.read_text().split()
         async with (
             aiohttp.ClientSession() as session,

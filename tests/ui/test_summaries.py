@@ -84,5 +84,5 @@ async def test_summaries_follow_the_token_and_generated_files_plan_no_change(tmp
             assert broken["Job"] is None
             assert any(one["Line"] == 2 and "colour" in one["Message"] for one in broken["Problems"])
         for text in ("", "{", '{"TaskGroups": 1}', '{"Job": {"TaskGroups": [{"Tasks": [null]}]}}', "\0"):
-            refused = await api.ok("PUT", "/v1/ui/parse", {"Source": text})
-            assert refused["Job"] is None and refused["Problems"], text
+            rejected = await api.ok("PUT", "/v1/ui/parse", {"Source": text})
+            assert rejected["Job"] is None and rejected["Problems"], text

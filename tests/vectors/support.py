@@ -24,18 +24,18 @@ class StaleEntry(UserWarning):
 def vectors(family: str) -> Path:
     """Folder of one family of vectors; skips the test, saying so, where there is none."""
     root = Path(os.environ.get("ORCH_VECTORS", Path(__file__).parents[2].parent / "shared" / "vectors"))
-    folder = root / family
-    if not folder.is_dir():
-        pytest.skip(f"no vectors at {folder}: set ORCH_VECTORS to the folder that holds them")
-    return folder
+    directory = root / family
+    if not directory.is_dir():
+        pytest.skip(f"no vectors at {directory}: set ORCH_VECTORS to the folder that holds them")
+    return directory
 
 
 def files(family: str, pattern: str) -> list[Path]:
     """Files of a family in order, `pattern` as in a shell; skips the test, saying so, where there are none."""
-    folder = vectors(family)
-    found = sorted(folder.glob(pattern))
+    directory = vectors(family)
+    found = sorted(directory.glob(pattern))
     if not found:
-        pytest.skip(f"no {pattern} in {folder}")
+        pytest.skip(f"no {pattern} in {directory}")
     return found
 
 

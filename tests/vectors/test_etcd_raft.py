@@ -7,7 +7,7 @@ from pathlib import Path
 
 from orch.raft.core import PeerStatus
 from orch.raft.membership import Changed, describe, enter_joint, leave_joint, members, simple
-from orch.raft.messages import ConfState, Refusal
+from orch.raft.messages import ConfState, Rejection
 from orch.raft.progress import ProgressState
 from orch.raft.quorum import UNBOUNDED, Vote, joint_commit, joint_vote, majority_commit, majority_vote
 from tests.raft.datadriven import Stanza, read_stanzas
@@ -21,10 +21,10 @@ DIFFERS: dict[str, str] = {}
 _VOTES = {Vote.PENDING: "VotePending", Vote.LOST: "VoteLost", Vote.WON: "VoteWon"}
 
 
-def stanza_cases(paths: Sequence[Path], answer: Callable[[Path], Callable[[Stanza], str | None]]) -> Iterator[Case]:
+def stanza_cases(paths: Sequence[Path], response: Callable[[Path], Callable[[Stanza], str | None]]) -> Iterator[Case]:
     """One case a stanza; those of a file are answered by the same function, in order."""
     for path in paths:
-        check = answer(path)
+        check = response(path)
         for stanza in read_stanzas(path):
             yield {"id": stanza.where, "what": stanza.directive, "stanza": stanza, "check": check}
 
@@ -111,7 +111,7 @@ class MembershipBook:
 
     def check(self, stanza: Stanza) -> str | None:
         changes = parse_changes(stanza.body)
-        changed: Changed | Refusal
+        changed: Changed | Rejection
         match stanza.directive:
             case "simple":
                 changed = simple(self.conf, changes)
@@ -121,9 +121,9 @@ class MembershipBook:
                 changed = leave_joint(self.conf)
             case unknown:
                 return f"unknown directive {unknown}"
-        answer = changed.message if isinstance(changed, Refusal) else self._accept(changed)
+        response = changed.message if isinstance(changed, Rejection) else self._accept(changed)
         self.last += 1
-        return compare(answer, stanza.expected)
+        return compare(response, stanza.expected)
 
     def _accept(self, changed: Changed) -> str:
         self.conf = changed.conf

@@ -98,7 +98,7 @@ def test_health_asks_for_contact_term_and_log() -> None:
         replace(well, last_index=100 - CONFIG.max_trailing_logs - 1): False,
         replace(well, is_alive=False): False,
     }
-    for sighting, is_healthy in cases.items():
+    for sample, is_healthy in cases.items():
         autopilot = Autopilot()
-        autopilot.observe([sighting], CONFIG, term=3, index=100, now=0)
-        assert autopilot.verdicts[1].is_healthy is is_healthy, sighting
+        autopilot.observe([sample], CONFIG, term=3, index=100, now=0)
+        assert autopilot.verdicts[1].is_healthy is is_healthy, sample

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 
 from orch.model.values import MINUTE, SECOND
-from tests.support.small_world import Office, SmallWorld
+from tests.support.small_world import Harness, SmallWorld
 
 
 def job(job_id: str, count: int, *, command: str = "a", canary: int = 0, **more: Any) -> dict[str, Any]:
@@ -133,6 +133,6 @@ def test_a_leader_dies_the_other_way_round(story: Callable[[SmallWorld], None]) 
 
 
 def test_a_leader_that_forgets_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Office, "restore", lambda self, snapshot, now: self.heartbeats.restore(snapshot, now=now))
+    monkeypatch.setattr(Harness, "restore", lambda self, snapshot, now: self.heartbeats.restore(snapshot, now=now))
     with pytest.raises(AssertionError, match="the leader died"):
         check_deaths(rolls_out, parity=0)

@@ -80,12 +80,12 @@ def test_report_of_allocations_that_are_not_the_nodes_own_is_dropped() -> None:
 
 def test_health_in_a_deployment_that_was_left_says_nothing_about_the_next_one() -> None:
     cluster = busy_cluster()
-    verdict = make_alloc("a", "n1", deployment_id="old", deployment_status=AllocDeploymentStatus(healthy=False))
-    (late,) = clients.update_allocs(cluster.store.snapshot(), "n1", (verdict,), now=1, ids=cluster.next_id)
+    result = make_alloc("a", "n1", deployment_id="old", deployment_status=AllocDeploymentStatus(healthy=False))
+    (late,) = clients.update_allocs(cluster.store.snapshot(), "n1", (result,), now=1, ids=cluster.next_id)
     assert late.alloc[0].deployment_status is None
-    current = replace(verdict, deployment_id="")
+    current = replace(result, deployment_id="")
     (told,) = clients.update_allocs(cluster.store.snapshot(), "n1", (current,), now=1, ids=cluster.next_id)
-    assert told.alloc[0].deployment_status == verdict.deployment_status
+    assert told.alloc[0].deployment_status == result.deployment_status
 
 
 def test_node_that_counts_as_gone_may_not_report() -> None:

@@ -14,7 +14,7 @@ NOON = 1_767_268_800 * SECOND
 """2026-01-01T12:00:00Z"""
 
 
-class Office(Cluster):
+class Harness(Cluster):
     """A cluster with one hourly job, whose leader launches what is due."""
 
     def __init__(self, **periodic: object) -> None:
@@ -48,56 +48,56 @@ class Office(Cluster):
 
 
 def test_every_due_time_is_launched_once() -> None:
-    office = Office()
-    office.pass_time(3 * HOUR)
-    assert office.launches == [1, 2, 3]
+    harness = Harness()
+    harness.pass_time(3 * HOUR)
+    assert harness.launches == [1, 2, 3]
 
 
 def test_leader_that_dies_before_writing_a_launch_leaves_it_to_the_next() -> None:
-    office = Office()
-    office.now = NOON + HOUR
-    assert len(office.launcher.tick(office.store.snapshot(), now=office.now)) == 1
-    office.elect()
-    office.pass_time(0)
-    assert office.launches == [1]
+    harness = Harness()
+    harness.now = NOON + HOUR
+    assert len(harness.launcher.tick(harness.store.snapshot(), now=harness.now)) == 1
+    harness.elect()
+    harness.pass_time(0)
+    assert harness.launches == [1]
 
 
 def test_leader_that_dies_after_writing_a_launch_does_not_cause_a_second() -> None:
-    office = Office()
-    office.now = NOON + HOUR
-    office.write()
-    office.elect()
-    office.pass_time(59 * MINUTE)
-    assert office.launches == [1]
+    harness = Harness()
+    harness.now = NOON + HOUR
+    harness.write()
+    harness.elect()
+    harness.pass_time(59 * MINUTE)
+    assert harness.launches == [1]
 
 
 def test_times_missed_without_a_leader_are_made_up_for_by_one_launch() -> None:
-    office = Office()
-    office.now += 5 * HOUR
-    office.elect()
-    office.pass_time(0)
-    assert len(office.launches) == 1
-    office.pass_time(HOUR)
-    assert office.launches[1:] == [6]
+    harness = Harness()
+    harness.now += 5 * HOUR
+    harness.elect()
+    harness.pass_time(0)
+    assert len(harness.launches) == 1
+    harness.pass_time(HOUR)
+    assert harness.launches[1:] == [6]
 
 
 def test_job_that_prohibits_overlap_skips_while_a_launch_runs() -> None:
-    office = Office(ProhibitOverlap=True)
-    office.pass_time(3 * HOUR)
-    assert office.launches == [1], "the evaluation of the first launch is still open"
+    harness = Harness(ProhibitOverlap=True)
+    harness.pass_time(3 * HOUR)
+    assert harness.launches == [1], "the evaluation of the first launch is still open"
 
 
 def test_stopped_job_launches_no_more_and_cannot_be_forced() -> None:
-    office = Office()
-    office.launcher.observe(office.apply(JobDeregister(namespace="default", job_id="report")), now=office.now)
-    office.pass_time(3 * HOUR)
-    assert office.launches == []
+    harness = Harness()
+    harness.launcher.observe(harness.apply(JobDeregister(namespace="default", job_id="report")), now=harness.now)
+    harness.pass_time(3 * HOUR)
+    assert harness.launches == []
     with pytest.raises(Conflict, match="has no active schedule"):
-        office.launcher.force(office.store.snapshot(), "default", "report", now=office.now)
+        harness.launcher.force(harness.store.snapshot(), "default", "report", now=harness.now)
 
 
 def test_two_forced_launches_within_a_second_are_two_jobs() -> None:
-    office = Office()
+    harness = Harness()
     for _ in range(2):
-        office.apply(office.launcher.force(office.store.snapshot(), "default", "report", now=office.now))
-    assert len(office.store.snapshot().jobs_by_parent("default", "report")) == 2
+        harness.apply(harness.launcher.force(harness.store.snapshot(), "default", "report", now=harness.now))
+    assert len(harness.store.snapshot().jobs_by_parent("default", "report")) == 2

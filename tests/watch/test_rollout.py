@@ -14,7 +14,7 @@ from orch.watch.rollout import deadlines, fail, may_promote
 from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
 
 DEADLINE = 100
-PATIENCE = 40
+TIMEOUT = 40
 
 
 def healthy(name: str, ended_at: int = 0) -> Allocation:
@@ -35,7 +35,7 @@ def healthy(name: str, ended_at: int = 0) -> Allocation:
         pytest.param(
             {"desired_total": 2, "healthy_allocs": 2},
             [healthy("a"), healthy("b", ended_at=90)],
-            90 + PATIENCE,
+            90 + TIMEOUT,
             id="all were there, and one has no successor",
         ),
         pytest.param(
@@ -61,7 +61,7 @@ def healthy(name: str, ended_at: int = 0) -> Allocation:
 def test_groups_that_are_behind_have_a_deadline(
     group: dict[str, object], allocs: list[Allocation], due: int | None
 ) -> None:
-    state = GroupDeployment(require_progress_by=DEADLINE, progress_deadline=PATIENCE, **group)  # type: ignore[arg-type]
+    state = GroupDeployment(require_progress_by=DEADLINE, progress_deadline=TIMEOUT, **group)  # type: ignore[arg-type]
     deployment = Deployment(id="d", namespace="default", job_id="web", task_groups={"g": state}, status="running")
     assert deadlines(deployment, allocs) == ({} if due is None else {"g": due})
 

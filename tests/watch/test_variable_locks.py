@@ -14,7 +14,7 @@ from tests.broker.cluster import Cluster
 LOCK = VariableLock(id="l1", ttl=10 * SECOND, lock_delay=5 * SECOND)
 
 
-class Office(Cluster):
+class Harness(Cluster):
     """A cluster whose leader looks after one lock, taken at time 0."""
 
     def __init__(self) -> None:
@@ -35,33 +35,33 @@ class Office(Cluster):
 
 
 def test_a_silent_holder_loses_its_lock_after_its_time_and_a_delay() -> None:
-    office = Office()
-    assert office.keeper.next_wake() == 15 * SECOND
-    assert not office.tick(15 * SECOND - 1)
-    assert office.tick(15 * SECOND)
-    assert office.keeper.next_wake() is None
+    harness = Harness()
+    assert harness.keeper.next_wake() == 15 * SECOND
+    assert not harness.tick(15 * SECOND - 1)
+    assert harness.tick(15 * SECOND)
+    assert harness.keeper.next_wake() is None
 
 
 def test_a_lock_that_is_renewed_goes_on_and_a_late_renewal_is_refused() -> None:
-    office = Office()
-    office.keeper.renew("default", "leader", "l1", now=9 * SECOND)
-    assert not office.tick(23 * SECOND)
+    harness = Harness()
+    harness.keeper.renew("default", "leader", "l1", now=9 * SECOND)
+    assert not harness.tick(23 * SECOND)
     for lock_id, now in (("l1", 20 * SECOND), ("l2", 10 * SECOND)):
         with pytest.raises(Conflict, match="not held any more"):
-            office.keeper.renew("default", "leader", lock_id, now=now)
-    assert office.tick(24 * SECOND)
+            harness.keeper.renew("default", "leader", lock_id, now=now)
+    assert harness.tick(24 * SECOND)
 
 
 def test_a_new_leader_gives_every_lock_a_fresh_time() -> None:
-    office = Office()
-    office.keeper = LockKeeper()
-    office.keeper.restore(office.store.snapshot(), now=100 * SECOND)
-    assert office.keeper.next_wake() == 115 * SECOND
+    harness = Harness()
+    harness.keeper = LockKeeper()
+    harness.keeper.restore(harness.store.snapshot(), now=100 * SECOND)
+    assert harness.keeper.next_wake() == 115 * SECOND
 
 
 def test_a_lock_that_is_given_back_is_forgotten() -> None:
-    office = Office()
-    office.write("lock-release", LOCK, now=SECOND)
-    assert office.keeper.next_wake() is None
+    harness = Harness()
+    harness.write("lock-release", LOCK, now=SECOND)
+    assert harness.keeper.next_wake() is None
     with pytest.raises(Conflict):
-        office.keeper.renew("default", "leader", "l1", now=SECOND)
+        harness.keeper.renew("default", "leader", "l1", now=SECOND)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.wait import PATIENCE
+from tests.support import wait
 from tests.windows.wine import ORCH, TIMEOUT, Wine, console, windows_path
 
 pytestmark = pytest.mark.extended
@@ -157,7 +157,7 @@ def test_a_reader_that_exits_is_no_bug(wine: Wine, work: Path) -> None:
         assert process.stdout is not None and process.stderr is not None
         assert process.stdout.readline() == b"1\n"
         process.stdout.close()
-        assert (process.wait(PATIENCE), process.stderr.read()) == (1, b"")
+        assert (process.wait(wait.TIMEOUT), process.stderr.read()) == (1, b"")
 
 
 def test_snapshots_certificates_and_locks(wine: Wine, work: Path) -> None:

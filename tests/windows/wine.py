@@ -19,7 +19,8 @@ from typing import Any, Final
 
 import psutil
 
-from tests.support.wait import PATIENCE, wait_until
+from tests.support import wait
+from tests.support.wait import wait_until
 
 CHECKOUT: Final = Path(__file__).parents[2]
 PYTHON: Final = CHECKOUT / ".venv" / "windows" / "python"
@@ -148,7 +149,7 @@ class Console:
 
     def shows(self, text: str) -> None:
         while text.encode() not in self.screen:
-            assert self._read(PATIENCE), self.screen
+            assert self._read(wait.TIMEOUT), self.screen
 
     def exit_code(self) -> int:
         """Wait for the exit, and keep reading so that the console does not block."""

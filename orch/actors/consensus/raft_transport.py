@@ -187,8 +187,8 @@ class RaftTransport:
                 data=data[offset : offset + CHUNK_BYTES],
                 message=encode_message(message) if is_last else b"",
             )
-            answer = await self._peers.call(self._address(message.to), "raft.snapshot", pack(chunk), timeout=30.0)
-            offset = unpack(answer, int)
+            response = await self._peers.call(self._address(message.to), "raft.snapshot", pack(chunk), timeout=30.0)
+            offset = unpack(response, int)
             if offset >= len(data):
                 return
 

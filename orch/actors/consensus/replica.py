@@ -34,8 +34,8 @@ from orch.raft.messages import (
     EntryKind,
     Message,
     Ready,
-    Refusal,
-    RefusalReason,
+    Rejection,
+    RejectionReason,
     Role,
     Snapshot,
 )
@@ -124,7 +124,7 @@ class Replica:
         self._full = f"the disk of server {core.config.id} is full: free some space to resume writes"
         self.writes_refused = ""
         """Why writes are rejected, such as a full disk; empty while they are accepted."""
-        self._waits_for_room = False
+        self._waits_for_space = False
 
     # --- life ---------------------------------------------------------------------------------------------------
 
@@ -161,7 +161,7 @@ class Replica:
     @property
     def is_left_behind(self) -> bool:
         """Whether a full disk keeps this server from storing new entries, so that its state is stale."""
-        return self._waits_for_room and self.leader not in (0, self.core.config.id)
+        return self._waits_for_space and self.leader not in (0, self.core.config.id)
 
     @property
     def last_contact_ms(self) -> int:
@@ -241,26 +241,26 @@ class Replica:
         if self.writes_refused:
             waiter.set_exception(DiskFull(self.writes_refused))
             return waiter
-        answer = self.core.propose(encode_command(command))
-        if isinstance(answer, Refusal):
-            no_leader = answer.reason in (RefusalReason.NO_LEADER, RefusalReason.NOT_LEADER)
-            waiter.set_exception(NoLeader() if no_leader else Conflict(answer.message))
+        response = self.core.propose(encode_command(command))
+        if isinstance(response, Rejection):
+            no_leader = response.reason in (RejectionReason.NO_LEADER, RejectionReason.NOT_LEADER)
+            waiter.set_exception(NoLeader() if no_leader else Conflict(response.message))
             return waiter
         kept = command if type(command) in KEPT else None
-        self._pending[answer.index] = (answer.term, waiter, kept, time.perf_counter())
+        self._pending[response.index] = (response.term, waiter, kept, time.perf_counter())
         self.telemetry.count("nomad.raft.apply")
-        self.node_writes.offered(answer.index, command)
-        self.unapplied[answer.index] = command
+        self.node_writes.offered(response.index, command)
+        self.unapplied[response.index] = command
         self._work.set()
         return waiter
 
-    def offer_change(self, change: ConfChange) -> asyncio.Future[Applied] | Refusal:
+    def offer_change(self, change: ConfChange) -> asyncio.Future[Applied] | Rejection:
         """Propose a membership change; the future completes when the change is applied here."""
-        answer = self.core.propose_conf_change(change)
-        if isinstance(answer, Refusal):
-            return answer
+        response = self.core.propose_conf_change(change)
+        if isinstance(response, Rejection):
+            return response
         waiter: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
-        self._pending[answer.index] = (answer.term, waiter, None, time.perf_counter())
+        self._pending[response.index] = (response.term, waiter, None, time.perf_counter())
         self._work.set()
         return waiter
 
@@ -323,8 +323,8 @@ class Replica:
     async def _execute(self, ready: Ready) -> None:
         if ready.soft_state is not None:
             self._metrics.role(ready.soft_state.role)
-            _pulse(self._other_leader)
-            _pulse(self._changed)
+            _notify(self._other_leader)
+            _notify(self._changed)
         if ready.soft_state is not None and ready.soft_state.role is not Role.LEADER:
             if self._leads:
                 self._leads = False
@@ -354,7 +354,7 @@ class Replica:
                 if clock() - began > APPLY_SECONDS:
                     await asyncio.sleep(0)
                     began = clock()
-            _pulse(self._changed)
+            _notify(self._changed)
             status = self.core.status()
             if not self._leads and status.role is Role.LEADER and ready.committed[-1].term == status.term:
                 self._leads = True  # all that earlier leaders wrote is applied by now
@@ -368,7 +368,7 @@ class Replica:
             self.telemetry.since("nomad.raft.commitTime", offered)
         began = time.perf_counter()
         events: tuple[Any, ...] = ()
-        refusal: UserError | None = None
+        rejection: UserError | None = None
         if entry.kind is EntryKind.NORMAL and entry.data:
             if command is None:
                 command = await _read(entry.data)
@@ -378,18 +378,18 @@ class Replica:
                 else:
                     events = self.store.apply(entry.index + self.store.offset, command)
             except UserError as error:  # every server rejects the command in the same way
-                refusal, events = error, error.events
+                rejection, events = error, error.events
             except Exception:  # a bug hits every server, and must not crash them all at every start
                 log.exception("entry %d (%s) could not be applied", entry.index, type(command).__name__)
-                refusal = UserError("the write failed because of a bug in orch; the server's log has the details")
+                rejection = UserError("the write failed because of a bug in orch; the server's log has the details")
         self.telemetry.since("nomad.raft.fsm.apply", began)
         self.node_writes.applied(entry.index, command)
         self.unapplied.pop(entry.index, None)
         if waiter is not None and not waiter.done():
             if term != entry.term:
                 waiter.set_exception(NoLeader("the leader changed before the write was accepted"))
-            elif refusal is not None:
-                waiter.set_exception(refusal)
+            elif rejection is not None:
+                waiter.set_exception(rejection)
             else:
                 waiter.set_result(Applied(self.store.index, events))
         if command is not None:
@@ -418,13 +418,13 @@ class Replica:
         while True:
             try:
                 await self._on_disk(self._log.sync)
-                self._saving_since, self._waits_for_room = None, False
+                self._saving_since, self._waits_for_space = None, False
                 if self._log.is_tight:
-                    self._refuse_writes(self._full)
+                    self._reject_writes(self._full)
                 return
             except DiskFull as error:
-                self._waits_for_room = True
-                self._refuse_writes(str(error))
+                self._waits_for_space = True
+                self._reject_writes(str(error))
                 await asyncio.sleep(FULL_DISK_SECONDS)
 
     async def _watch_disk(self) -> None:
@@ -435,13 +435,13 @@ class Replica:
         """
         while True:
             if not await self._on_disk(self._log.has_space):
-                self._refuse_writes(self._full)
+                self._reject_writes(self._full)
             elif self.writes_refused:
                 log.warning("the disk has free space again; accepting writes")
                 self.writes_refused = ""
             await asyncio.sleep(FULL_DISK_SECONDS)
 
-    def _refuse_writes(self, reason: str) -> None:
+    def _reject_writes(self, reason: str) -> None:
         if not self.writes_refused:
             log.error("rejecting writes: %s", reason)
         self.writes_refused = reason
@@ -485,7 +485,7 @@ def _read_large(data: bytes) -> Command:
     return command
 
 
-def _pulse(event: asyncio.Event) -> None:
+def _notify(event: asyncio.Event) -> None:
     """Wake the current waiters."""
     event.set()
     event.clear()

@@ -97,9 +97,9 @@ class HostEndpoint:
         if method in STREAMS:
             return pack(await self._flows.open(lambda: STREAMS[method](self._client, arguments)))
         if method in CHANGES:
-            answer = await self._work(CHANGES[method], self._operations, self._client, arguments)
+            response = await self._work(CHANGES[method], self._operations, self._client, arguments)
             self._changed()
-            return pack(answer)
+            return pack(response)
         match method:
             case "host.exec":
                 return pack(await self._exec(arguments))

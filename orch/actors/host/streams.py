@@ -16,7 +16,7 @@ from orch.interfaces import ExecSession
 from orch.model.errors import BadRequest, DriverError
 from orch.runtime.client import Client
 from orch.runtime.fs.follow import Piece, follow_file, to_frames
-from orch.runtime.fs.migrate import moving_folders, pack_disk
+from orch.runtime.fs.migrate import migrated_directories, pack_disk
 from orch.runtime.operations import Operations
 
 NOTHING_NEW: Final = b""
@@ -75,16 +75,16 @@ def snapshot(client: Client, arguments: Mapping[str, Any]) -> Flow:
     """An allocation's ephemeral disk as a tar archive. Arguments: `alloc_id`."""
     runner = client.runner(arguments["alloc_id"])
     root = runner.folders.root
-    return Flow(_tar(root, moving_folders(runner.tasks)))
+    return Flow(_tar(root, migrated_directories(runner.tasks)))
 
 
-def _tar(root: Path, folders: tuple[str, ...]) -> Iterator[bytes]:
+def _tar(root: Path, directories: tuple[str, ...]) -> Iterator[bytes]:
     read, write = os.pipe()
 
     def pack() -> None:
         try:
             with os.fdopen(write, "wb") as pipe:
-                pack_disk(pipe, root, folders)
+                pack_disk(pipe, root, directories)
         except OSError:  # the reader disconnected, or a file shrank; the receiver sees a truncated archive
             return
 

@@ -58,8 +58,8 @@ class ServersForTasks:
     def services(self, namespace: str, name: str) -> tuple[ServiceRegistration, ...]:
         """Running instances of a service."""
         request = pack(FindServices(namespace=namespace, name=name))
-        answer = self._run(self._servers.call_until("catalog.services", request, within=TRY_SECONDS))
-        return unpack(answer, tuple[ServiceRegistration, ...])
+        response = self._run(self._servers.call_until("catalog.services", request, within=TRY_SECONDS))
+        return unpack(response, tuple[ServiceRegistration, ...])
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
         """Items of a variable; None if there is none."""
@@ -87,9 +87,9 @@ class ServersForTasks:
         flow = self._ask(agent, "host.snapshot", str, alloc_id=alloc_id)
         try:
             while True:
-                news = self._ask(agent, "host.read", Parts, flow=flow, wait=READ_SECONDS)
-                yield from news.parts
-                if news.is_over:
+                parts = self._ask(agent, "host.read", Parts, flow=flow, wait=READ_SECONDS)
+                yield from parts.parts
+                if parts.is_over:
                     return
         finally:
             self._ask(agent, "host.close", Any, flow=flow)
@@ -141,8 +141,8 @@ class ServersForTasks:
         work = self._servers.peers.call(agent, method, pack(arguments), timeout=READ_SECONDS + TRY_SECONDS)
         return unpack(self._run(work), kind)
 
-    def _report(self, **news: Any) -> None:
-        request = pack(replace(self._proof, **news))
+    def _report(self, **parts: Any) -> None:
+        request = pack(replace(self._proof, **parts))
         self._run(self._servers.call_until("node.report", request, within=TRY_SECONDS))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:

@@ -111,8 +111,8 @@ class CSIEndpoint:
         grant = volume_claims.grant(volume, wanted)
         if not external:
             return grant
-        answer = await self._ask_controller(volume, "ControllerPublishVolume", csi.attach_volume(grant, external))
-        return csi.with_context(grant, answer.get("publish_context", {}))
+        response = await self._ask_controller(volume, "ControllerPublishVolume", csi.attach_volume(grant, external))
+        return csi.with_context(grant, response.get("publish_context", {}))
 
     def _name_for_controller(self, volume: CSIVolume, node: Node) -> str:
         """What the plugin calls the node, if its controller attaches volumes; "" if there is nothing to attach."""
@@ -133,8 +133,8 @@ class CSIEndpoint:
         if found is None:
             raise SystemFailure(f'no healthy controller of the plugin "{volume.plugin_id}" runs')
         about = {"plugin": volume.plugin_id, "method": call, "request": request}
-        answer: Message = await self._ask(found[0], "host.csi", about)
-        return answer
+        response: Message = await self._ask(found[0], "host.csi", about)
+        return response
 
     async def _ask(self, node_id: str, method: str, arguments: Message) -> Any:
         node = self._replica.store.snapshot().node(node_id)

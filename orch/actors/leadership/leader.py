@@ -99,7 +99,7 @@ class Leader:
         self._schedulers: dict[str, SchedulerFacts] = {}
         self.hangs = Watchdog(peers)
         self.lost_hosts = LostHosts(peers, self.heartbeats, lambda: replica.store.snapshot(), now=clock.now)
-        self._lifelines = SchedulerLiveness(peers, self.hangs, self._take_back)
+        self._liveness = SchedulerLiveness(peers, self.hangs, self._take_back)
         self._feed = ViewFeed()
         self._views: dict[str, _Loading] = {}
         """The views that schedulers are loading, by scheduler run."""
@@ -111,7 +111,7 @@ class Leader:
             now=clock.now,
         )
         self._is_over = False
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self.link = BrokerLink(
             self.queues.broker,
             peers,
@@ -119,7 +119,7 @@ class Leader:
             hangs=self.hangs,
             now=clock.now,
             ids=ids,
-            on_clean_up=self._news.set,
+            on_clean_up=self._changed.set,
         )
         self._task = asyncio.create_task(self._run())
         self._write(nodes.after_election(snapshot, now=now, ids=ids))
@@ -129,7 +129,7 @@ class Leader:
         self._is_over = True
         self._task.cancel()
         self.volumes.close()
-        self._lifelines.close()
+        self._liveness.close()
         self.hangs.close()
         self.lost_hosts.close()
         self.plans.close()
@@ -146,7 +146,7 @@ class Leader:
         for watcher in self._watchers:
             watcher.observe(events, now=now)
         self.link.wake()  # first, because placement latency matters most
-        self._news.set()
+        self._changed.set()
 
     async def _run(self) -> None:
         while not self._is_over:  # a cancellation alone may get lost in wait_for
@@ -155,9 +155,9 @@ class Leader:
             except Exception:  # a bug in one watcher must not stop the others
                 log.exception("a watcher failed; will retry")
                 await asyncio.sleep(LONGEST_SLEEP)
-            self._news.clear()
+            self._changed.clear()
             try:
-                await asyncio.wait_for(self._news.wait(), self._sleep_seconds())
+                await asyncio.wait_for(self._changed.wait(), self._sleep_seconds())
             except TimeoutError:
                 continue
             await asyncio.sleep(GATHER_SECONDS)
@@ -176,17 +176,17 @@ class Leader:
             yield ended
         self.link.wake()
         self.heartbeats.look(now=now)
-        if silent := self.heartbeats.silent(now=now):
-            for agent in {node.attributes[AGENT_ATTRIBUTE] for node in map(snapshot.node, silent) if node is not None}:
+        if expired := self.heartbeats.silent(now=now):
+            for agent in {node.attributes[AGENT_ATTRIBUTE] for node in map(snapshot.node, expired) if node is not None}:
                 self.hangs.suspect(agent)
-            yield from nodes.miss_heartbeats(snapshot, silent, now=now, ids=self._ids)
+            yield from nodes.miss_heartbeats(snapshot, expired, now=now, ids=self._ids)
         for watcher in self._watchers:
             yield from watcher.tick(snapshot, now=now)
 
     def _write(self, commands: Iterable[Command]) -> None:
         """Propose without waiting. A lost command shows in the state, and is decided again."""
         for command in tuple(commands):
-            self._replica.offer(command).add_done_callback(_log_refusal)
+            self._replica.offer(command).add_done_callback(_log_rejection)
 
     # --- operators -------------------------------------------------------------------------------------------------
 
@@ -201,7 +201,7 @@ class Leader:
                 return leader_measures(self._facts(), self.queues, self._locks, now=self._clock.now())
             case "gc":
                 self._collector.force(self._replica.store.snapshot(), now=self._clock.now())
-                self._news.set()
+                self._changed.set()
             case "renew":
                 namespace, path, lock_id = request.lock
                 self._locks.renew(namespace, path, lock_id, now=self._clock.now())
@@ -224,7 +224,7 @@ class Leader:
             plans=self.plans.waiting,
             heartbeats=len(self.heartbeats),
             queues=by_queue(broker.sizes.ready, broker.unacked()),
-            schedulers=tuple(one for one in self._schedulers.values() if not self._lifelines.is_dead(one.name)),
+            schedulers=tuple(one for one in self._schedulers.values() if not self._liveness.is_dead(one.name)),
         )
 
     # --- schedulers ------------------------------------------------------------------------------------------------
@@ -235,7 +235,7 @@ class Leader:
         since = self._clock.now() if earlier is None else earlier.since
         seen = SchedulerFacts(name=request.scheduler, types=request.types, since=since)
         self._schedulers[request.scheduler] = seen
-        has_ended = self._lifelines.hold(request.scheduler, request.run)
+        has_ended = self._liveness.hold(request.scheduler, request.run)
         if request.run and self.queues.broker.give_again(request.run, request.open, now=self._clock.now()):
             self._wake()
         while not self._replica.store.index:  # the first leader of a cluster is about to write its first entry
@@ -249,7 +249,7 @@ class Leader:
         if self._schedulers[request.scheduler] is seen:
             self._schedulers[request.scheduler] = replace(seen, is_busy=bool(given))
         bundles = tuple(self._bundle(evaluation, token) for evaluation, token in given)
-        return self._answer(request, bundles)
+        return self._respond(request, bundles)
 
     def refresh(self, request: Refresh) -> Work:
         """The newest state for an evaluation that a scheduler holds, after its plan was partly rejected.
@@ -261,9 +261,9 @@ class Leader:
             raise NotHeld("the scheduler's view is too old and must be reloaded")
         evaluation = self._replica.store.snapshot().eval(request.eval_id)
         assert evaluation is not None, "an evaluation that is held is in the state"
-        return self._answer(request, (self._bundle(evaluation, request.token),))
+        return self._respond(request, (self._bundle(evaluation, request.token),))
 
-    def _answer(self, request: Dequeue | Refresh, bundles: tuple[EvalBundle, ...]) -> Work:
+    def _respond(self, request: Dequeue | Refresh, bundles: tuple[EvalBundle, ...]) -> Work:
         """Evaluations, with the changes since the scheduler's last update."""
         store = self._replica.store
         if not store.covers(request.view_index):
@@ -306,7 +306,7 @@ class Leader:
     def _wake(self) -> None:
         """An evaluation may be ready, or have to be cleaned up."""
         self.link.wake()
-        self._news.set()
+        self._changed.set()
 
     def _check_holder(self, eval_id: str, token: str) -> None:
         if self.queues.broker.outstanding(eval_id) != token:
@@ -332,7 +332,7 @@ class _Loading:
         return self._made.pop(number)
 
 
-def _log_refusal(written: asyncio.Future[Applied]) -> None:
+def _log_rejection(written: asyncio.Future[Applied]) -> None:
     error = written.exception()
     if isinstance(error, OrchError):
         log.warning("a watcher's command was not written: %s", error)

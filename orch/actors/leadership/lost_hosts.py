@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final, final
 
-from orch.actors.rpc.transport import PULSE, NoActor, Peers
+from orch.actors.rpc.transport import LIVENESS_METHOD, NoActor, Peers
 from orch.model.errors import OrchError, Timeout
 from orch.model.node import AGENT_ATTRIBUTE, DOWN
 from orch.state.snapshot import Snapshot
@@ -61,7 +61,7 @@ class LostHosts:
 
     async def _responds(self, agent: str) -> bool:
         try:
-            await self._peers.call(agent, PULSE, timeout=PROBE_SECONDS)
+            await self._peers.call(agent, LIVENESS_METHOD, timeout=PROBE_SECONDS)
         except OrchError as error:
             return not isinstance(error, NoActor | Timeout)
         return True

@@ -16,11 +16,11 @@ from msgspec.structs import replace
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, ServerHealth
-from orch.actors.messages import Regroup
+from orch.actors.messages import MembershipChange
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
 from orch.model.history import AutopilotConfig
 from orch.raft.membership import members
-from orch.raft.messages import Change, ChangeKind, ConfChange, Refusal, RefusalReason
+from orch.raft.messages import Change, ChangeKind, ConfChange, Rejection, RejectionReason
 from orch.requests import peers
 from orch.watch.autopilot import Autopilot, HealthSample
 
@@ -33,7 +33,7 @@ REMOVAL_GRACE_SECONDS: Final = 2.0
 """A removed server may still have to respond to the request for its removal."""
 
 
-class Fleet(Protocol):
+class ServerLauncher(Protocol):
     """Starts and stops servers on hosts, which are identified by their labels."""
 
     async def check(self, host: str, members: tuple[int, ...]) -> None:
@@ -56,7 +56,7 @@ class Membership:
         self,
         replica: Replica,
         ask: Callable[[int], Awaitable[ServerFacts]],
-        fleet: Fleet | None,
+        fleet: ServerLauncher | None,
         *,
         clock: Clock,
         suspect: Callable[[str], None],
@@ -65,7 +65,7 @@ class Membership:
         """`suspect` is called with the actor name of an unreachable server, `suspect_host` with its host."""
         self._replica = replica
         self._ask = ask
-        self._fleet = fleet
+        self._launcher = fleet
         self._clock = clock
         self._suspect = suspect
         self._suspect_host = suspect_host
@@ -81,7 +81,7 @@ class Membership:
 
     # --- operators -------------------------------------------------------------------------------------------------
 
-    async def change(self, request: Regroup) -> int:
+    async def change(self, request: MembershipChange) -> int:
         """Apply an operator's membership change, and return the affected server's ID.
 
         Raises: NotFound, Conflict, or NoLeader when this server transferred leadership instead.
@@ -101,14 +101,14 @@ class Membership:
 
     async def add(self, host: str, *, is_reader: bool = False) -> int:
         """Start a server on a host. It first replicates the log; autopilot then promotes it, unless it `is_reader`."""
-        if self._fleet is None:
+        if self._launcher is None:
             raise Conflict("this cluster cannot start servers by itself")
         async with self._change_lock:
-            await self._fleet.check(host, self._members())
+            await self._launcher.check(host, self._members())
             server_id = await self._write(lambda: peers.addition(self._replica.core.status().last))
             log.info("starting server %d on %s", server_id, host)
             try:
-                await self._fleet.start(server_id, host, self._members(), is_reader=is_reader)
+                await self._launcher.start(server_id, host, self._members(), is_reader=is_reader)
             except OrchError:
                 await self._write(lambda: Change(ChangeKind.REMOVE, server_id))
                 raise
@@ -132,15 +132,15 @@ class Membership:
 
     def transfer(self, server: int) -> None:
         """Transfer leadership."""
-        refusal = self._replica.core.transfer_leader(server)
+        rejection = self._replica.core.transfer_leader(server)
         self._replica.wake()
-        if refusal is not None:
-            raise _as_error(refusal)
+        if rejection is not None:
+            raise _as_error(rejection)
 
     async def _transfer_before_removal(self, server: int) -> None:
         voters = [voter for voter in self._replica.core.status().conf.voters if voter != server]
-        verdicts = self._autopilot.verdicts
-        self.transfer(max(voters, key=lambda voter: voter in verdicts and verdicts[voter].is_healthy))
+        results = self._autopilot.verdicts
+        self.transfer(max(voters, key=lambda voter: voter in results and results[voter].is_healthy))
         deadline = asyncio.get_running_loop().time() + CHANGE_TIMEOUT
         while self._replica.is_leader and asyncio.get_running_loop().time() < deadline:
             await asyncio.sleep(0.02)
@@ -151,12 +151,12 @@ class Membership:
         deadline = asyncio.get_running_loop().time() + CHANGE_TIMEOUT
         while True:
             change = decide()
-            answer = self._replica.offer_change(ConfChange((change,)))
-            if not isinstance(answer, Refusal):
-                await asyncio.wait_for(answer, CHANGE_TIMEOUT)
+            response = self._replica.offer_change(ConfChange((change,)))
+            if not isinstance(response, Rejection):
+                await asyncio.wait_for(response, CHANGE_TIMEOUT)
                 return change.server
             if asyncio.get_running_loop().time() > deadline or not self._replica.is_leader:
-                raise _as_error(answer)
+                raise _as_error(response)
             await asyncio.sleep(0.05)
 
     def _members(self) -> tuple[int, ...]:
@@ -165,15 +165,15 @@ class Membership:
     def _stop_removed(self, server: int) -> None:
         facts = self._facts.pop(server, ServerFacts(id=server))
 
-        async def end(fleet: Fleet) -> None:
+        async def end(launcher: ServerLauncher) -> None:
             await asyncio.sleep(REMOVAL_GRACE_SECONDS)
             try:
-                await fleet.end(server, facts.host)
+                await launcher.end(server, facts.host)
             except OrchError as error:
                 log.warning("server %d was removed but may still run: %s", server, error)
 
-        if self._fleet is not None:
-            task = asyncio.create_task(end(self._fleet))
+        if self._launcher is not None:
+            task = asyncio.create_task(end(self._launcher))
             self._leaving.add(task)
             task.add_done_callback(self._leaving.discard)
 
@@ -216,7 +216,7 @@ class Membership:
         for lost in [one for one in self._facts.values() if one.has_lost_disk]:
             has_successor = any(one.host == lost.host and one.id != lost.id for one in self._facts.values())
             is_over = self._autopilot.is_lost_for_good(lost.id, self._config(), now=self._clock.now())
-            if self._fleet is not None and is_over and not has_successor:
+            if self._launcher is not None and is_over and not has_successor:
                 log.warning(
                     "server %d has lost its data directory; replacing it with a new server on %s", lost.id, lost.host
                 )
@@ -226,10 +226,10 @@ class Membership:
         """A leader with a full disk cannot write, so transfer leadership."""
         if not self._replica.writes_refused:
             return
-        conf, verdicts = self._replica.core.status().conf, self._autopilot.verdicts
+        conf, results = self._replica.core.status().conf, self._autopilot.verdicts
         for voter in conf.voters:
             facts = self._facts.get(voter)
-            if facts is not None and not facts.trouble and voter in verdicts and verdicts[voter].is_healthy:
+            if facts is not None and not facts.trouble and voter in results and results[voter].is_healthy:
                 log.warning("the leader's disk is full; transferring leadership to server %d", voter)
                 self.transfer(voter)
                 return
@@ -239,15 +239,15 @@ class Membership:
 
     def health(self) -> GroupHealth:
         """The health of all servers."""
-        status, verdicts = self._replica.core.status(), self._autopilot.verdicts
+        status, results = self._replica.core.status(), self._autopilot.verdicts
         servers = tuple(
             ServerHealth(
                 facts=replace(facts, is_leader=facts.id == status.id, is_voter=facts.id in status.conf.voters),
-                is_healthy=verdicts[facts.id].is_healthy,
-                stable_since=verdicts[facts.id].since,
+                is_healthy=results[facts.id].is_healthy,
+                stable_since=results[facts.id].since,
             )
             for facts in sorted(self._facts.values(), key=lambda one: one.id)
-            if facts.id in verdicts and facts.id in members(status.conf)
+            if facts.id in results and facts.id in members(status.conf)
         )
         return GroupHealth(leader=status.id, tolerance=self._autopilot.tolerance(status.conf), servers=servers)
 
@@ -259,10 +259,10 @@ _WORDS: Final = {
 }
 
 
-def _as_error(refusal: Refusal) -> OrchError:
+def _as_error(rejection: Rejection) -> OrchError:
     """A server that lost leadership leaves the decision to the next leader."""
-    has_lost_leadership = refusal.reason in (RefusalReason.NO_LEADER, RefusalReason.NOT_LEADER)
-    return NoLeader() if has_lost_leadership else Conflict(refusal.message)
+    has_lost_leadership = rejection.reason in (RejectionReason.NO_LEADER, RejectionReason.NOT_LEADER)
+    return NoLeader() if has_lost_leadership else Conflict(rejection.message)
 
 
 def _health_sample(facts: ServerFacts) -> HealthSample:

@@ -81,7 +81,7 @@ class NodeEndpoint:
         self._heartbeats = heartbeats
         self._clock = clock
         self._ids = ids
-        self._refusals = refusals
+        self._rejections = refusals
         self._epochs: dict[str, int] = {}
         self._callers: dict[str, _Caller] = {}
         self._listeners: dict[str, Listener] = {}
@@ -161,31 +161,33 @@ class NodeEndpoint:
                 raise NoLeader  # the node retries, and the report is then checked against the restored state
             if self._replica.store.restored:
                 request = replace(request, allocs=clients.without_undone_stops(snapshot, request.allocs))
-        news = clients.update_allocs(
+        updates = clients.update_allocs(
             snapshot, request.node_id, request.allocs, now=now, ids=self._ids, after_restore=request.after_restore
         )
-        self._note_strange(request, news)
-        return NodeResponse(index=await self._write([*news, *_services(request)]), ttl_ms=self._hear(request.node_id))
+        self._note_strange(request, updates)
+        return NodeResponse(
+            index=await self._write([*updates, *_services(request)]), ttl_ms=self._hear(request.node_id)
+        )
 
     async def report_all(self, requests: Iterable[ReportAllocs]) -> dict[str, str]:
         """Write the updates of many nodes in one command. Returns the errors by node."""
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
-        refused: dict[str, str] = {}
+        rejected: dict[str, str] = {}
         updates: list[AllocClientUpdate] = []
         services: list[Command] = []
         for request in requests:
             try:
                 self._check(request.node_id, request.secret_id, request.epoch)
-                news = clients.update_allocs(snapshot, request.node_id, request.allocs, now=now, ids=self._ids)
+                changes = clients.update_allocs(snapshot, request.node_id, request.allocs, now=now, ids=self._ids)
             except UserError as error:
-                refused[request.node_id] = str(error)
-                self._refusals.note("node.report", error)
+                rejected[request.node_id] = str(error)
+                self._rejections.note("node.report", error)
                 continue
-            self._note_strange(request, news)
-            updates += news
+            self._note_strange(request, changes)
+            updates += changes
             services += _services(request)
         await self._write([*clients.merge(updates), *services])
-        return refused
+        return rejected
 
     # --- for agents of many nodes -------------------------------------------------------------------------------------
 
@@ -218,7 +220,7 @@ class NodeEndpoint:
         strange = len(request.allocs) - sum(len(update.alloc) for update in taken)
         if strange:
             text = f"node {request.node_id} reports {strange} allocation(s) that are not placed on it"
-            self._refusals.count("node.report", "ForeignAllocation", text, strange)
+            self._rejections.count("node.report", "ForeignAllocation", text, strange)
 
     # --- details ---------------------------------------------------------------------------------------------------
 

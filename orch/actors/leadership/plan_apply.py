@@ -61,7 +61,7 @@ class PlanApplier:
         self._now = now
         self._ids = ids
         self._on_end = on_end
-        self._refusals = refusals
+        self._rejection_log = refusals
         self._loads = NodeLoads()
         self._loads.restore(replica.store.snapshot())
         self._rejections = RejectionTracker(rejections)
@@ -74,16 +74,16 @@ class PlanApplier:
         replica.telemetry.count("nomad.nomad.plan.node_rejected", 0)
         replica.telemetry.count("nomad.orch.plan.conflicts", 0)
         self._work = asyncio.Event()
-        self._room = asyncio.Event()
-        self._news = asyncio.Event()
+        self._has_capacity = asyncio.Event()
+        self._changed = asyncio.Event()
         self._task = asyncio.create_task(self._run())
 
     def close(self) -> None:
         """Leadership is lost: fail all waiting plans."""
         self._task.cancel()
-        for _, answer in self._queue.disable():
-            if not answer.done():
-                answer.set_exception(NoLeader())
+        for _, response in self._queue.disable():
+            if not response.done():
+                response.set_exception(NoLeader())
 
     @property
     def waiting(self) -> int:
@@ -93,7 +93,7 @@ class PlanApplier:
     def applied(self, events: tuple[Event, ...]) -> None:
         """Follow the state, before the next plan is checked."""
         self._loads.observe(events, self._replica.store.snapshot())
-        self._news.set()
+        self._changed.set()
 
     async def submit(self, request: SubmitPlans) -> tuple[PlanResponse, ...]:
         """What is accepted of each plan, once it is applied."""
@@ -103,19 +103,19 @@ class PlanApplier:
         plan = _plan_of(proposal)
         if self._broker.outstanding(plan.eval_id) != plan.eval_token:
             text = f"evaluation {plan.eval_id} was given to another scheduler since"
-            self._refusals.count("plan.submit", "StaleToken", text)
+            self._rejection_log.count("plan.submit", "StaleToken", text)
             return PlanResponse(refusal=text, is_held=False)
         self._broker.pause_timer(plan.eval_id, plan.eval_token)
-        answer: ApiResponse = asyncio.get_running_loop().create_future()
+        response: ApiResponse = asyncio.get_running_loop().create_future()
         began = time.perf_counter()
-        self._queue.enqueue(plan, (proposal.finish, answer))
+        self._queue.enqueue(plan, (proposal.finish, response))
         self._work.set()
         try:
-            found = await answer
+            found = await response
         except SystemFailure:
             raise
         except OrchError as error:
-            self._refusals.note("plan.submit", error)
+            self._rejection_log.note("plan.submit", error)
             found = PlanResponse(refusal=str(error))
         finally:
             self._replica.telemetry.since("nomad.nomad.plan.submit", began)
@@ -130,8 +130,8 @@ class PlanApplier:
     async def _run(self) -> None:
         while True:
             if len(self._ahead) >= MAX_AHEAD:
-                self._room.clear()
-                await self._room.wait()
+                self._has_capacity.clear()
+                await self._has_capacity.wait()
             item = self._queue.dequeue()
             if item is None:
                 self._work.clear()
@@ -141,10 +141,12 @@ class PlanApplier:
             try:
                 self._check(*item)
             except Exception:  # a fault in one plan must not end the work on all others
-                plan, (_, answer) = item
+                plan, (_, response) = item
                 log.exception("the plan of evaluation %s could not be checked", plan.eval_id)
-                if not answer.done():
-                    answer.set_exception(SystemFailure("the leader failed to check the plan; its log has the details"))
+                if not response.done():
+                    response.set_exception(
+                        SystemFailure("the leader failed to check the plan; its log has the details")
+                    )
             await asyncio.sleep(0)  # yield to other tasks between plans
 
     async def _let_nodes_change(self, plan: Plan, waiting: Waiting) -> None:
@@ -154,16 +156,16 @@ class PlanApplier:
         """
         try:
             while self._replica.node_writes.concern(plan.node_allocation.keys()):
-                self._news.clear()
-                await self._news.wait()
+                self._changed.clear()
+                await self._changed.wait()
         except asyncio.CancelledError:
-            _, answer = waiting
-            if not answer.done():
-                answer.set_exception(NoLeader())
+            _, response = waiting
+            if not response.done():
+                response.set_exception(NoLeader())
             raise
 
     def _check(self, plan: Plan, waiting: Waiting) -> None:
-        finish, answer = waiting
+        finish, response = waiting
         snapshot, telemetry, began = self._replica.store.snapshot(), self._replica.telemetry, time.perf_counter()
         try:
             result = verify_plan(snapshot, plan, ahead=self._ahead, loads=self._loads)
@@ -172,18 +174,18 @@ class PlanApplier:
             if result.rejected_nodes:
                 telemetry.count("nomad.orch.plan.conflicts")
             if not self._quotas.admits(plan.namespace, result, snapshot):
-                self._reject_for_quota(answer, snapshot.index)
+                self._reject_for_quota(response, snapshot.index)
                 return
             result = self._rejections.judge(result, now=self._now())
             if _is_empty(result):
-                answer.set_result(PlanResponse(result=result))
+                response.set_result(PlanResponse(result=result))
                 return
             is_whole = not (result.rejected_nodes or result.refresh_index or plan.node_preemptions)
             command = plan_command(
                 snapshot, plan, result, now=self._now(), ids=self._ids, finish=finish if is_whole else None
             )
         except OrchError as error:
-            answer.set_exception(error)
+            response.set_exception(error)
             return
         self._loads.expect(_placed(result), snapshot)
         self._serial += 1
@@ -193,14 +195,14 @@ class PlanApplier:
         offered = time.perf_counter()
         written = self._last_write = self._replica.offer(command)
         written.add_done_callback(lambda _: telemetry.since("nomad.nomad.plan.apply", offered))
-        written.add_done_callback(lambda done: self._written(serial, result, is_whole, done, answer))
+        written.add_done_callback(lambda done: self._written(serial, result, is_whole, done, response))
 
-    def _reject_for_quota(self, answer: ApiResponse, index: int) -> None:
+    def _reject_for_quota(self, response: ApiResponse, index: int) -> None:
         """Reject a whole plan. The response waits for the in-flight plans, so that the retry sees their usage."""
 
         def respond(_: object = None) -> None:
-            if not answer.done():
-                answer.set_result(PlanResponse(result=PlanResult(refresh_index=index)))
+            if not response.done():
+                response.set_result(PlanResponse(result=PlanResult(refresh_index=index)))
 
         if self._last_write is None:
             respond()
@@ -208,16 +210,16 @@ class PlanApplier:
             self._last_write.add_done_callback(respond)
 
     def _written(
-        self, serial: int, result: PlanResult, is_whole: bool, written: asyncio.Future[Applied], answer: ApiResponse
+        self, serial: int, result: PlanResult, is_whole: bool, written: asyncio.Future[Applied], response: ApiResponse
     ) -> None:
         self._ahead.drop(serial)
         self._quotas.drop(serial)
         self._loads.give_up(_placed(result))
-        self._room.set()
-        if answer.done():
+        self._has_capacity.set()
+        if response.done():
             return
         if (error := written.exception()) is not None:
-            answer.set_exception(error)
+            response.set_exception(error)
         else:
             index = written.result().index
             snapshot = self._replica.store.snapshot()
@@ -225,7 +227,7 @@ class PlanApplier:
                 # The job was stopped meanwhile (R-111). The scheduler must not keep counting these allocations.
                 is_whole, result = False, replace(result, node_allocation={}, refresh_index=index)
             told = None if is_whole else replace(result, alloc_index=index)
-            answer.set_result(PlanResponse(is_whole=is_whole, alloc_index=index, result=told))
+            response.set_result(PlanResponse(is_whole=is_whole, alloc_index=index, result=told))
 
 
 def _plan_of(proposal: Proposal) -> Plan:

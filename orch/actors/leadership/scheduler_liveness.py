@@ -12,8 +12,8 @@ import logging
 from collections.abc import Callable
 from typing import Final, final
 
-from orch.actors.leadership.watchdog import Watchdog, has_pulse
-from orch.actors.messages import Lifeline
+from orch.actors.leadership.watchdog import Watchdog, is_responsive
+from orch.actors.messages import LivenessCall
 from orch.actors.rpc.transport import Peers
 from orch.actors.tasks import end_tasks
 from orch.model.codec import pack, unpack
@@ -22,8 +22,8 @@ log: Final = logging.getLogger("orch.leader")
 
 HEARTBEAT_SECONDS: Final = 20.0
 """How often a live scheduler completes the open call."""
-SILENCE_SECONDS: Final = 30.0
-PULSE_SECONDS: Final = 2.0
+TIMEOUT_SECONDS: Final = 30.0
+LIVENESS_SECONDS: Final = 2.0
 """The interval and the timeout of liveness checks."""
 MISSED: Final = 2
 """Consecutive missed checks that make a scheduler unresponsive. A paused leader misses one by its own fault."""
@@ -71,12 +71,12 @@ class SchedulerLiveness:
 
     async def _hold(self, scheduler: str, run: str, ended: asyncio.Event) -> None:
         death = asyncio.create_task(self._death(scheduler, run))
-        silence = asyncio.create_task(self._silence(scheduler))
+        timeout = asyncio.create_task(self._wait_for_timeout(scheduler))
         try:
-            await asyncio.wait((death, silence), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((death, timeout), return_when=asyncio.FIRST_COMPLETED)
             has_died = death.done()
         finally:
-            await end_tasks((death, silence))
+            await end_tasks((death, timeout))
         if not has_died:
             self._hangs.suspect(scheduler)
         log.warning("%s %s; redelivering its evaluations", scheduler, "died" if has_died else "stopped responding")
@@ -84,13 +84,13 @@ class SchedulerLiveness:
         while self._take_back(run):
             await asyncio.sleep(PLAN_SECONDS)
 
-    async def _silence(self, scheduler: str) -> None:
+    async def _wait_for_timeout(self, scheduler: str) -> None:
         """Return when the scheduler stops responding."""
         missed = 0
         while missed < MISSED:
-            if await has_pulse(self._peers, scheduler, PULSE_SECONDS):
+            if await is_responsive(self._peers, scheduler, LIVENESS_SECONDS):
                 missed = 0
-                await asyncio.sleep(PULSE_SECONDS)
+                await asyncio.sleep(LIVENESS_SECONDS)
             else:
                 missed += 1
 
@@ -103,11 +103,11 @@ class SchedulerLiveness:
         """Whether the run is alive. A call that fails at once is retried, because Ray rejects calls to a restarted
         actor until all callers know of the restart.
         """
-        clock, question = asyncio.get_running_loop().time, pack(Lifeline(run=run))
+        clock, request = asyncio.get_running_loop().time, pack(LivenessCall(run=run))
         for _ in range(2):
             asked = clock()
             try:
-                return unpack(await self._peers.call(scheduler, "lifeline", question, timeout=SILENCE_SECONDS), bool)
+                return unpack(await self._peers.call(scheduler, "lifeline", request, timeout=TIMEOUT_SECONDS), bool)
             except Exception as error:  # whatever failed, the run is no longer watched
                 log.info("the liveness check of %s stopped: %s", scheduler, error)
             if clock() - asked > AGAIN_SECONDS:

@@ -10,7 +10,7 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.leadership.fake_node_endpoint import FakeNodeEndpoint
 from orch.actors.leadership.leader import Leader
-from orch.actors.leadership.membership import Fleet, Membership
+from orch.actors.leadership.membership import Membership, ServerLauncher
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.rpc.transport import Peers
 
@@ -26,7 +26,7 @@ class Term:
         *,
         sources: Sources,
         settings: Mapping[str, Any],
-        fleet: Fleet | None,
+        launcher: ServerLauncher | None,
         facts_of: Callable[[int], Awaitable[ServerFacts]],
     ) -> None:
         clock, ids = sources.clock, sources.ids
@@ -34,7 +34,12 @@ class Term:
         self.nodes = NodeEndpoint(replica, leader.heartbeats, clock=clock, ids=ids, refusals=leader.refusals)
         self.fake_nodes = FakeNodeEndpoint(self.nodes, epoch=leader.epoch)
         self.membership = Membership(
-            replica, facts_of, fleet, clock=clock, suspect=leader.hangs.suspect, suspect_host=leader.lost_hosts.suspect
+            replica,
+            facts_of,
+            launcher,
+            clock=clock,
+            suspect=leader.hangs.suspect,
+            suspect_host=leader.lost_hosts.suspect,
         )
 
     def close(self) -> None:

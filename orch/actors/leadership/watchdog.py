@@ -6,16 +6,16 @@ import asyncio
 import logging
 from typing import Final, final
 
-from orch.actors.rpc.transport import PULSE, Peers
+from orch.actors.rpc.transport import LIVENESS_METHOD, Peers
 from orch.model.errors import Timeout
 
 log: Final = logging.getLogger("orch.leader")
 
-PATIENCE: Final = 10.0
+HANG_TIMEOUT: Final = 10.0
 """Seconds that a suspected process has to respond."""
 
 
-async def has_pulse(peers: Peers, actor: str, within: float, method: str = PULSE) -> bool:
+async def is_responsive(peers: Peers, actor: str, within: float, method: str = LIVENESS_METHOD) -> bool:
     """False if the actor's process hangs. A busy process responds, and an exited process does not count as hung."""
     clock = asyncio.get_running_loop().time
     asked = clock()
@@ -32,15 +32,15 @@ async def has_pulse(peers: Peers, actor: str, within: float, method: str = PULSE
 class Watchdog:
     """Runs liveness checks on unreachable actors during one leadership term."""
 
-    def __init__(self, peers: Peers, *, patience: float = PATIENCE) -> None:
+    def __init__(self, peers: Peers, *, patience: float = HANG_TIMEOUT) -> None:
         self._peers = peers
-        self._patience = patience
+        self._timeout = patience
         self._suspects: dict[str, asyncio.Task[None]] = {}
 
-    def suspect(self, actor: str, method: str = PULSE) -> None:
+    def suspect(self, actor: str, method: str = LIVENESS_METHOD) -> None:
         """An actor is unreachable: restart it if it does not respond to `method`, by default the liveness check."""
         if actor not in self._suspects:
-            self._suspects[actor] = task = asyncio.create_task(self._look(actor, method))
+            self._suspects[actor] = task = asyncio.create_task(self._check(actor, method))
             task.add_done_callback(lambda _: self._suspects.pop(actor))
 
     def close(self) -> None:
@@ -48,7 +48,7 @@ class Watchdog:
         for task in self._suspects.values():
             task.cancel()
 
-    async def _look(self, actor: str, method: str) -> None:
+    async def _check(self, actor: str, method: str) -> None:
         if await self._hangs(actor, method):
             log.warning("%s is unresponsive; restarting it", actor)
             await self._peers.restart(actor)
@@ -59,6 +59,6 @@ class Watchdog:
         """
         return (
             await self._peers.is_reachable(actor)
-            and not await has_pulse(self._peers, actor, self._patience, method)
+            and not await is_responsive(self._peers, actor, self._timeout, method)
             and await self._peers.is_reachable(actor)
         )

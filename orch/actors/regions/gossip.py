@@ -68,7 +68,7 @@ class Peer:
         self.cause = ""
         """The reason for which connections fail, if a probe found more than a network failure."""
         self._regions = regions
-        self._turn = 0
+        self._attempt = 0
         self._samples: deque[tuple[float, int]] = deque(maxlen=MAX_SAMPLES)
         """When the region had which index, for indexes that this server has not replicated yet."""
         self._synced_at = time.monotonic()
@@ -76,8 +76,8 @@ class Peer:
 
     def addresses(self, record: Region) -> list[str]:
         """The region's servers, leader first. The order rotates while the preferred server is of no use."""
-        turn = self._turn % max(len(record.servers), 1)
-        servers = record.servers[turn:] + record.servers[:turn]
+        attempt = self._attempt % max(len(record.servers), 1)
+        servers = record.servers[attempt:] + record.servers[:attempt]
         leader = self.last.leader if self.last is not None and not self.error else 0
         return [one.address for one in sorted(servers, key=lambda one: one.id != leader)]
 
@@ -107,7 +107,7 @@ class Peer:
         if self.error:
             log.info('region "%s" is reachable again', self.name)
         self.last, self.last_contact, self.error, self.cause = theirs, regions.server.clock.now(), "", ""
-        self._turn += not theirs.leader
+        self._attempt += not theirs.leader
         if theirs.leader and self.name == regions.authoritative:
             self._samples.append((started, theirs.index))
             self.lag()
@@ -120,7 +120,7 @@ class Peer:
         if not self.error:
             log.warning("%s", error)
         self.error = str(error)
-        self._turn += 1
+        self._attempt += 1
         record = self._regions.peers().get(self.name)
         if record is None or not record.servers or time.monotonic() - self._diagnosed_at < DIAGNOSIS_SECONDS:
             return

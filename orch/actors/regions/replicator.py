@@ -26,7 +26,7 @@ HEARTBEAT_SECONDS: Final = 1.0
 """The longest time between two messages of a feed."""
 BATCH_SECONDS: Final = 0.02
 """The shortest time between two checks for changes, which bounds the cost on a busy source."""
-SILENCE_SECONDS: Final = 30.0
+TIMEOUT_SECONDS: Final = 30.0
 RETRY_SECONDS: Final = 0.25
 RECHECK_SECONDS: Final = 5.0
 """How often objects that could not be deleted, and conflicts, are checked again."""
@@ -113,10 +113,10 @@ class Replicator:
 
     async def _next(self, stream: Stream) -> Update:
         try:
-            async with asyncio.timeout(SILENCE_SECONDS):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 return unpack((await stream.receive()).data, Update)
         except TimeoutError:
-            raise Timeout(f"the replication feed sent nothing for {SILENCE_SECONDS:g} s") from None
+            raise Timeout(f"the replication feed sent nothing for {TIMEOUT_SECONDS:g} s") from None
 
     async def _apply(self, objects: Objects, index: int) -> None:
         server, source = self._regions.server, self._source

@@ -69,7 +69,7 @@ _decode_reply: Final = msgspec.msgpack.Decoder(Reply).decode
 
 
 @final
-class _OnceATurn:
+class _OncePerIteration:
     """Runs a method in the next turn of the event loop, however often it was asked for."""
 
     def __init__(self) -> None:
@@ -151,7 +151,7 @@ class Link:
         self._outbox, self._inbox = _Outbox(), _Inbox()
         self._last_call = self._session = self._sequence = self._backlog = self._responses = 0
         self._origin = b""
-        self._turn = _OnceATurn()
+        self._once = _OncePerIteration()
         self.in_flight = 0
         self.has_connected = False
         self.is_usable = True
@@ -175,7 +175,7 @@ class Link:
         response: asyncio.Future[bytes] = self._loop.create_future()
         self._calls[number] = response
         self._outbox.put(number, b"".join((method.encode(), b"\0", payload)))
-        self._turn.soon(self._flush)
+        self._once.soon(self._flush)
         timer = self._loop.call_at(deadline, self._expire, response, self._responses)
         try:
             return await response
@@ -210,7 +210,7 @@ class Link:
                 self._send(batch, self._receive)
             except Exception as error:  # the callers receive it
                 self._receive(error)
-        self._turn.soon(self._flush)
+        self._once.soon(self._flush)
 
     def _exchanges_needed(self) -> int:
         if all(response.done() for response in self._calls.values()):
@@ -235,7 +235,7 @@ class Link:
             if response is not None and not response.done():
                 response.set_result(message)
         if self.in_flight < self._exchanges_needed():
-            self._turn.soon(
+            self._once.soon(
                 self._flush
             )  # after the callers that were just woken, so that their next requests are included
 
@@ -253,7 +253,7 @@ class _Session:
         self._outbox, self._inbox = _Outbox(), _Inbox()
         self._exchanges: deque[asyncio.Future[bytes]] = deque()
         self._running = self._sequence = 0
-        self._turn = _OnceATurn()
+        self._once = _OncePerIteration()
         self.last_used = 0.0
 
     def exchange(self, batch: Batch) -> asyncio.Future[bytes]:
@@ -265,7 +265,7 @@ class _Session:
             task.add_done_callback(self._tasks.discard)
         reply = self._loop.create_future()
         self._exchanges.append(reply)
-        self._turn.soon(self._flush)
+        self._once.soon(self._flush)
         return reply
 
     def close(self) -> None:
@@ -278,7 +278,7 @@ class _Session:
             self._outbox.put(number, await self._handle(method.decode(), payload))
         finally:
             self._running -= 1
-            self._turn.soon(self._flush)
+            self._once.soon(self._flush)
 
     def _flush(self) -> None:
         """Return the ready responses, and the exchanges that no running request will need."""

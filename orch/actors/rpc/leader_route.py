@@ -57,10 +57,10 @@ class LeaderRoute:
 
     async def watch(self) -> None:
         """Follow the changes of leader until cancelled, trying the followers in turn as the witness."""
-        for turn in count():
+        for attempt in count():
             if followers := sorted(set(self._servers.names) - {f"server-{self.leader}"}):
                 with suppress(OrchError):
-                    await self._watch_through(followers[turn % len(followers)])
+                    await self._watch_through(followers[attempt % len(followers)])
             await asyncio.sleep(RETRY_SECONDS if followers else WATCH_SECONDS)
 
     async def _watch_through(self, witness: str) -> None:

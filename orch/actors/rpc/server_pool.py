@@ -43,7 +43,7 @@ class Servers:
         Raises: the server's error. NoLeader and Timeout may be retried if the call is idempotent.
         """
         try:
-            answer = await self.peers.call(self._names[0], method, payload, timeout=timeout)
+            response = await self.peers.call(self._names[0], method, payload, timeout=timeout)
         except (SystemFailure, NotFound):  # also a server that runs but cannot open its disk
             self._names.append(self._names.pop(0))
             self._failures += 1
@@ -57,7 +57,7 @@ class Servers:
         if not self._has_met:
             self.peers.meet(self._names)  # any of them may be needed next
             self._has_met = True
-        return answer
+        return response
 
     async def call_until(self, method: str, payload: bytes, *, within: float, timeout: float = 10.0) -> bytes:
         """Retry an idempotent call until it succeeds, for at most `within` seconds.

@@ -43,7 +43,7 @@ class Flow:
         self._source = source
         self._stop = stop
         self._loop = asyncio.get_running_loop()
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._lock = threading.Condition()
         self._parts: deque[bytes] = deque()
         self._size = 0
@@ -57,8 +57,8 @@ class Flow:
     async def begun(self) -> None:
         """Wait until the source has started successfully. Raises: the source's OrchError."""
         while not (self._has_begun or self._is_over):
-            await self._news.wait()
-            self._news.clear()
+            await self._changed.wait()
+            self._changed.clear()
         if self._error is not None and not self._parts:
             raise self._error
 
@@ -68,10 +68,10 @@ class Flow:
         Raises: the OrchError that stopped the source.
         """
         self.last_read = self._loop.time()
-        self._news.clear()
+        self._changed.clear()
         if not self._parts and not self._is_over:
             try:
-                await asyncio.wait_for(self._news.wait(), seconds)
+                await asyncio.wait_for(self._changed.wait(), seconds)
             except TimeoutError:
                 return Parts()
         with self._lock:
@@ -121,7 +121,7 @@ class Flow:
 
     def _tell(self) -> None:
         if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._news.set)
+            self._loop.call_soon_threadsafe(self._changed.set)
 
 
 @final
@@ -135,7 +135,7 @@ class Streams:
 
     async def open(self, flow: Callable[[], Flow]) -> str:
         """Open a stream and return its ID. Raises: the error of its source."""
-        self._drop_forgotten()
+        self._drop_abandoned()
         if len(self._flows) >= MAX_FLOWS:
             raise SystemFailure(
                 f"this host already serves {MAX_FLOWS} streams, which is the limit; close some, or wait"
@@ -148,7 +148,7 @@ class Streams:
             raise
         self._next += 1
         self._flows[str(self._next)] = opened
-        self._drop_forgotten()
+        self._drop_abandoned()
         return str(self._next)
 
     def flow(self, flow_id: str) -> Flow:
@@ -169,14 +169,14 @@ class Streams:
         for flow_id in list(self._flows):
             self.close(flow_id)
 
-    def _drop_forgotten(self) -> None:
+    def _drop_abandoned(self) -> None:
         loop = asyncio.get_running_loop()
         for flow_id, flow in list(self._flows.items()):
             if loop.time() - flow.last_read > IDLE_SECONDS:
                 self.close(flow_id)
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = loop.call_later(IDLE_SECONDS, self._drop_forgotten) if self._flows else None
+        self._timer = loop.call_later(IDLE_SECONDS, self._drop_abandoned) if self._flows else None
 
 
 __all__ = ["Flow", "Parts", "Streams"]

@@ -26,7 +26,7 @@ _BAD: Final = b"-"
 MAX_CALL_SECONDS: Final = 330.0
 """No call waits longer than the longest blocking query (5 minutes and its jitter)."""
 
-PULSE: Final = "pulse"
+LIVENESS_METHOD: Final = "pulse"
 """The liveness check method, which an actor's process serves however busy the actor is."""
 
 HEAD_THREADS: Final = 4
@@ -105,12 +105,12 @@ class LocalPeers:
         # A separate task, as for a real message, so that other tasks run even if the response is immediate.
         handled = asyncio.get_running_loop().create_task(receiver.handle(method, payload))
         try:
-            answer = await asyncio.wait_for(handled, timeout)
+            response = await asyncio.wait_for(handled, timeout)
         except TimeoutError as error:
             raise Timeout(f"{target} did not respond to {method} within {timeout:g} s") from error
         if (target, sender) in self.cut:
             raise Timeout(f"{target} did not respond to {method}")
-        return answer
+        return response
 
 
 class _LocalView:
@@ -155,9 +155,9 @@ class RayPeers:
         deadline = asyncio.get_running_loop().time() + min(timeout, MAX_CALL_SECONDS)
         handle = self._handles.get(target) or await self._found(target, timeout)
         try:
-            if method == PULSE:  # never batched: a thread of its own serves it
+            if method == LIVENESS_METHOD:  # never batched: a thread of its own serves it
                 async with asyncio.timeout_at(deadline):
-                    response = await handle.pulse.options(concurrency_group=PULSE).remote()
+                    response = await handle.pulse.options(concurrency_group=LIVENESS_METHOD).remote()
             else:
                 response = await self._link(target, handle).call(method, payload, deadline=deadline)
         except TimeoutError as error:
@@ -214,8 +214,8 @@ class RayPeers:
         try:
             async with asyncio.timeout(HEAD_SECONDS):
                 handle = self._handles.get(target) or await self._found(target, HEAD_SECONDS)
-                look_up = asyncio.get_running_loop().run_in_executor(self._head, _address_of, handle)
-                _, connection = await asyncio.open_connection(*await look_up)
+                lookup = asyncio.get_running_loop().run_in_executor(self._head, _address_of, handle)
+                _, connection = await asyncio.open_connection(*await lookup)
         except (OSError, OrchError):
             return False
         connection.close()
@@ -300,15 +300,15 @@ def _find(target: str) -> Any:
         raise NoActor(f"no actor is named {target}") from error
 
 
-def pulse() -> bytes:
-    """The response to `PULSE`, in its envelope."""
+def liveness_response() -> bytes:
+    """The response to `LIVENESS_METHOD`, in its envelope."""
     return _GOOD
 
 
-async def answer_in_envelope(receiver: Receiver, method: str, payload: bytes) -> bytes:
+async def respond_in_envelope(receiver: Receiver, method: str, payload: bytes) -> bytes:
     """The receiver's response or error, as bytes for `open_envelope`. Exceptions are never pickled."""
-    if method == PULSE:
-        return pulse()
+    if method == LIVENESS_METHOD:
+        return liveness_response()
     try:
         return _GOOD + await receiver.handle(method, payload)
     except OrchError as error:

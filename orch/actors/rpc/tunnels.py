@@ -163,15 +163,15 @@ class TunnelListeners:
         try:
             exchange = KeyExchange()
             request = pack((entry_point, exchange.public_key))
-            answer = await self._servers.call_until("tunnel.open", request, within=OPEN_SECONDS)
-            server, tunnel_id, server_key = unpack(answer, tuple[str, str, bytes])
+            response = await self._servers.call_until("tunnel.open", request, within=OPEN_SECONDS)
+            server, tunnel_id, server_key = unpack(response, tuple[str, str, bytes])
 
             async def ask(method: str, data: bytes = b"") -> bytes:
                 request = pack((tunnel_id, data))
                 return await self._servers.peers.call(server, method, request, timeout=READ_SECONDS + 10)
 
             try:
-                await _carry(reader, writer, ask, exchange.node_channel(server_key))
+                await _relay(reader, writer, ask, exchange.node_channel(server_key))
             finally:
                 await asyncio.shield(ask("tunnel.close"))
         except (OrchError, ConnectionError):
@@ -180,7 +180,7 @@ class TunnelListeners:
             writer.close()
 
 
-async def _carry(
+async def _relay(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ask: Callable[..., Awaitable[bytes]], channel: Channel
 ) -> None:
     """Relay bytes in both directions until one side closes."""
@@ -191,11 +191,11 @@ async def _carry(
 
     async def down() -> None:
         while True:
-            news = unpack(await ask("tunnel.read"), Parts)
-            for part in news.parts:
+            parts = unpack(await ask("tunnel.read"), Parts)
+            for part in parts.parts:
                 writer.write(channel.decrypt(part))
             await writer.drain()
-            if news.is_over:
+            if parts.is_over:
                 return
 
     ways = {asyncio.ensure_future(up()), asyncio.ensure_future(down())}

@@ -21,7 +21,7 @@ from orch.agent.host.local_ray import ENVIRONMENT_FILE
 from orch.agent.host.ray_process import RayProcess, client_environment, kill_own_ray
 from orch.agent.host.settings import AgentSettings
 from orch.model.errors import UserError
-from orch.storage.data_dir import LOCK_FILE, lock_folder, own_folder, write_file
+from orch.storage.data_dir import LOCK_FILE, lock_directory, own_directory, write_file
 
 log: Final = logging.getLogger("orch.agent")
 
@@ -58,10 +58,10 @@ async def run_agent(settings: AgentSettings) -> None:
 
 def _claim_directories(settings: AgentSettings) -> int:
     """Create the directories, and lock Ray's against a second agent."""
-    own_folder(settings.data_dir, mode=0o711)  # tasks that run as other users must reach their directories
+    own_directory(settings.data_dir, mode=0o711)  # tasks that run as other users must reach their directories
     if not (settings.ray_dir / LOCK_FILE).exists() and any(settings.ray_dir.glob("*")):
         raise UserError(f"{settings.ray_dir} has files that no orch agent made: set ray.temp_dir to an empty directory")
-    return lock_folder(own_folder(settings.ray_dir, mode=0o700))
+    return lock_directory(own_directory(settings.ray_dir, mode=0o700))
 
 
 def _check_ray_port(settings: AgentSettings) -> None:

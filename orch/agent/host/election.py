@@ -104,12 +104,12 @@ class Election:
 
     def _term_to_start(self, others: Mapping[str, Vote], now: float) -> int | None:
         """The term in which to start a head now that none is known; None to keep waiting."""
-        turn = STAGGER_SECONDS * sum(vote.is_candidate and vote.host < self._host for vote in others.values())
+        delay = STAGGER_SECONDS * sum(vote.is_candidate and vote.host < self._host for vote in others.values())
         if self._vacant_since is None:
             self._vacant_since = now
         if len(others) + 1 < self._quorum:
             self._quorum_since = None
-            return 0 if now - self._vacant_since >= 2 * self._timeout + turn else None
+            return 0 if now - self._vacant_since >= 2 * self._timeout + delay else None
         if self._quorum_since is None:
             self._quorum_since = now
-        return self._term + 1 if now - self._quorum_since >= turn else None
+        return self._term + 1 if now - self._quorum_since >= delay else None

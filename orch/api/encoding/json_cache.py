@@ -14,7 +14,7 @@ from orch.model.sized_cache import SizedCache
 
 
 @final
-class Texts:
+class JSONCache:
     """Encoded JSON by the key of its record, up to `max_bytes`.
 
     Documents are referenced weakly: a job's list entry is small, and must not keep a large deleted job in memory.

@@ -49,12 +49,12 @@ def json_response(request: web.Request, body: Any, headers: Mapping[str, str], s
         data = json.dumps(plain, indent=4, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
     else:
         data = _encoder.encode(body)
-    return answer(request, data, JSON, headers, status)
+    return make_response(request, data, JSON, headers, status)
 
 
 def text_response(request: web.Request, text: str, headers: Mapping[str, str], status: int) -> web.Response:
     """A sentence."""
-    return answer(request, text.encode("utf-8", "replace"), TEXT, headers, status)
+    return make_response(request, text.encode("utf-8", "replace"), TEXT, headers, status)
 
 
 def error_response(request: web.Request, error: OrchError) -> web.Response:
@@ -86,7 +86,7 @@ class LargeResponse(web.Response):
 _packed_again: Final = lru_cache(maxsize=64)(_packed)
 
 
-def answer(
+def make_response(
     request: web.Request, data: bytes, content_type: str, headers: Mapping[str, str], status: int
 ) -> web.Response:
     """A response, compressed if the client accepts that. Nomad compresses even tiny responses."""

@@ -127,15 +127,15 @@ async def health(server: Server, query: Query) -> Any:
     wanted = query.text("type")
     found: dict[str, Any] = {}
     if wanted in ("", "client"):
-        found["client"] = _verdict(_has_node(server), "no node on this host is ready")
+        found["client"] = _health_result(_has_node(server), "no node on this host is ready")
     if wanted in ("", "server"):
-        found["server"] = _verdict(bool(server.replica.leader), "No cluster leader")
+        found["server"] = _health_result(bool(server.replica.leader), "No cluster leader")
     if all(one["ok"] for one in found.values()):
         return found
     return ApiResponse(json.dumps(found), status=500)
 
 
-def _verdict(ok: bool, problem: str) -> dict[str, Any]:
+def _health_result(ok: bool, problem: str) -> dict[str, Any]:
     return {"ok": ok, "message": "ok" if ok else problem}
 
 

@@ -110,9 +110,9 @@ def _find(state: Snapshot, query: Query) -> CSIVolume | None:
 
 def _find_writable(state: Snapshot, query: Query) -> CSIVolume | None:
     """The volume of the path. With the namespace `*`, only namespaces where the caller may write volumes count."""
-    rights = query.holder.rights
+    acl = query.holder.rights
     found = (one for one in state.csi_volumes() if one.id == query.path["volume_id"])
-    allowed = (one for one in found if rights.allows(one.namespace, "csi-write-volume"))
+    allowed = (one for one in found if acl.allows(one.namespace, "csi-write-volume"))
     return next((one for one in allowed if query.namespaces in (None, one.namespace)), None)
 
 
@@ -206,11 +206,11 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
         volume = updated_volume(known, volume)
     if not needs_expansion(volume):
         return volume
-    answer = await _ask_plugin(
+    response = await _ask_plugin(
         server, volume.plugin_id, "ControllerExpandVolume", csi.expand_volume(volume), "supports_expand"
     )
-    capacity = answer.get("capacity_bytes", volume.requested_capacity_min)
-    for claim in claims_of(known) if answer.get("node_expansion_required") else ():
+    capacity = response.get("capacity_bytes", volume.requested_capacity_min)
+    for claim in claims_of(known) if response.get("node_expansion_required") else ():
         about = {"alloc_id": claim.allocation_id, "namespace": volume.namespace, "volume_id": volume.id}
         await ask_host(server, claim.node_id, "host.expand_volume", **about, least=capacity)
     return replace(volume, capacity=capacity)
@@ -231,9 +231,9 @@ async def register_csi(server: Server, query: Query) -> Any:
     for volume in volumes:
         if find_plugin(server.state(), volume.plugin_id).controller_required:
             request = csi.validate_volume(volume)
-            answer = await _ask_plugin(server, volume.plugin_id, "ValidateVolumeCapabilities", request)
-            if "confirmed" not in answer:
-                why = answer.get("message") or "no reason given"
+            response = await _ask_plugin(server, volume.plugin_id, "ValidateVolumeCapabilities", request)
+            if "confirmed" not in response:
+                why = response.get("message") or "no reason given"
                 raise Rejected(f'the plugin "{volume.plugin_id}" cannot use volume "{volume.id}" like this: {why}')
     return await _keep(server, query, volumes)
 
@@ -247,8 +247,8 @@ async def create_csi(server: Server, query: Query) -> Any:
             made.append(await _as_wanted(server, volume))
             continue
         request = csi.create_volume(volume)
-        answer = await _ask_plugin(server, volume.plugin_id, "CreateVolume", request, "supports_create_delete")
-        found = answer.get("volume", {})
+        response = await _ask_plugin(server, volume.plugin_id, "CreateVolume", request, "supports_create_delete")
+        found = response.get("volume", {})
         made.append(
             replace(
                 volume,
@@ -319,8 +319,13 @@ def _paging(query: Query) -> csi.Message:
 )
 async def external(server: Server, query: Query) -> Any:
     """Volumes that the storage of a plugin has, known here or not."""
-    answer = await _ask_plugin(server, query.text("plugin_id"), "ListVolumes", _paging(query), "supports_list_volumes")
-    return {"Volumes": [_external(one) for one in answer.get("entries", ())], "NextToken": answer.get("next_token", "")}
+    response = await _ask_plugin(
+        server, query.text("plugin_id"), "ListVolumes", _paging(query), "supports_list_volumes"
+    )
+    return {
+        "Volumes": [_external(one) for one in response.get("entries", ())],
+        "NextToken": response.get("next_token", ""),
+    }
 
 
 def _external(entry: Mapping[str, Any]) -> dict[str, Any]:
@@ -358,21 +363,21 @@ class CSISnapshotCreateRequest(Record):
 async def create_snapshots(server: Server, query: Query) -> Any:
     """Create volume snapshots through their plugins."""
     made = []
-    for wish in query.read(CSISnapshotCreateRequest).snapshots:
-        volume = server.state().csi_volume(query.namespace, wish.source_volume_id)
+    for wanted in query.read(CSISnapshotCreateRequest).snapshots:
+        volume = server.state().csi_volume(query.namespace, wanted.source_volume_id)
         if volume is None:
-            raise Rejected(f'volume "{wish.source_volume_id}" not found: see `orch volume status`')
+            raise Rejected(f'volume "{wanted.source_volume_id}" not found: see `orch volume status`')
         request = {
             "source_volume_id": volume.external_id,
-            "name": wish.name,
-            "secrets": {**volume.secrets, **wish.secrets},
-            "parameters": dict(wish.parameters),
+            "name": wanted.name,
+            "secrets": {**volume.secrets, **wanted.secrets},
+            "parameters": dict(wanted.parameters),
         }
-        answer = await _ask_plugin(
+        response = await _ask_plugin(
             server, volume.plugin_id, "CreateSnapshot", request, "supports_create_delete_snapshot"
         )
-        known = {"SourceVolumeID": volume.id, "Name": wish.name}
-        made.append(_snapshot(answer.get("snapshot", {}), volume.plugin_id) | known)
+        known = {"SourceVolumeID": volume.id, "Name": wanted.name}
+        made.append(_snapshot(response.get("snapshot", {}), volume.plugin_id) | known)
     return {"Snapshots": made}
 
 
@@ -399,9 +404,9 @@ async def list_snapshots(server: Server, query: Query) -> Any:
     """List a plugin's snapshots."""
     plugin = query.text("plugin_id")
     request = {**_paging(query), "secrets": dict(query.plugin_secrets)}
-    answer = await _ask_plugin(server, plugin, "ListSnapshots", request, "supports_list_snapshots")
-    found = [_snapshot(one.get("snapshot", {}), plugin) for one in answer.get("entries", ())]
-    return {"Snapshots": found, "NextToken": answer.get("next_token", "")}
+    response = await _ask_plugin(server, plugin, "ListSnapshots", request, "supports_list_snapshots")
+    found = [_snapshot(one.get("snapshot", {}), plugin) for one in response.get("entries", ())]
+    return {"Snapshots": found, "NextToken": response.get("next_token", "")}
 
 
 @call("/v1/volumes/snapshot", methods=("DELETE",), gives=None, params={"plugin_id": str, "snapshot_id": str})

@@ -26,7 +26,7 @@ from orch.acl.visible import hears
 from orch.actors.server import Server
 from orch.api.encoding.acl_json import shown_config
 from orch.api.encoding.full_alloc import bare_alloc_json
-from orch.api.encoding.json_cache import Texts
+from orch.api.encoding.json_cache import JSONCache
 from orch.api.encoding.numbers import int_param
 from orch.api.encoding.wire import full, shallow
 from orch.api.server.node_proxy import Sender, framed
@@ -70,7 +70,7 @@ HEARTBEAT: Final = framed(b"{}\n")
 ALL: Final = "*"
 
 _encoder: Final = msgspec.json.Encoder()
-_parts: Final = Texts(32 << 20)
+_parts: Final = JSONCache(32 << 20)
 """The parts of a node that rarely change, such as attributes. They make up most of each node event."""
 
 
@@ -111,7 +111,7 @@ class Hub:
         """How often the API has stopped. The API may start again, as after a port conflict, and keeps its hub."""
         self._max_bytes = max_bytes
         self._batches: dict[int, Batch] = {}
-        self._texts: SizedCache[int, dict[int, bytes]] = SizedCache(CACHE_BYTES)
+        self._encoded: SizedCache[int, dict[int, bytes]] = SizedCache(CACHE_BYTES)
         self._payloads: SizedCache[tuple[int, Subscription], tuple[int, bytes]] = SizedCache(CACHE_BYTES)
         self._subscribers = 0
         self._followers: dict[Subscription, Followers] = {}
@@ -145,20 +145,20 @@ class Hub:
             self._subscribers -= 1
             self._trim()
 
-    def payload_after(self, position: int, wish: Subscription) -> tuple[int, bytes]:
+    def payload_after(self, position: int, subscription: Subscription) -> tuple[int, bytes]:
         """The next framed payload and the position after it, built once for equal subscriptions.
 
         The position must be at least `dropped` and less than `published`.
         """
-        payload = self._payloads.get((position, wish))
+        payload = self._payloads.get((position, subscription))
         if payload is None:
             end, last, lines, size = position, min(self.published, position + AT_ONCE), [], 0
             while end < last and size < MAX_UNREAD:
                 end += 1
-                lines.append(self._line(end, wish))
+                lines.append(self._line(end, subscription))
                 size += len(lines[-1])
             payload = (end, framed(b"".join(lines)) if size else b"")
-            self._payloads.put((position, wish), payload, size)
+            self._payloads.put((position, subscription), payload, size)
         return payload
 
     async def follow(self, position: int, wish: Subscription, write: Write) -> int:
@@ -186,21 +186,21 @@ class Hub:
         for followers in self._followers.values():
             _write(b"", followers, self.published, is_all=False)
 
-    def _line(self, number: int, wish: Subscription) -> bytes:
+    def _line(self, number: int, subscription: Subscription) -> bytes:
         """A batch as a subscriber receives it; empty if no event matches. Events are encoded on first use."""
-        batch, topics = self._batches[number], {topic for topic, _ in wish.topics}
+        batch, topics = self._batches[number], {topic for topic, _ in subscription.topics}
         wanted = [
             at
             for at, event in enumerate(batch.events)
-            if (event.topic in topics or ALL in topics) and is_wanted(event, wish)
+            if (event.topic in topics or ALL in topics) and is_wanted(event, subscription)
         ]
         if not wanted:
             return b""
-        texts = self._texts.get(number) or {}
-        if missing := {at: _encoder.encode(event_json(batch.events[at])) for at in wanted if at not in texts}:
-            texts |= missing
-            self._texts.put(number, texts, sum(map(len, texts.values())))
-        return b'{"Index":%d,"Events":[%b]}\n' % (batch.raft_index, b",".join([texts[at] for at in wanted]))
+        encoded = self._encoded.get(number) or {}
+        if missing := {at: _encoder.encode(event_json(batch.events[at])) for at in wanted if at not in encoded}:
+            encoded |= missing
+            self._encoded.put(number, encoded, sum(map(len, encoded.values())))
+        return b'{"Index":%d,"Events":[%b]}\n' % (batch.raft_index, b",".join([encoded[at] for at in wanted]))
 
     def _publish(self) -> None:
         """Write new events to the up-to-date subscribers, then pause."""
@@ -210,9 +210,9 @@ class Hub:
             pause = LONG_PAUSE if self.published - before > MANY else self._pause
             self._timer = asyncio.get_running_loop().call_later(pause, self._publish)
             self._pause = min(self._pause * 2, PAUSE)
-            for wish, followers in self._followers.items():
+            for subscription, followers in self._followers.items():
                 try:
-                    position, text = self.payload_after(before, wish)
+                    position, text = self.payload_after(before, subscription)
                 except Exception:  # each subscriber then hits the error on its own, which fails only its request
                     position, text = before, b""
                 if text or position < self.published:
@@ -321,7 +321,7 @@ def is_wanted(event: Event, wish: Subscription) -> bool:
 async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Events as lines of JSON, one for each command; `{}` is a heartbeat."""
     index = int_param(query, "index")
-    wish = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
+    subscription = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
     hub = hub_of(server)
     sender = Sender(request, {"Content-Type": "application/json", "Cache-Control": "no-cache"}, may_compress=False)
     closings = hub.closings
@@ -335,11 +335,11 @@ async def stream(server: Server, query: Query, request: web.Request) -> web.Stre
                 log.warning("closing the event stream of %s: the client reads too slowly", request.remote)
                 break
             if position < hub.published:
-                position, text = hub.payload_after(position, wish)
+                position, text = hub.payload_after(position, subscription)
                 if text:
                     sender.pass_on(text)
                 await asyncio.sleep(0)  # yield to other tasks
             else:
-                position = await hub.follow(position, wish, sender.pass_on)
+                position = await hub.follow(position, subscription, sender.pass_on)
             await sender.has_room()
     return await sender.end()

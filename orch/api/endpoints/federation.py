@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from orch.actors.messages import Regroup
+from orch.actors.messages import MembershipChange
 from orch.actors.regions import joining
 from orch.actors.regions.duties import LeaderStatus
 from orch.actors.regions.wire import HELLO_PATH
@@ -82,7 +82,7 @@ async def force_leave(server: Server, query: Query) -> None:
         return
     for one in await members(server):
         if not one.is_alive and name in (one.name, full_name(one)):
-            await server.change_group(Regroup(what="remove", server=one.id))
+            await server.change_group(MembershipChange(what="remove", server=one.id))
     for record in peers.values():
         await _remove_remote(server, query, record, name)
 

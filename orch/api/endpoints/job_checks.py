@@ -19,7 +19,7 @@ from orch.api.endpoints.multiregion import local_copy
 from orch.api.server.dry_views import catch_up, dry_view
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call
-from orch.api.server.worker_process import ParseRequest, ValidateRequest, verdict, work_apart
+from orch.api.server.worker_process import ParseRequest, ValidateRequest, run_in_worker, validation_response
 from orch.api.server.worker_process import parse as parse_file
 from orch.client import objects
 from orch.model.codec import pack
@@ -103,20 +103,20 @@ def _outline(diff: dict[str, Any], done: DryRun) -> dict[str, Any]:
     return {**diff, **empty, "TaskGroups": groups or None}
 
 
-def _without_hidden_victims(evaluation: Evaluation, state: Snapshot, rights: ACL) -> Evaluation:
+def _without_hidden_victims(evaluation: Evaluation, state: Snapshot, acl: ACL) -> Evaluation:
     """The evaluation without preempted allocations of namespaces in which the caller may not read jobs."""
     found = evaluation.plan_annotations
-    if found is None or rights.is_management:
+    if found is None or acl.is_management:
         return evaluation
-    view = VisibleState(state, rights, ("read-job",))
+    view = VisibleState(state, acl, ("read-job",))
     visible = tuple(one for one in found.preempted_allocs if view.alloc(one.id) is not None)
     annotations = msgspec.structs.replace(found, preempted_allocs=visible)
     return msgspec.structs.replace(evaluation, plan_annotations=annotations)
 
 
-def _planned(done: DryRun, rights: ACL, *, with_diff: bool, warnings: str, now: int) -> dict[str, Any]:
+def _planned(done: DryRun, acl: ACL, *, with_diff: bool, warnings: str, now: int) -> dict[str, Any]:
     diff = _diff(done) if with_diff else None
-    if diff is not None and done.existing is not None and not rights.allows(done.job.namespace, "read-job"):
+    if diff is not None and done.existing is not None and not acl.allows(done.job.namespace, "read-job"):
         diff, warnings = _outline(diff, done), f"{warnings}\n\n{DIFF_HIDDEN}".lstrip()
     periodic = done.job.periodic
     launch = next_launch(periodic, now) if periodic and periodic.enabled else None
@@ -149,7 +149,7 @@ async def validate(server: Server, query: Query) -> Any:
     context = Context(now=server.clock.now(), ids=server.ids, settings=server.settings)
     settings = server_settings(server.state(), context)
     if len(document := pack(job)) <= LARGE_JOB:
-        return verdict(await asyncio.to_thread(prepare, job, settings))
+        return validation_response(await asyncio.to_thread(prepare, job, settings))
     wanted = ValidateRequest(
         document=document,
         region=settings.region,
@@ -157,7 +157,7 @@ async def validate(server: Server, query: Query) -> Any:
         node_pools=tuple(settings.node_pools.values()),
         scheduler=settings.scheduler,
     )
-    return msgspec.Raw(await work_apart("validate", wanted))
+    return msgspec.Raw(await run_in_worker("validate", wanted))
 
 
 class JobsParseRequest(Record):
@@ -176,5 +176,5 @@ async def parse(server: Server, query: Query) -> Any:
         raise BadRequest("JobHCL is empty: send the text of the job file")
     wanted = ParseRequest(source=request.job_hcl, variables=request.variables, canonicalize=request.canonicalize)
     if len(request.job_hcl) + len(request.variables) > LARGE_FILE:
-        return msgspec.Raw(await work_apart("parse", wanted))
+        return msgspec.Raw(await run_in_worker("parse", wanted))
     return await asyncio.to_thread(parse_file, wanted)

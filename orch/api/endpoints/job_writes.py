@@ -24,7 +24,7 @@ from orch.model.record import Record
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
 from orch.requests.multiregion.documents import spanning
 from orch.requests.preconditions import JOB
-from orch.requests.type_errors import first_misfit
+from orch.requests.type_errors import first_type_error
 
 T = TypeVar("T")
 
@@ -115,8 +115,8 @@ def check_document(job: Any) -> None:
         raise BadRequest(
             f"the job has {tasks} tasks, and at most {MAX_TASKS} are allowed: give groups a `count`, or split the job"
         )
-    if misfit := first_misfit(job):
-        raise BadRequest(misfit)
+    if type_error := first_type_error(job):
+        raise BadRequest(type_error)
 
 
 @call(

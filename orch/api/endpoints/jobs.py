@@ -10,7 +10,7 @@ import msgspec
 
 from orch.api.encoding.bodies import read_body
 from orch.api.encoding.job_status import job_status, scale_status
-from orch.api.encoding.json_cache import Texts
+from orch.api.encoding.json_cache import JSONCache
 from orch.api.encoding.stubs import alloc_stub, job_json, job_stub, summary_json
 from orch.api.encoding.wire import full
 from orch.api.endpoints.multiregion import with_overflows
@@ -98,13 +98,13 @@ def one_job(state: Snapshot, query: Query) -> Found:
     return about_job(state, query, lambda job: (lambda: _job_text(job, state), job.modify_index))
 
 
-_texts: Final = Texts(4 << 20)
-_stubs: Final = Texts(16 << 20)
+_encoded: Final = JSONCache(4 << 20)
+_stubs: Final = JSONCache(16 << 20)
 
 
 def _job_text(job: Job, state: Snapshot) -> msgspec.Raw:
     policies = state.table_index("scaling_policy")
-    return _texts.of((job.namespace, job.id), job, lambda: job_json(job, state), policies)
+    return _encoded.of((job.namespace, job.id), job, lambda: job_json(job, state), policies)
 
 
 def about_job(state: Snapshot, query: Query, look: Callable[[Job], tuple[Any, int]]) -> Found:
@@ -170,11 +170,11 @@ def deployment(state: Snapshot, query: Query) -> Found:
 def services(state: Snapshot, query: Query) -> Found:
     """Running instances of the job's services."""
 
-    def look(job: Job) -> tuple[Any, int]:
+    def read(job: Job) -> tuple[Any, int]:
         found = [one for one in state.services(job.namespace) if one.job_id == job.id]
         return full(found), state.table_index("service_registrations")
 
-    return about_job(state, query, look)
+    return about_job(state, query, read)
 
 
 @read("/v1/job/{job_id:.*}/scale", gives=objects.JobScaleStatusResponse)

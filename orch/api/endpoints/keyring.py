@@ -57,8 +57,8 @@ async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
 
     async def write(variable: StoredVariable) -> None:
         items = server.secrets.items(variable, server.state())
-        sealed = server.secrets.seal(key, variable.namespace, variable.path, items)
-        renewed = replace(variable, data=sealed.data, key_id=key.key_id)
+        encrypted = server.secrets.seal(key, variable.namespace, variable.path, items)
+        renewed = replace(variable, data=encrypted.data, key_id=key.key_id)
         with suppress(Conflict):  # changed in between: the next pass reads the variable again
             # Not under the request's idempotency key: a repeated request has a new root key to write.
             await server.ask("variable.apply", {"Op": "cas", "Var": pack(renewed)})

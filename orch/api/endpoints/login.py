@@ -255,8 +255,8 @@ async def complete_auth(server: Server, query: Query) -> Any:
         raise Unauthorized(f"the response has the issuer {request.iss[:200]!r}, not {provider['issuer']}")
     logins.use(pending.verifier, pending.until, server.clock.now())
     async with logins.turns:
-        answer = await _exchange(settings, provider, pending, request.code)
-        claims = await _who(server, settings, provider, pending, answer)
+        response = await _exchange(settings, provider, pending, request.code)
+        claims = await _who(server, settings, provider, pending, response)
     return await _token(server, method, settings, claims)
 
 
@@ -280,10 +280,10 @@ async def _exchange(
 
 
 async def _who(
-    server: Server, settings: LoginSettings, provider: Mapping[str, Any], pending: Pending, answer: Mapping[str, Any]
+    server: Server, settings: LoginSettings, provider: Mapping[str, Any], pending: Pending, response: Mapping[str, Any]
 ) -> Mapping[str, Any]:
     """The claims of the verified ID token, merged with the provider's user info."""
-    token = str(answer.get("id_token") or "")
+    token = str(response.get("id_token") or "")
     wanted = replace(
         settings, issuers=(str(provider["issuer"]),), audiences=settings.audiences or (settings.client_id,),
         public_keys=(), jwks_url="",
@@ -292,9 +292,9 @@ async def _who(
     claims = check(token, keys, wanted, server.clock.now())
     if claims.get("nonce") != pending.public_nonce():
         raise Unauthorized("the nonce of the ID token belongs to another login: log in again")
-    if settings.skips_user_info or "userinfo_endpoint" not in provider or not answer.get("access_token"):
+    if settings.skips_user_info or "userinfo_endpoint" not in provider or not response.get("access_token"):
         return claims
-    place, headers = _endpoint(provider, "userinfo_endpoint"), {"Authorization": f"Bearer {answer['access_token']}"}
+    place, headers = _endpoint(provider, "userinfo_endpoint"), {"Authorization": f"Bearer {response['access_token']}"}
     more = await issuers.ask("GET", place, "\n".join(settings.discovery_ca), headers=headers)
     if more.get("sub") != claims.get("sub"):
         raise Unauthorized("the subject (sub) in the provider's user info differs from the ID token")

@@ -25,7 +25,7 @@ from orch.actors.telemetry import QUANTILES, Measure
 from orch.api.encoding.metric_catalog import CATALOG
 from orch.api.encoding.metric_nodes import node_measures
 from orch.api.encoding.metric_values import autopilot_measures, cluster_measures, federation_measures, server_measures
-from orch.api.encoding.responses import answer, json_response
+from orch.api.encoding.responses import json_response, make_response
 from orch.api.server.node_proxy import HOSTNAME, ask_host
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
@@ -49,7 +49,7 @@ async def metrics(server: Server, query: Query, request: web.Request) -> web.Str
     own = await server_metrics(server, connections=connections, with_leader=query.flag("leader"))
     found = _catalogued([*own, *await _of_nodes(server, query.text("node_id"))])
     if query.text("format") == "prometheus":
-        return answer(request, prometheus_text(found).encode(), PROMETHEUS, {}, 200)
+        return make_response(request, prometheus_text(found).encode(), PROMETHEUS, {}, 200)
     return json_response(request, metrics_json(found), {})
 
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Duration
 from orch.api.encoding.full_alloc import alloc_json
-from orch.api.encoding.json_cache import Texts
+from orch.api.encoding.json_cache import JSONCache
 from orch.api.encoding.stubs import job_stub, node_stub
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
@@ -36,8 +36,8 @@ from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
 
 BY_POOL_NAME = Order(lambda pool: pool.name, str, str)
-_texts: Final = Texts(8 << 20)
-_stubs: Final = Texts(32 << 20)
+_encoded: Final = JSONCache(8 << 20)
+_stubs: Final = JSONCache(32 << 20)
 
 
 @read("/v1/nodes", gives=list[objects.NodeListStub], params={"prefix": str, "resources": bool, "os": bool, **PAGED})
@@ -64,7 +64,7 @@ def one_node(state: Snapshot, query: Query) -> Found:
     node = state.node(query.path["node_id"])
     if node is None:
         return Found(missing="node not found: see `orch node status`", index=state.table_index("nodes"))
-    return Found(lambda: _texts.of(node.id, node, lambda: node_json(node)), node.modify_index)
+    return Found(lambda: _encoded.of(node.id, node, lambda: node_json(node)), node.modify_index)
 
 
 def node_json(node: Node) -> dict[str, Any]:

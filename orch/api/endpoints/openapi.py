@@ -104,10 +104,10 @@ def _success(route: Route, schema_of: Mapping[Any, Json]) -> Json:
         return {"description": "Done"}
     is_json = route.gives is not bytes
     content = {"application/json": {"schema": schema_of[route.gives]}} if is_json else {"*/*": {}}
-    answer: Json = {"description": "The response", "content": content}
+    response: Json = {"description": "The response", "content": content}
     if route.kind == "read":
-        answer["headers"] = {"X-Nomad-Index": {"schema": {"type": "integer"}}}
-    return answer
+        response["headers"] = {"X-Nomad-Index": {"schema": {"type": "integer"}}}
+    return response
 
 
 def _text(what: str) -> Json:

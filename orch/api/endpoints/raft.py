@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from orch.actors.consensus.server_status import BUILD, GroupHealth
-from orch.actors.messages import Regroup
+from orch.actors.messages import MembershipChange
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Duration, Unsigned
 from orch.api.encoding.numbers import int_param
@@ -45,7 +45,7 @@ async def add_peer(server: Server, query: Query) -> Any:
     host = query.text("host")
     if not host:
         raise BadRequest("name the host on which the new server will run")
-    request = Regroup(what="add", host=host, is_reader=query.flag("non_voting"))
+    request = MembershipChange(what="add", host=host, is_reader=query.flag("non_voting"))
     return {"ID": str(await server.change_group(request)), "Host": host}
 
 
@@ -56,7 +56,7 @@ async def remove_peer(server: Server, query: Query) -> None:
         raise BadRequest("remove a peer by its ID instead of its address: see `orch operator raft list-peers`")
     if not query.text("id"):
         raise BadRequest("pass the peer's ID as the parameter id: see `orch operator raft list-peers`")
-    await server.change_group(Regroup(what="remove", server=_known_server(server, query)))
+    await server.change_group(MembershipChange(what="remove", server=_known_server(server, query)))
 
 
 @call("/v1/operator/raft/promote", gives=None, params={"id": str})
@@ -64,7 +64,7 @@ async def promote_peer(server: Server, query: Query) -> None:
     """Have a server vote at once."""
     if not query.text("id"):
         raise BadRequest("pass the ID of the peer to promote")
-    await server.change_group(Regroup(what="promote", server=_known_server(server, query)))
+    await server.change_group(MembershipChange(what="promote", server=_known_server(server, query)))
 
 
 def _known_server(server: Server, query: Query) -> int:
@@ -99,7 +99,7 @@ async def transfer(server: Server, query: Query) -> Any:
         what = f'id "{named}"' if named else f'address "{address}"'
         raise BadRequest(f"no Raft peer has the {what}: see `orch operator raft list-peers`")
     before = server.replica.leader
-    await server.change_group(Regroup(what="transfer", server=target))
+    await server.change_group(MembershipChange(what="transfer", server=target))
     return {"From": str(before), "To": str(target), "Noop": before == target}
 
 
@@ -110,7 +110,7 @@ async def nothing_there(server: Server, query: Query) -> Any:
 
 
 @call("/v1/operator/raft/peer", methods=("GET",))
-async def not_a_question(server: Server, query: Query) -> Any:
+async def reject_peer_read(server: Server, query: Query) -> Any:
     """This path only adds and removes servers; `configuration` lists them."""
     raise NotFound("no route has this method and path")
 

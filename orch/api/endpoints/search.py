@@ -43,7 +43,7 @@ def search(state: Snapshot, query: Query) -> Found:
     contexts = _contexts(state, request)
     index = _index(state, contexts)
 
-    def answer() -> Steps[dict[str, Any]]:
+    def respond() -> Steps[dict[str, Any]]:
         found = yield from search_prefix(state, request.prefix, contexts, query.namespace)
         return {
             "Matches": {context: list(names) or None for context, names in found.matches.items()},
@@ -53,7 +53,7 @@ def search(state: Snapshot, query: Query) -> Found:
             "KnownLeader": True,
         }
 
-    return Found(answer, index)
+    return Found(respond, index)
 
 
 @read("/v1/search/fuzzy", methods=("PUT", "POST"), gives=objects.FuzzySearchResponse, takes=SearchRequest)
@@ -64,7 +64,7 @@ def fuzzy(state: Snapshot, query: Query) -> Found:
     index = _index(state, contexts)
     always = {context: () for context in contexts if context in SHOWN_EMPTY}
 
-    def answer() -> Steps[dict[str, Any]]:
+    def respond() -> Steps[dict[str, Any]]:
         try:
             found = yield from search_fuzzy(state, request.text, contexts, query.namespace)
         except UserError as error:
@@ -80,7 +80,7 @@ def fuzzy(state: Snapshot, query: Query) -> Found:
             "KnownLeader": True,
         }
 
-    return Found(answer, index)
+    return Found(respond, index)
 
 
 def _contexts(state: Snapshot, request: SearchRequest) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from aiohttp import web
 
 from orch.actors.server import Server
-from orch.api.encoding.responses import answer
+from orch.api.encoding.responses import make_response
 from orch.api.endpoints import ui_data as ui_data  # registers the routes that the pages read
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
@@ -80,4 +80,4 @@ def _send(request: web.Request, found: File, guards: Mapping[str, str]) -> web.R
     headers = {**guards, "ETag": found.tag, "Cache-Control": "no-cache"}
     if request.headers.get("If-None-Match") == found.tag:
         return web.Response(status=304, headers=headers)
-    return answer(request, found.data, found.content_type, headers, 200)
+    return make_response(request, found.data, found.content_type, headers, 200)

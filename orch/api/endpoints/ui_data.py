@@ -17,7 +17,7 @@ from orch.api.endpoints.job_checks import LARGE_FILE
 from orch.api.server.permissions import ALLOC, need_of
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, call, read
-from orch.api.server.worker_process import ParseRequest, work_apart
+from orch.api.server.worker_process import ParseRequest, run_in_worker
 from orch.api.summaries import allocs, jobs, nodes
 from orch.model.errors import BadRequest
 from orch.model.record import Record
@@ -40,17 +40,17 @@ def session(state: Snapshot, query: Query) -> Found:
     """The caller's token and capabilities. As a blocking query it returns after any change of the state."""
 
     def body() -> dict[str, Any]:
-        rights, token = query.holder.rights, query.holder.token if query.token else None
+        acl, token = query.holder.rights, query.holder.token if query.token else None
         shown = ("AccessorID", "Name", "Type", "Policies", "Roles", "ExpirationTime")
         return {
             "Token": token and {name: value for name, value in full(token).items() if name in shown},
-            "Management": rights.is_management,
+            "Management": acl.is_management,
             "Namespaces": {
-                one.name: sorted(name for name in NAMESPACE_CAPABILITIES - {DENY} if rights.allows(one.name, name))
+                one.name: sorted(name for name in NAMESPACE_CAPABILITIES - {DENY} if acl.allows(one.name, name))
                 for one in state.namespaces()
             },
-            "Levels": [f"{subject}:{level}" for subject, level in LEVELS if rights.allows_level(subject, level)],
-            "WritesVariables": rights.writes_variables(),
+            "Levels": [f"{subject}:{level}" for subject, level in LEVELS if acl.allows_level(subject, level)],
+            "WritesVariables": acl.writes_variables(),
             "Time": time.time_ns(),
         }
 
@@ -124,8 +124,8 @@ def alloc_detail(state: Snapshot, query: Query) -> Found:
         )
     need = need_of("GET", f"{ALLOC}/exec")
     assert need is not None, "every route has a permission"
-    rights = query.holder.rights
-    tasks = [task for task in alloc.task_states if need.check(rights, state, replace(query, values={"task": task}))]
+    acl = query.holder.rights
+    tasks = [task for task in alloc.task_states if need.check(acl, state, replace(query, values={"task": task}))]
     return Found({**allocs.alloc_row(alloc, time.time_ns()), "ExecTasks": tasks}, state.index)
 
 
@@ -173,7 +173,7 @@ async def parse(server: Server, query: Query) -> Any:
     if document is not None:
         return {"Job": document, "Format": "json", "Problems": []}  # the plan validates it
     try:
-        parsed = await work_apart("parse", ParseRequest(source=request.source, variables=request.variables))
+        parsed = await run_in_worker("parse", ParseRequest(source=request.source, variables=request.variables))
     except BadRequest as error:
         return {"Job": None, "Problems": [_located(line) for line in str(error).splitlines()]}
     return {"Job": msgspec.Raw(parsed), "Format": "hcl2", "Problems": []}

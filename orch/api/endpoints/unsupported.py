@@ -25,10 +25,10 @@ NAMELESS: Final[Mapping[str, tuple[int, str]]] = {
 
 
 def _nameless(status: int, text: str) -> Call:
-    async def answer(server: Server, query: Query) -> Any:
+    async def respond(server: Server, query: Query) -> Any:
         return ApiResponse(text, status=status)
 
-    return answer
+    return respond
 
 
 for _path, _answer in NAMELESS.items():

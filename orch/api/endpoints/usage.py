@@ -28,7 +28,7 @@ def usage(state: Snapshot, query: Query) -> Found:
 
     `since` is a UTC date, or a time ago such as `7d` or `12h`; the report starts at the beginning of that day.
     """
-    now, rights = time.time_ns(), query.holder.rights
+    now, acl = time.time_ns(), query.holder.rights
     first = first_day(query.text("since") or DEFAULT_SINCE, now)
 
     def report() -> dict[str, Any]:
@@ -38,7 +38,7 @@ def usage(state: Snapshot, query: Query) -> Found:
             _account(everything, name, first, now)
             for name in sorted(names)
             if (query.text("namespace") or "*") in ("*", name)
-            and (rights.allows_level("quota", "read") or rights.allows(name, "read-job", "list-jobs"))
+            and (acl.allows_level("quota", "read") or acl.allows(name, "read-job", "list-jobs"))
         )
         shown = [one for one in accounts if one["Days"] or everything.namespace(one["Namespace"]) is not None]
         return {"Since": _date(first), "HalfLifeHours": HALF_LIFE // SECOND // HOUR, "Namespaces": shown}

@@ -110,11 +110,11 @@ async def write(server: Server, query: Query) -> Any:
         headers = {"X-Nomad-Index": str(server.state().table_index("variables"))}
         return ApiResponse(str(error), status=400, headers=headers)
     key = await server.secrets.key(server.replica)
-    sealed = server.secrets.seal(key, namespace, path, request.items)
+    encrypted = server.secrets.seal(key, namespace, path, request.items)
     if lock is not None:
-        return await _acquire(server, query, sealed, lock, keeps_items=not request.items)
-    sealed = replace(sealed, lock=_lock_of(request), modify_index=cas or 0)
-    return await _apply(server, query, "set" if cas is None else "cas", sealed)
+        return await _acquire(server, query, encrypted, lock, keeps_items=not request.items)
+    encrypted = replace(encrypted, lock=_lock_of(request), modify_index=cas or 0)
+    return await _apply(server, query, "set" if cas is None else "cas", encrypted)
 
 
 @call("/v1/var/{path:.*}", methods=("DELETE",), gives=None, params={"cas": int})
@@ -190,13 +190,13 @@ def _new_lock(server: Server, request: VariableRequest) -> VariableLock:
 
 
 async def _acquire(
-    server: Server, query: Query, sealed: StoredVariable, lock: VariableLock, *, keeps_items: bool
+    server: Server, query: Query, encrypted: StoredVariable, lock: VariableLock, *, keeps_items: bool
 ) -> Any:
     """Take the lock; without items those that are there stay."""
-    found = server.state().variable(sealed.namespace, sealed.path)
+    found = server.state().variable(encrypted.namespace, encrypted.path)
     if found is not None and keeps_items:
-        sealed = replace(sealed, data=found.data, key_id=found.key_id)
-    return await _apply(server, query, "lock-acquire", replace(sealed, lock=lock))
+        encrypted = replace(encrypted, data=found.data, key_id=found.key_id)
+    return await _apply(server, query, "lock-acquire", replace(encrypted, lock=lock))
 
 
 async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
@@ -225,8 +225,8 @@ async def _release(server: Server, query: Query, held: StoredVariable) -> Any:
     found = server.state().variable(held.namespace, held.path)
     if found is None or found.lock is None:
         raise Rejected(GONE if found is None else FREE)
-    answer = await _apply(server, query, "lock-release", held)
-    return copy(answer, body={name: value for name, value in answer.body.items() if name != "Items"})
+    response = await _apply(server, query, "lock-release", held)
+    return copy(response, body={name: value for name, value in response.body.items() if name != "Items"})
 
 
 def _lock_of(request: VariableRequest) -> VariableLock | None:

@@ -13,15 +13,15 @@ from typing import Final, TypeAlias
 from orch.api.filtering.peg import (
     Piece,
     before,
+    definite_error,
+    discarded,
     either,
     many,
     maybe,
-    mistake,
     read_all,
     row,
     rule,
     sign,
-    silent,
     unless,
     word,
 )
@@ -77,19 +77,19 @@ Expression: TypeAlias = Match | Not | Both | Each
 
 # --- the grammar -----------------------------------------------------------------------------------------------------
 
-SPACE: Final = silent(many(sign(r"[ \t\r\n]"), least=1))
+SPACE: Final = discarded(many(sign(r"[ \t\r\n]"), least=1))
 GAP: Final = maybe(SPACE)
 END: Final = unless(sign(".", "."))
 
 
 def _operator(name: str, *words: str, negated: bool = False, is_last: bool = True) -> Piece:
     """A keyword operator, with its required surrounding space."""
-    parts: list[Piece] = [part for one in words for part in (SPACE, silent(word(one)))]
+    parts: list[Piece] = [part for one in words for part in (SPACE, discarded(word(one)))]
     return row(*parts, *([SPACE] if is_last else []), make=lambda: (name, negated))
 
 
 def _symbol(text: str, negated: bool) -> Piece:
-    return row(GAP, silent(word(text)), GAP, make=lambda: ("equal", negated))
+    return row(GAP, discarded(word(text)), GAP, make=lambda: ("equal", negated))
 
 
 def _unquoted(text: str) -> str:
@@ -147,8 +147,8 @@ _INTEGER: Final = row(
 _AFTER_NUMBER: Final = either(SPACE, END, word(")"), word("}"))
 _RAW: Final = many(row(unless(word("`")), sign(".", ".")))
 _QUOTED: Final = many(row(unless(word('"')), sign(".", ".")))
-_OPEN: Final = silent(word("("))
-_CLOSE: Final = silent(word(")"))
+_OPEN: Final = discarded(word("("))
+_CLOSE: Final = discarded(word(")"))
 
 RULES: Final[dict[str, Piece]] = {
     "input": either(
@@ -156,61 +156,61 @@ RULES: Final[dict[str, Piece]] = {
         row(GAP, rule("or"), GAP, END, make=lambda inner: inner),
     ),
     "or": either(
-        row(rule("and"), SPACE, silent(word("or")), SPACE, rule("or"), make=lambda a, b: Both(a, b, either=True)),
+        row(rule("and"), SPACE, discarded(word("or")), SPACE, rule("or"), make=lambda a, b: Both(a, b, either=True)),
         rule("and"),
         rule("each"),
     ),
     "and": either(
-        row(rule("not"), SPACE, silent(word("and")), SPACE, rule("and"), make=lambda a, b: Both(a, b, either=False)),
+        row(rule("not"), SPACE, discarded(word("and")), SPACE, rule("and"), make=lambda a, b: Both(a, b, either=False)),
         rule("not"),
     ),
-    "not": either(row(silent(word("not")), SPACE, rule("not"), make=Not), rule("group")),
+    "not": either(row(discarded(word("not")), SPACE, rule("not"), make=Not), rule("group")),
     "group": either(
         row(_OPEN, GAP, rule("or"), GAP, _CLOSE, make=lambda inner: inner),
         rule("match"),
-        row(_OPEN, GAP, rule("or"), GAP, unless(word(")")), mistake("grouping", "Unmatched parentheses")),
+        row(_OPEN, GAP, rule("or"), GAP, unless(word(")")), definite_error("grouping", "Unmatched parentheses")),
     ),
     "each": row(
-        either(word("all"), word("any")), SPACE, rule("selector"), SPACE, silent(word("as")), SPACE,
-        row(_NAME, maybe(row(GAP, silent(word(",")), GAP, _NAME)), make=lambda *names: names),
-        GAP, silent(word("{")), GAP, rule("or"), GAP, silent(word("}")),
+        either(word("all"), word("any")), SPACE, rule("selector"), SPACE, discarded(word("as")), SPACE,
+        row(_NAME, maybe(row(GAP, discarded(word(",")), GAP, _NAME)), make=lambda *names: names),
+        GAP, discarded(word("{")), GAP, rule("or"), GAP, discarded(word("}")),
         make=lambda kind, selector, names, inner: Each(selector, names, inner, every=kind == "all"),
     ),
     "match": either(
         row(rule("selector"), _EQUALS, rule("value"), make=_match),
         row(rule("selector"), _STATES, make=_match),
         row(rule("value"), _WITHIN, rule("selector"), make=lambda value, how, s: _match(s, how, value)),
-        row(rule("value"), _WITHIN, unless(rule("selector")), mistake("match", "Expected the name of a field")),
+        row(rule("value"), _WITHIN, unless(rule("selector")), definite_error("match", "Expected the name of a field")),
     ),
     "selector": either(
         row(rule("name"), many(rule("step"), join=False), make=_path),
         row(
-            silent(word('"')),
-            many(row(silent(word("/")), many(sign(r"[\w.~:|-]", r"[\pL\pN-_.~:|]"), least=1)), join=False),
-            silent(word('"')),
+            discarded(word('"')),
+            many(row(discarded(word("/")), many(sign(r"[\w.~:|-]", r"[\pL\pN-_.~:|]"), least=1)), join=False),
+            discarded(word('"')),
             make=_pointer,
         ),
     ),
     "name": row(sign("[a-zA-Z]"), many(sign("[a-zA-Z0-9_/]"))),
     "step": either(
-        row(silent(word(".")), rule("name")),
+        row(discarded(word(".")), rule("name")),
         rule("index"),
-        row(silent(word(".")), many(sign("[0-9]"), least=1)),
+        row(discarded(word(".")), many(sign("[0-9]"), least=1)),
     ),
     "index": either(
-        row(silent(word("[")), GAP, rule("string"), GAP, silent(word("]"))),
-        row(word("["), GAP, unless(rule("string")), mistake("index", "Write the index as a quoted string")),
-        row(word("["), GAP, rule("string"), GAP, unless(word("]")), mistake("index", 'Add "]" after the index')),
+        row(discarded(word("[")), GAP, rule("string"), GAP, discarded(word("]"))),
+        row(word("["), GAP, unless(rule("string")), definite_error("index", "Write the index as a quoted string")),
+        row(word("["), GAP, rule("string"), GAP, unless(word("]")), definite_error("index", 'Add "]" after the index')),
     ),
     "value": either(row(rule("selector"), make=lambda selector: selector.text), rule("number"), rule("string")),
     "number": either(
         row(maybe(word("-")), _INTEGER, before(_AFTER_NUMBER)),
-        row(maybe(word("-")), _INTEGER, unless(_AFTER_NUMBER), mistake("number", "This is not a number")),
+        row(maybe(word("-")), _INTEGER, unless(_AFTER_NUMBER), definite_error("number", "This is not a number")),
     ),
     "string": either(
         row(either(row(word("`"), _RAW, word("`")), row(word('"'), _QUOTED, word('"'))), make=_unquoted),
         row(either(row(word("`"), _RAW), row(word('"'), _QUOTED)), END,
-            mistake("string", "Add the string's closing quote")),
+            definite_error("string", "Add the string's closing quote")),
     ),
 }  # fmt: skip
 

@@ -112,7 +112,7 @@ def maybe(piece: Piece) -> Piece:
     return lambda reader, at: piece(reader, at) or (None, at)
 
 
-def silent(piece: Piece) -> Piece:
+def discarded(piece: Piece) -> Piece:
     """Match the piece and discard its value."""
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:
@@ -139,7 +139,7 @@ def before(piece: Piece) -> Piece:
     return lambda reader, at: None if piece(reader, at) is None else (None, at)
 
 
-def mistake(rule_name: str, text: str) -> Piece:
+def definite_error(rule_name: str, text: str) -> Piece:
     """Reaching this piece is a definite error with this message."""
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:

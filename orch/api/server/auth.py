@@ -60,12 +60,12 @@ def _module(route: Route) -> str:
 def _disabled(route: Route) -> Call:
     """The handler of an ACL route while ACLs are disabled. Only the bootstrap needs no body."""
 
-    async def answer(server: Server, query: Query) -> Any:
+    async def respond(server: Server, query: Query) -> Any:
         if query.body is None and route.takes is not None and route.path != "/v1/acl/bootstrap":
             raise BadRequest("the request needs a JSON body")
         raise BadRequest("ACL support disabled")
 
-    return answer
+    return respond
 
 
 def check_task(server: Server, token: str) -> None:
@@ -109,16 +109,16 @@ class Authorizer:
     def _allowed(self, need: Need, state: Snapshot, query: Query) -> Principal:
         """The caller. Raises: Forbidden if the caller lacks the permission."""
         try:
-            holder = self.holder(state, query.token)
+            principal = self.holder(state, query.token)
         except Expired as error:
             if need is SELF:
                 raise
             raise Forbidden(DENIED) from error
         if (entry := audit.current.get()) is not None:
-            entry.identify(holder)
-        if not need.check(holder.rights, state, query):
+            entry.identify(principal)
+        if not need.check(principal.rights, state, query):
             raise Forbidden(DENIED)
-        return holder
+        return principal
 
     async def _check(self, need: Need, query: Query) -> Principal:
         server = self._server
@@ -127,13 +127,13 @@ class Authorizer:
         return self._allowed(need, server.state(), query)
 
     def _reader(self, need: Need, handler: Any) -> Any:
-        def look(state: Snapshot, query: Query) -> Found:
-            holder = self._allowed(need, state, query)
-            view = state if holder.rights.is_management else VisibleState(state, holder.rights, need.shows)
-            found: Found = handler(view, replace(query, holder=holder))
+        def read(state: Snapshot, query: Query) -> Found:
+            principal = self._allowed(need, state, query)
+            view = state if principal.rights.is_management else VisibleState(state, principal.rights, need.shows)
+            found: Found = handler(view, replace(query, holder=principal))
             return found
 
-        return look
+        return read
 
     def _stream(self, need: Need, handler: Raw, *, is_late: bool) -> Raw:
         async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
@@ -160,8 +160,8 @@ class Authorizer:
 class _Shown:
     """The token of one stream."""
 
-    def __init__(self, gate: Authorizer, need: Need, query: Query, *, is_late: bool) -> None:
-        self._gate = gate
+    def __init__(self, authorizer: Authorizer, need: Need, query: Query, *, is_late: bool) -> None:
+        self._authorizer = authorizer
         self._need = need
         self._query = query
         self._is_missing = is_late
@@ -173,7 +173,7 @@ class _Shown:
         except (ValueError, AttributeError):
             token = ""
         self._query = replace(self._query, token=token)
-        self._gate._allowed(self._need, self._gate._server.state(), self._query)
+        self._authorizer._allowed(self._need, self._authorizer._server.state(), self._query)
         self._is_missing = False
         if (entry := audit.current.get()) is not None:
             entry.finish(101)
@@ -185,8 +185,8 @@ class _Shown:
         while not self._is_missing:
             await asyncio.sleep(RECHECK_SECONDS)
             try:
-                holder = self._gate._allowed(self._need, self._gate._server.state(), self._query)
+                principal = self._authorizer._allowed(self._need, self._authorizer._server.state(), self._query)
             except Forbidden:
                 return
-            if self._need.is_exact and holder.rights is not self._query.holder.rights:
+            if self._need.is_exact and principal.rights is not self._query.holder.rights:
                 return

@@ -39,7 +39,7 @@ from orch.api.server.gateway import Gateway
 from orch.api.server.grpc_relay import Relays
 from orch.api.server.idempotency import KEY_HEADER, Names, names
 from orch.api.server.listener import open_port
-from orch.api.server.lists import in_turns, list_response
+from orch.api.server.lists import in_time_slices, list_response
 from orch.api.server.pagination import Page
 from orch.api.server.query import SECOND, Query
 from orch.api.server.router import Place, Router
@@ -64,9 +64,9 @@ MAX_FORWARDED: Final = 16 << 10
 LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 BODY_SECONDS: Final = 60.0
 """How long a client may take to send its body."""
-TURN_SECONDS: Final = 0.0005
+SLICE_SECONDS: Final = 0.0005
 """The interpreter's switch interval: how long a thread that parses a large job may delay other requests."""
-LOOK_SECONDS: Final = 1.0
+POLL_SECONDS: Final = 1.0
 """How often a server checks that it has not fallen behind the Raft log."""
 GOODBYE_SECONDS: Final = 1.0
 """How long responses in progress may take when the server stops."""
@@ -86,8 +86,8 @@ def make_app(server: Server) -> web.Application:
         import_module(f"orch.api.endpoints.{module}")
     hub_of(server)
     queries = BlockingQueries(server)
-    gate = authorizer_of(server)
-    router = Router((route.methods, route.path, route) for route in offered(ROUTES, gate))
+    authorizer = authorizer_of(server)
+    router = Router((route.methods, route.path, route) for route in offered(ROUTES, authorizer))
 
     async def handle(request: web.Request) -> web.StreamResponse:
         """Serve one request, and record it in the audit log if there is one."""
@@ -109,12 +109,12 @@ def make_app(server: Server) -> web.Application:
         if isinstance(request.protocol, HTTPConnection):
             request.protocol.has_asked = True
         try:
-            return await _dispatch(server, queries, router, gate, request)
+            return await _dispatch(server, queries, router, authorizer, request)
         except OrchError as error:
-            answer = error_response(request, error)
+            reply = error_response(request, error)
             if isinstance(error, HalfRead):
-                answer.force_close()
-            return answer
+                reply.force_close()
+            return reply
         except (web.HTTPException, ConnectionError):
             raise
         except Exception:
@@ -132,25 +132,25 @@ async def serve(server: Server, host: str, port: int, *, on_open: Callable[[], N
 
     Raises: OSError when the address is in use, UserError for invalid TLS files.
     """
-    sys.setswitchinterval(TURN_SECONDS)
+    sys.setswitchinterval(SLICE_SECONDS)
     runner = web.AppRunner(make_app(server), handler_cancellation=True)
     await runner.setup()
     assert runner.server is not None, "a runner that was set up has a server"
     loop = asyncio.get_running_loop()
-    door = ConnectionLimiter()
-    visitor = partial(door.visitor, runner.server, loop)
+    limiter = ConnectionLimiter()
+    new_connection = partial(limiter.visitor, runner.server, loop)
     relays = Relays(server.regions.links.listen)
     options: dict[str, Any] = {"loop": loop, "access_log": None, "max_line_size": MAX_FORWARDED}
     gateway = Gateway(partial(RegionConnection, runner.server, **options))
     federation: list[asyncio.Task[None]] = []
     try:
-        async with open_port(door, visitor, host, port, files_of(server.settings), relays) as way_in:
+        async with open_port(limiter, new_connection, host, port, files_of(server.settings), relays) as way_in:
             federation.append(asyncio.create_task(server.regions.run(gateway.serve)))
             tasks = partial(loop.connect_accepted_socket, partial(TaskConnection, runner.server, loop=loop))
             server.tunnels.entry_points = {TASKS: tasks, CLIENTS: way_in}
             on_open()
             while not server.replica.is_left_behind:
-                await asyncio.sleep(LOOK_SECONDS)
+                await asyncio.sleep(POLL_SECONDS)
     finally:
         server.tunnels.entry_points = {}
         hub_of(server).close()
@@ -177,7 +177,7 @@ async def _to_completion(cleanup: Coroutine[Any, Any, None]) -> None:
 
 
 async def _dispatch(
-    server: Server, queries: BlockingQueries, router: Router[Route], gate: Authorizer | None, request: web.Request
+    server: Server, queries: BlockingQueries, router: Router[Route], authorizer: Authorizer | None, request: web.Request
 ) -> web.StreamResponse:
     path = request.path
     if isinstance(request.protocol, TaskConnection):
@@ -186,7 +186,7 @@ async def _dispatch(
         return redirect(request, "/ui/")
     if is_preflight(request):
         return allow(request)
-    check_site(request, is_guarded=gate is not None, is_local=server.settings["http_host"] in LOOPBACK)
+    check_site(request, is_guarded=authorizer is not None, is_local=server.settings["http_host"] in LOOPBACK)
     place = router.find(path)
     if place is None or "//" in path or "/." in path:
         meant = router.redirect(path)
@@ -213,8 +213,8 @@ async def _dispatch(
         return forwarded
     if (origin := origin_of(request)).is_server:
         query = replace(query, peer_region=origin.region)
-    elif gate is not None and not await _is_first_join(server, route):
-        route, query = await gate.admit(route, query)
+    elif authorizer is not None and not await _is_first_join(server, route):
+        route, query = await authorizer.admit(route, query)
     if method == "DELETE":
         await forwarding.check_unused(server, route.path, query)
     if route.kind == "read":
@@ -286,7 +286,7 @@ async def _read(
     body = found.body() if callable(found.body) else found.body
     if isinstance(body, Page):
         return await list_response(request, body, headers)
-    body = await in_turns(body) if isinstance(body, Generator) else body
+    body = await in_time_slices(body) if isinstance(body, Generator) else body
     if isinstance(body, dict) and body.get("KnownLeader") is True:  # some responses repeat these headers
         replica = server.replica
         body = {**body, "KnownLeader": bool(replica.leader), "LastContact": replica.last_contact_ms * 1_000_000}

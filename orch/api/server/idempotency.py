@@ -1,7 +1,7 @@
 """Idempotency keys: request IDs for the leader that stay the same when an HTTP request is retried.
 
 A client that lost the response to a write repeats the write with the same `Idempotency-Key`. Each operation that the
-request sends to the leader then has the same ID as before, and is applied only once (`model.command_base.Receipt`).
+request sends to the leader then has the same ID as before, and is applied only once (`IdempotencyRecord`).
 """
 
 from __future__ import annotations

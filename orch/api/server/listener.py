@@ -94,8 +94,8 @@ class HandshakePool:
         relays: Relays | None = None,
     ) -> None:
         self.greeted: set[asyncio.Task[None]] = set()
-        self._door = door
-        self._visitor = visitor
+        self._limiter = door
+        self._new_connection = visitor
         self._certificates = certificates
         self._relays = relays
         self._waiting: Counter[str] = Counter()
@@ -124,7 +124,7 @@ class HandshakePool:
 
     async def _greet(self, connection: socket.socket) -> None:
         address = _address(connection)
-        if self._door.inside[address] + self._waiting[address] >= self._door.max_per_client:
+        if self._limiter.inside[address] + self._waiting[address] >= self._limiter.max_per_client:
             connection.close()
             return
         self._waiting[address] += 1
@@ -142,7 +142,7 @@ class HandshakePool:
     async def _shake_hands(self, connection: socket.socket, address: str) -> None:
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                self._visitor,
+                self._new_connection,
                 connection,
                 ssl=self._certificates.context,
                 ssl_handshake_timeout=HANDSHAKE_SECONDS,

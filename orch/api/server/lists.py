@@ -20,16 +20,16 @@ SLICE_SECONDS: Final = 0.003
 """How long a list is worked on before yielding to other tasks."""
 
 
-async def in_turns(steps: Steps[T]) -> T:
+async def in_time_slices(steps: Steps[T]) -> T:
     """The result of long work, done in slices."""
-    turns = _TimeSlices()
+    slices = _TimeSlices()
     while True:
         try:
             next(steps)
         except StopIteration as end:
             found: T = end.value
             return found
-        await turns.rest()
+        await slices.rest()
 
 
 class _TimeSlices:
@@ -51,7 +51,7 @@ async def list_response(request: web.Request, page: Page, headers: Mapping[str, 
 
     Raises: BadRequest for a filter that fits no record.
     """
-    turns, parts, size = _TimeSlices(), list[bytes](), 0
+    slices, parts, size = _TimeSlices(), list[bytes](), 0
     is_plain = "filter" not in request.query and "pretty" not in request.query
     while True:
         try:
@@ -63,12 +63,12 @@ async def list_response(request: web.Request, page: Page, headers: Mapping[str, 
             parts.append(_inner(items))
             size += len(parts[-1])
         if size > LARGE and page.is_rest and is_plain:
-            return await _send_long(request, page, b",".join(parts), headers, turns)
-        await turns.rest()
+            return await _send_long(request, page, b",".join(parts), headers, slices)
+        await slices.rest()
 
 
 async def _send_long(
-    request: web.Request, page: Page, begun: bytes, headers: Mapping[str, str], turns: _TimeSlices
+    request: web.Request, page: Page, begun: bytes, headers: Mapping[str, str], slices: _TimeSlices
 ) -> web.StreamResponse:
     """Stream a list while it is built, since a million items would take a gigabyte of memory."""
     complete = {"Content-Type": JSON, "Vary": "Accept-Encoding", **headers}
@@ -82,7 +82,7 @@ async def _send_long(
     while True:
         if data := packer.compress(text) if packer else text:
             await response.write(data)
-        await turns.rest()
+        await slices.rest()
         try:
             items = next(page.batches)
         except StopIteration:

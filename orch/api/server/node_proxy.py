@@ -29,8 +29,8 @@ HOSTNAME: Final = "unique.hostname"
 
 async def ask_host(server: Server, node_id: str, method: str, **arguments: Any) -> Any:
     """Call a node's agent. Raises: the agent's error, NotFound when the agent is gone."""
-    answer = await server.ask_node(node_id, method, pack(arguments), timeout=READ_WAIT + 10)
-    return unpack(answer, Any)
+    response = await server.ask_node(node_id, method, pack(arguments), timeout=READ_WAIT + 10)
+    return unpack(response, Any)
 
 
 def node_of_alloc(server: Server, alloc_id: str) -> str:
@@ -81,11 +81,11 @@ async def parts_of(server: Server, node_id: str, flow: str) -> AsyncIterator[byt
     """The data of a stream until it finishes. Raises: the OrchError that stopped the stream."""
     while True:
         request = pack({"flow": flow, "wait": READ_WAIT})
-        answer = await server.ask_node(node_id, "host.read", request, timeout=READ_WAIT + 10)
-        news = unpack(answer, Parts)
-        for part in news.parts:
+        response = await server.ask_node(node_id, "host.read", request, timeout=READ_WAIT + 10)
+        parts = unpack(response, Parts)
+        for part in parts.parts:
             yield part
-        if news.is_over:
+        if parts.is_over:
             return
 
 

@@ -39,30 +39,30 @@ class Need:
 
 def spaces(*capabilities: str) -> Need:
     """Any of the capabilities in the namespace of the request."""
-    return Need(lambda rights, state, query: rights.allows(query.namespace, *capabilities), capabilities)
+    return Need(lambda acl, state, query: acl.allows(query.namespace, *capabilities), capabilities)
 
 
 def somewhere(*capabilities: str) -> Need:
     """Any of the capabilities in any namespace: the handler knows which one it must be."""
-    return Need(lambda rights, state, query: rights.allows("*", *capabilities), capabilities)
+    return Need(lambda acl, state, query: acl.allows("*", *capabilities), capabilities)
 
 
 def level(subject: str, needed: str) -> Need:
     """A level such as `agent { policy = "read" }`."""
-    return Need(lambda rights, state, query: rights.allows_level(subject, needed))
+    return Need(lambda acl, state, query: acl.allows_level(subject, needed))
 
 
 def special(capability: str) -> Need:
     """A capability of operators."""
-    return Need(lambda rights, state, query: rights.allows_special("operator", capability))
+    return Need(lambda acl, state, query: acl.allows_special("operator", capability))
 
 
 def belonging(find: Find, *capabilities: str) -> Need:
     """Any of the capabilities in the object's namespace. For a missing object the handler responds."""
 
-    def check(rights: ACL, state: Snapshot, query: Query) -> bool:
+    def check(acl: ACL, state: Snapshot, query: Query) -> bool:
         found = find(state, query)
-        return found is None or rights.allows(found.namespace, *capabilities)
+        return found is None or acl.allows(found.namespace, *capabilities)
 
     return Need(check, capabilities, find)
 
@@ -87,12 +87,12 @@ def _claim(state: Snapshot, query: Query) -> Any:
     return state.rows("task_volume").get(query.path["claim_id"])
 
 
-def _may_run_commands(rights: ACL, state: Snapshot, query: Query) -> bool:
+def _may_run_commands(acl: ACL, state: Snapshot, query: Query) -> bool:
     """A task without isolation, or with the Ray token, controls its host: exec in it needs `alloc-node-exec`."""
     alloc = _alloc(state, query)
     job = None if alloc is None else state.job_of(alloc)
     group = None if alloc is None or job is None else job.group(alloc.task_group)
-    if alloc is None or not rights.allows(alloc.namespace, "alloc-exec"):
+    if alloc is None or not acl.allows(alloc.namespace, "alloc-exec"):
         return alloc is None
     node = state.node(alloc.node_id)
     unisolated = (
@@ -103,33 +103,33 @@ def _may_run_commands(rights: ACL, state: Snapshot, query: Query) -> bool:
         for task in group.tasks
         if query.text("task") in ("", task.name)
     )
-    return not is_open or rights.allows(alloc.namespace, "alloc-node-exec")
+    return not is_open or acl.allows(alloc.namespace, "alloc-node-exec")
 
 
-def _may_read_files(rights: ACL, state: Snapshot, query: Query) -> bool:
+def _may_read_files(acl: ACL, state: Snapshot, query: Query) -> bool:
     alloc = _alloc(state, query)
     enough = ("read-logs", "read-fs") if query.path.get("verb") == "logs" else ("read-fs",)
-    return alloc is None or rights.allows(alloc.namespace, *enough)
+    return alloc is None or acl.allows(alloc.namespace, *enough)
 
 
-def _is_own_job(rights: ACL, query: Query) -> bool:
-    own = rights.workload
+def _is_own_job(acl: ACL, query: Query) -> bool:
+    own = acl.workload
     return own is not None and (own.namespace, own.job) == (query.namespace, query.text("job"))
 
 
-def _may_read_blobs(rights: ACL, state: Snapshot, query: Query) -> bool:
-    return _is_own_job(rights, query) or rights.allows(query.namespace, "read-logs", "read-fs")
+def _may_read_blobs(acl: ACL, state: Snapshot, query: Query) -> bool:
+    return _is_own_job(acl, query) or acl.allows(query.namespace, "read-logs", "read-fs")
 
 
-def _may_write_blob(rights: ACL, state: Snapshot, query: Query) -> bool:
+def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Submitters upload input. Only the job's own tasks write results, which the caller will unpickle."""
     is_input = query.path["name"].startswith("part-")
-    return _is_own_job(rights, query) or (is_input and rights.allows(query.namespace, "submit-job", "register-job"))
+    return _is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
 
 
-def _may_stop_job(rights: ACL, state: Snapshot, query: Query) -> bool:
+def _may_stop_job(acl: ACL, state: Snapshot, query: Query) -> bool:
     part = "purge-job" if query.flag("purge") else "deregister-job"
-    return rights.allows(query.namespace, "submit-job", part)
+    return acl.allows(query.namespace, "submit-job", part)
 
 
 SEARCHED: Final[Mapping[str, Callable[[ACL, str], bool]]] = {
@@ -147,35 +147,35 @@ SEARCHED: Final[Mapping[str, Callable[[ACL, str], bool]]] = {
 """The permission for each search context; each match is also checked individually."""
 
 
-def _may_search(rights: ACL, state: Snapshot, query: Query) -> bool:
+def _may_search(acl: ACL, state: Snapshot, query: Query) -> bool:
     body = query.body if isinstance(query.body, dict) else {}
     context = next((str(value) for key, value in body.items() if key.lower() == "context"), "")
     asked = [SEARCHED[context]] if context in SEARCHED else list(SEARCHED.values())
-    return any(allows(rights, query.namespace) for allows in asked)
+    return any(allows(acl, query.namespace) for allows in asked)
 
 
-def _may_read_some_quota(rights: ACL, state: Snapshot, query: Query) -> bool:
-    return rights.allows_level("quota", "read") or rights.knows("*")
+def _may_read_some_quota(acl: ACL, state: Snapshot, query: Query) -> bool:
+    return acl.allows_level("quota", "read") or acl.knows("*")
 
 
-def _may_read_quota(rights: ACL, state: Snapshot, query: Query) -> bool:
+def _may_read_quota(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Any capability in a namespace shows that namespace's quota."""
     users = state.namespaces_by_quota(query.path["name"])
-    return rights.allows_level("quota", "read") or any(rights.knows(namespace.name) for namespace in users)
+    return acl.allows_level("quota", "read") or any(acl.knows(namespace.name) for namespace in users)
 
 
-def _may_list_volumes(rights: ACL, state: Snapshot, query: Query) -> bool:
-    return query.text("type") != "csi" or rights.allows(query.namespace, "csi-list-volume", "csi-read-volume")
+def _may_list_volumes(acl: ACL, state: Snapshot, query: Query) -> bool:
+    return query.text("type") != "csi" or acl.allows(query.namespace, "csi-list-volume", "csi-read-volume")
 
 
 def _variable(operation: str) -> Need:
-    return Need(lambda rights, state, query: rights.allows_variable(query.namespace, query.path["path"], operation))
+    return Need(lambda acl, state, query: acl.allows_variable(query.namespace, query.path["path"], operation))
 
 
 def _pool(capability: str, and_nodes: str = "") -> Need:
-    def check(rights: ACL, state: Snapshot, query: Query) -> bool:
-        return rights.allows_pool(query.path["name"], capability) and (
-            not and_nodes or rights.allows_level("node", and_nodes)
+    def check(acl: ACL, state: Snapshot, query: Query) -> bool:
+        return acl.allows_pool(query.path["name"], capability) and (
+            not and_nodes or acl.allows_level("node", and_nodes)
         )
 
     return Need(check)

@@ -25,7 +25,7 @@ from orch.model.errors import UserError
 
 log: Final = logging.getLogger("orch.api")
 
-LOOK_SECONDS: Final = 2.0
+POLL_SECONDS: Final = 2.0
 """How often the files are polled. New files are loaded once two polls find them unchanged."""
 CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """The AEAD ciphers with forward secrecy, for TLS 1.2. Every cipher of TLS 1.3 qualifies."""
@@ -73,10 +73,10 @@ def open_context(files: Files, *, now: datetime.datetime | None = None) -> ssl.S
         _check_pair(chain[0], files)
     except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension) as error:
         raise UserError(f"{files.cert} and {files.key} cannot be used for TLS: {error}") from None
-    authorities = _certificates("tls.ca_file", files.ca) if files.ca else []
+    ca_certificates = _certificates("tls.ca_file", files.ca) if files.ca else []
     if now is not None:
         _check_dates("tls.cert_file", files.cert, chain[:1], now)
-        _check_dates("tls.ca_file", files.ca, authorities, now)
+        _check_dates("tls.ca_file", files.ca, ca_certificates, now)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers(CIPHERS)
@@ -156,7 +156,7 @@ class Certificates:
     async def keep(self) -> None:
         """Reload changed files until cancelled."""
         while True:
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_SECONDS)
             await asyncio.to_thread(self.look)  # the files may be on a disk that hangs
 
     def look(self) -> None:

@@ -38,10 +38,10 @@ SECONDS: Final = 20
 MEMORY: Final = 2 << 30
 POLITE: Final = 10
 """Niceness: others first."""
-REFUSED: Final = 3
+REJECTED: Final = 3
 """The exit code that marks the output as an error message."""
 
-_turn: Final = asyncio.Lock()
+_lock: Final = asyncio.Lock()
 
 
 class ParseRequest(Record):
@@ -62,13 +62,13 @@ class ValidateRequest(Record):
     scheduler: SchedulerConfig | None = None
 
 
-async def work_apart(task: str, request: Record) -> bytes:
+async def run_in_worker(task: str, request: Record) -> bytes:
     """Run the work in another process, and return its result.
 
     Raises: BadRequest with the worker's error, or when the work exceeds its limits.
     """
     package = Path(orch.__file__).parents[1]
-    async with _turn:
+    async with _lock:
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-s", "-P", "-m", "orch.api.server.worker_process", task),
             stdin=asyncio.subprocess.PIPE,
@@ -79,16 +79,16 @@ async def work_apart(task: str, request: Record) -> bytes:
         )
         try:
             with contextlib.suppress(TimeoutError):  # Windows has no rlimits, so there the limit is on elapsed time
-                answer, _ = await asyncio.wait_for(process.communicate(pack(request)), SECONDS if WINDOWS else None)
+                response, _ = await asyncio.wait_for(process.communicate(pack(request)), SECONDS if WINDOWS else None)
         finally:
             if process.returncode is None:  # the client did not wait for it
                 process.kill()
                 await process.wait()
-    if process.returncode == REFUSED:
-        raise BadRequest(answer.decode())
+    if process.returncode == REJECTED:
+        raise BadRequest(response.decode())
     if process.returncode != 0:
         raise BadRequest(f"the job takes more than {SECONDS} s or {MEMORY >> 30} GiB to read, which is the limit")
-    return answer
+    return response
 
 
 # --- what can be done so ---------------------------------------------------------------------------------------------
@@ -110,7 +110,7 @@ def _listed(diagnostics: Iterable[Diagnostic]) -> str:
     return "\n".join(str(one) for one in diagnostics if one.severity == "error")
 
 
-def verdict(checked: PreparedJob) -> dict[str, Any]:
+def validation_response(checked: PreparedJob) -> dict[str, Any]:
     """The response to a job validation."""
     return {
         "DriverConfigValidated": True,
@@ -129,7 +129,7 @@ def _validate(request: ValidateRequest) -> dict[str, Any]:
         vault_clusters=None,
         vault_identity=Identity(),
     )
-    return verdict(prepare(unpack(request.document, Any), settings))
+    return validation_response(prepare(unpack(request.document, Any), settings))
 
 
 def _main(task: str) -> int:
@@ -146,10 +146,10 @@ def _main(task: str) -> int:
         "validate": lambda: _validate(unpack(data, ValidateRequest)),
     }
     try:
-        answer, code = msgspec.json.encode(tasks[task]()), 0
+        response, code = msgspec.json.encode(tasks[task]()), 0
     except OrchError as error:
-        answer, code = str(error).encode("utf-8", "replace"), REFUSED
-    sys.stdout.buffer.write(answer)
+        response, code = str(error).encode("utf-8", "replace"), REJECTED
+    sys.stdout.buffer.write(response)
     return code
 
 

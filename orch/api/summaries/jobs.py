@@ -29,7 +29,7 @@ MAX_PROBLEMS: Final = 20
 MAX_GRAPH: Final = 60
 
 
-class Tally(NamedTuple):
+class HealthCounts(NamedTuple):
     """A job's current allocations by health, and the broken allocation that changed last."""
 
     counts: Counter[str]
@@ -41,16 +41,16 @@ class JobHealth(NamedTuple):
 
     job: Job
     status: str
-    tally: Tally
+    tally: HealthCounts
     unplaced: int
     deployment: Deployment | None
 
 
-_tallies: Final[dict[tuple[str, str], tuple[Job, int, int, Tally]]] = {}
+_tallies: Final[dict[tuple[str, str], tuple[Job, int, int, HealthCounts]]] = {}
 """By namespace and job ID: the job record, the index of its allocations, the expiry time and the tally."""
 
 
-def _tally(state: Snapshot, job: Job, now: int) -> Steps[Tally]:
+def _count_health(state: Snapshot, job: Job, now: int) -> Steps[HealthCounts]:
     """Count the live allocations, and the terminal allocations of this job version that nothing has replaced."""
     key, index = (job.namespace, job.id), state.job_allocs_index(job.namespace, job.id)
     cached = _tallies.get(key)
@@ -80,23 +80,23 @@ def _tally(state: Snapshot, job: Job, now: int) -> Steps[Tally]:
                 broken.append(alloc)
             elif status == COMPLETE and is_batch:
                 counts[status] += 1
-    tally = Tally(counts, max(broken, key=lambda one: one.modify_time, default=None))
+    counter = HealthCounts(counts, max(broken, key=lambda one: one.modify_time, default=None))
     if len(_tallies) > 2 * len(Snapshot.rows(state, "jobs")):  # most entries are of garbage-collected jobs
         _tallies.clear()
-    _tallies[key] = (job, index, now + MINUTE if counts[CRASH_LOOP] else 2**63, tally)  # only crash loops expire
-    return tally
+    _tallies[key] = (job, index, now + MINUTE if counts[CRASH_LOOP] else 2**63, counter)  # only crash loops expire
+    return counter
 
 
 def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
     """The job's status as an operator would name it. The API calls every finished job `dead`."""
-    tally = yield from _tally(state, job, now)
+    counter = yield from _count_health(state, job, now)
     summary = state.job_summary(job.namespace, job.id)
     groups = tuple(summary.summary.values()) if summary else ()
     unplaced = 0 if job.stop or job.status == "dead" else sum(group.queued for group in groups)
     deployment = state.latest_deployment(job.namespace, job.id)
     if deployment is not None and deployment.job_create_index != job.create_index:
         deployment = None
-    counts, hold = tally.counts, state.job_hold(job.namespace, job.id)
+    counts, hold = counter.counts, state.job_hold(job.namespace, job.id)
     if job.stop:
         status = "stopped"
     elif job.is_periodic or job.is_parameterized:
@@ -105,7 +105,7 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
         status = FAILED if hold.failure else WAITING
     elif counts[CRASH_LOOP]:
         status = CRASH_LOOP
-    elif tally.broken is not None:
+    elif counter.broken is not None:
         status = "degraded" if counts[RUNNING] or counts[PENDING] else FAILED
     elif job.status == "dead" and job.type.endswith("batch"):
         is_collected_failure = not counts[COMPLETE] and any(one.failed + one.lost > one.complete for one in groups)
@@ -122,7 +122,7 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
         status = "starting"
     else:
         status = WAITING if job.status == PENDING else job.status
-    return JobHealth(job, status, tally, unplaced, deployment)
+    return JobHealth(job, status, counter, unplaced, deployment)
 
 
 def _healths(state: Snapshot, jobs: Iterable[Job], now: int) -> Steps[list[JobHealth]]:

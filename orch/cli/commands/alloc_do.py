@@ -43,8 +43,8 @@ def stop(call: Call) -> int:
     alloc = find_alloc(call, call.args[0])
     with call.trying("Error: cannot stop the allocation"):
         skip = call.on("no-shutdown-delay")
-        answer = call.client.put(path("allocation", alloc["ID"], "stop"), no_shutdown_delay=skip).data
-    return follow(call, answer["EvalID"])
+        response = call.client.put(path("allocation", alloc["ID"], "stop"), no_shutdown_delay=skip).data
+    return follow(call, response["EvalID"])
 
 
 @command(

@@ -94,12 +94,12 @@ def _start(call: Call, alloc_id: str, wanted: str, length: int) -> int:
     if call.number("c"):
         return max(length - call.number("c"), 0)
     lines = call.number("n") or 10
-    reach = lines * LINE_BYTES
+    window = lines * LINE_BYTES
     while True:
-        first = max(length - reach, 0)
+        first = max(length - window, 0)
         where = _file("readat", alloc_id, wanted)
         text = b"".join(call.client.read(where, offset=first, limit=length - first))
         found = text.splitlines(keepends=True)
         if len(found) > lines or not first:
             return length - sum(map(len, found[-lines:]))
-        reach *= 4
+        window *= 4

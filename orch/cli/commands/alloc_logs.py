@@ -71,12 +71,12 @@ def _tail(call: Call, alloc_id: str, task: str, kind: str) -> Iterator[bytes]:
         yield from log_parts(call, alloc_id, task, kind, origin="end", offset=call.number("c"))
         return
     lines = call.number("n") or 10
-    reach = lines * LINE_BYTES
+    window = lines * LINE_BYTES
     while True:
-        text = b"".join(log_parts(call, alloc_id, task, kind, origin="end", offset=reach))
-        if text.count(b"\n") > lines or len(text) < reach:
+        text = b"".join(log_parts(call, alloc_id, task, kind, origin="end", offset=window))
+        if text.count(b"\n") > lines or len(text) < window:
             break
-        reach *= 4
+        window *= 4
     yield b"".join(text.splitlines(keepends=True)[-lines:])
 
 

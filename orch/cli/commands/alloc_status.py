@@ -180,7 +180,7 @@ def _resources(call: Call, alloc: Json, task: str, usage: Json | None) -> None:
     used = (usage or {}).get("ResourceUsage") or {}
     cpu = f"{(used.get('CpuStats') or {}).get('TotalTicks') or 0:.0f}/{asked['Cpu']['CpuShares']} MHz"
     memory = used.get("MemoryStats") or {}
-    room = size(memory.get("Usage") or memory.get("RSS") or 0) + "/" + size(asked["Memory"]["MemoryMB"] * MIB)
+    memory_use = size(memory.get("Usage") or memory.get("RSS") or 0) + "/" + size(asked["Memory"]["MemoryMB"] * MIB)
     addresses = [
         f"{port['Label']}: {network['IP']}:{port['Value']}"
         for network in asked["Networks"] or ()
@@ -188,7 +188,7 @@ def _resources(call: Call, alloc: Json, task: str, usage: Json | None) -> None:
     ]
     disk = size(alloc["AllocatedResources"]["Shared"]["DiskMB"] * MIB)
     call.say("Task Resources:")
-    text = table((("CPU", "Memory", "Disk", "Addresses"), (cpu, room, disk, (addresses or [" "])[0])))
+    text = table((("CPU", "Memory", "Disk", "Addresses"), (cpu, memory_use, disk, (addresses or [" "])[0])))
     call.say(text.removesuffix("<none>").rstrip() if not addresses else text)
     for address in addresses[1:]:
         call.say(" " * text.splitlines()[0].index("Addresses") + address)

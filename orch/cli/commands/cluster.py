@@ -190,8 +190,8 @@ def dev(call: Call) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that SIGTERM during the start cleans up too
     with cluster.dev(settings, data_dir=data_dir) as running:
         if fake_nodes:
-            fleet = FakeNodeSettings(actor="fleet", servers=("server-1",), size=fake_nodes)
-            cluster.start_fake_nodes(fleet, progress=partial(_say, call))
+            fake_settings = FakeNodeSettings(actor="fleet", servers=("server-1",), size=fake_nodes)
+            cluster.start_fake_nodes(fake_settings, progress=partial(_say, call))
         stop = threading.Event()
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: stop.set())

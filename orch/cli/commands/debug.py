@@ -113,12 +113,12 @@ def _files(call: Call) -> Iterator[tuple[str, str]]:
     wants_events = call.text("event-topic") not in ("", "none")
     if wants_events:
         threading.Thread(target=_listen, args=(call, events), daemon=True).start()
-    yield from _look(call, SOURCES, "", into=found)
+    yield from _sample(call, SOURCES, "", into=found)
     duration, pause = _seconds(call, "duration"), max(_seconds(call, "interval"), SHORTEST_PAUSE)
     begun = time.monotonic()
     for number in range(1, int(duration / pause) + 1):
         time.sleep(max(begun + number * pause - time.monotonic(), 0))
-        yield from _look(call, CHANGING, f"{number * pause:g}s/", into={})
+        yield from _sample(call, CHANGING, f"{number * pause:g}s/", into={})
     for name, whose in _whose_logs(call, found):
         asked = {"log_level": call.text("log-level").lower(), "plain": True, "on_disk": True, **whose}
         try:
@@ -162,17 +162,17 @@ def _seconds(call: Call, flag: str) -> float:
         raise Failure(f"Invalid -{flag}: {error}") from None
 
 
-def _look(call: Call, names: Iterable[str], folder: str, *, into: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _sample(call: Call, names: Iterable[str], directory: str, *, into: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Take one sample of these sources."""
     for name in names:
         try:
             into[name] = call.client.get(SOURCES[name], stale=call.on("stale") or None).data
-            text, trouble = json.dumps(redacted(into[name]), indent=2), ""
+            text, problem = json.dumps(redacted(into[name]), indent=2), ""
         except OrchError as error:
-            text, trouble = json.dumps({"error": said(error)}), f": {said(error)}"
-        if trouble or not folder or call.on("verbose"):
-            call.say(f"  {folder}{name}{trouble}")
-        yield f"{folder}{name}.json", text
+            text, problem = json.dumps({"error": said(error)}), f": {said(error)}"
+        if problem or not directory or call.on("verbose"):
+            call.say(f"  {directory}{name}{problem}")
+        yield f"{directory}{name}.json", text
 
 
 def _whose_logs(call: Call, found: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, str]]]:

@@ -68,18 +68,18 @@ def _ask(call: Call, verb: str, action: str, body: dict[str, Any] | None = None)
     request = {"DeploymentID": deployment["ID"], **(body or {})}
     with call.trying(f"Error: cannot {action} the deployment"):
         data = call.client.put(path("deployment", verb, deployment["ID"]), request).data
-        answer = shaped("DeploymentUpdateResponse", data)
-    return deployment["ID"], answer
+        response = shaped("DeploymentUpdateResponse", data)
+    return deployment["ID"], response
 
 
-def _follow(call: Call, answer: dict[str, Any]) -> int:
-    if not answer["EvalID"]:
+def _follow(call: Call, response: dict[str, Any]) -> int:
+    if not response["EvalID"]:
         return 0
     if call.on("detach"):
-        call.say(f"Evaluation ID: {answer['EvalID']}")
+        call.say(f"Evaluation ID: {response['EvalID']}")
         return 0
     call.say()
-    return monitor(call, answer["EvalID"], verbose=call.on("verbose"))
+    return monitor(call, response["EvalID"], verbose=call.on("verbose"))
 
 
 @command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
@@ -88,11 +88,11 @@ def fail(call: Call) -> int:
 
     If the job sets auto_revert, it rolls back to its last stable version.
     """
-    id, answer = _ask(call, "fail", "fail")
+    id, response = _ask(call, "fail", "fail")
     call.say(f'Deployment "{short(id, call.on("verbose"))}" failed')
-    if answer["RevertedJobVersion"] is not None:
-        call.say(f"\nJob reverted to version {answer['RevertedJobVersion']}")
-    return _follow(call, answer)
+    if response["RevertedJobVersion"] is not None:
+        call.say(f"\nJob reverted to version {response['RevertedJobVersion']}")
+    return _follow(call, response)
 
 
 @command("[options] <deployment id>", VERBOSE, takes=(1, 1))
@@ -105,9 +105,9 @@ def pause(call: Call) -> None:
 @command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
 def resume(call: Call) -> int:
     """Continue a paused deployment."""
-    id, answer = _ask(call, "pause", "resume", {"Pause": False})
+    id, response = _ask(call, "pause", "resume", {"Pause": False})
     call.say(f'Deployment "{short(id, call.on("verbose"))}" resumed')
-    return _follow(call, answer)
+    return _follow(call, response)
 
 
 @command(
@@ -120,8 +120,8 @@ def resume(call: Call) -> int:
 def promote(call: Call) -> int:
     """Accept a deployment's canaries and continue the rollout."""
     groups = call.texts("group")
-    _, answer = _ask(call, "promote", "promote", {"All": not groups, "Groups": list(groups) or None})
-    return _follow(call, answer)
+    _, response = _ask(call, "promote", "promote", {"All": not groups, "Groups": list(groups) or None})
+    return _follow(call, response)
 
 
 @command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
@@ -131,8 +131,8 @@ def unblock(call: Call) -> None:
     A deployment is blocked while it waits for other regions. Use this command when another region has failed or is
     lost. It affects one region: select that region with -region.
     """
-    id, answer = _ask(call, "unblock", "unblock")
+    id, response = _ask(call, "unblock", "unblock")
     name = short(id, call.on("verbose"))
-    if not answer["DeploymentModifyIndex"]:
+    if not response["DeploymentModifyIndex"]:
         raise Failure(f'Deployment "{name}" is not blocked; see `{call.program} deployment status {name}`')
     call.say(f'Deployment "{name}" unblocked')

@@ -29,9 +29,9 @@ NODE_FILE: Final = "node.db"
 
 
 @contextmanager
-def _copied(folder: Path, name: str) -> Iterator[Path]:
+def _copied(directory: Path, name: str) -> Iterator[Path]:
     """A temporary copy of one entry of a data directory. Raises: Failure if the entry is missing."""
-    source = folder / name
+    source = directory / name
     with tempfile.TemporaryDirectory(prefix="orch-disk-") as place:
         target = Path(place, name)
         try:
@@ -45,7 +45,7 @@ def _copied(folder: Path, name: str) -> Iterator[Path]:
         except (OSError, sqlite3.Error, shutil.Error) as error:
             what = "server" if name == LOG else "node"
             raise Failure(
-                f"Error: cannot read {source}: is {folder} the data directory of a {what}? ({error})"
+                f"Error: cannot read {source}: is {directory} the data directory of a {what}? ({error})"
             ) from None
 
 
@@ -76,15 +76,17 @@ def client_state(call: Call) -> None:
     call.say(json.dumps(shown))
 
 
-def _recovered(folder: Path) -> Recovered:
+def _recovered(directory: Path) -> Recovered:
     """The Raft log in a server's data directory. Raises: Failure."""
     from orch.storage.replay import replay
 
-    with _copied(folder, LOG) as copy:
+    with _copied(directory, LOG) as copy:
         try:
             return replay(copy).recovered
         except OrchError as error:
-            raise Failure(f"Error: cannot read the log: {str(error).replace(str(copy), str(folder / LOG))}") from error
+            raise Failure(
+                f"Error: cannot read the log: {str(error).replace(str(copy), str(directory / LOG))}"
+            ) from error
 
 
 @command("<path>", takes=(1, 1), is_remote=False)
@@ -159,11 +161,11 @@ def raft_state(call: Call) -> None:
     from orch.state.store import StateStore
     from orch.storage.snapshots import SnapshotStore
 
-    folder = Path(call.args[0])
-    found = _recovered(folder)
+    directory = Path(call.args[0])
+    found = _recovered(directory)
     store = StateStore()
-    if found.snapshot.index and (folder / "snapshots").is_dir():
-        with _copied(folder, "snapshots") as copy:
+    if found.snapshot.index and (directory / "snapshots").is_dir():
+        with _copied(directory, "snapshots") as copy:
             known = SnapshotStore(copy)
             store = load(known.load(found.snapshot.index)) if found.snapshot.index in known.indexes() else store
     for entry in found.entries:

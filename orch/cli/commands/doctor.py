@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from orch.agent.settings import DEFAULT_DATA_DIR
 from orch.cli.command import Call, command, option, switch
-from orch.cli.troubles import troubles
+from orch.cli.problems import cluster_problems
 from orch.model.errors import OrchError
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
 from orch.platform import WINDOWS, sockets
@@ -58,9 +58,11 @@ class Finding(NamedTuple):
 def doctor(call: Call) -> int:
     """Check this machine, the Ray cluster and orch, and print the fix for each problem."""
     states = set()
-    for state, text, remedy in (finding for check in CHECKS for finding in check(call)):
+    for state, text, suggestion in (finding for check in CHECKS for finding in check(call)):
         states.add(state)
-        call.say(f"{call.colour(state.ljust(5), COLOURS[state])}  {text}" + (f"\n       {remedy}" if remedy else ""))
+        call.say(
+            f"{call.colour(state.ljust(5), COLOURS[state])}  {text}" + (f"\n       {suggestion}" if suggestion else "")
+        )
     return int(BAD in states)
 
 
@@ -128,7 +130,7 @@ def _ports(call: Call) -> Iterator[Finding]:
             try:
                 probe.bind((url.hostname, url.port or 4646))
             except OSError as error:
-                if error.errno == errno.EADDRINUSE and not _answers(call):
+                if error.errno == errno.EADDRINUSE and not _is_responding(call):
                     yield Finding(BAD, f"port {url.port or 4646} is in use, and not by orch",
                                   "stop the program that uses it, or start orch with another -http-port")  # fmt: skip
     with suppress(OSError):  # not on Linux
@@ -141,7 +143,7 @@ def _ports(call: Call) -> Iterator[Finding]:
             yield Finding(GOOD, f"ports {TASK_PORTS[0]}-{TASK_PORTS[1]} are left to tasks")
 
 
-def _answers(call: Call) -> bool:
+def _is_responding(call: Call) -> bool:
     """Whether an orch or Nomad server responds at the address."""
     try:
         return isinstance(json.loads(_request_leader(call)[1]), str)
@@ -224,23 +226,23 @@ def _cluster(call: Call) -> Iterator[Finding]:
     client = call.client
     sent = time.time()
     try:
-        answer, body = _request_leader(call)
+        response, body = _request_leader(call)
     except OrchError as error:
-        remedy = "start a server with `orch dev` or `orch up`, or set the address with -address or ORCH_ADDR"
-        yield Finding(DOUBTFUL, str(error), remedy)
+        suggestion = "start a server with `orch dev` or `orch up`, or set the address with -address or ORCH_ADDR"
+        yield Finding(DOUBTFUL, str(error), suggestion)
         return
     leader = body.strip().strip('"')
-    if answer.status == 200 and leader:
+    if response.status == 200 and leader:
         yield Finding(GOOD, f"the cluster at {client.address} is led by {leader}")
     else:
         yield Finding(BAD, f"the cluster at {client.address} has no leader: nothing is placed or changed",
                       "make sure that a quorum of servers is running and connected")  # fmt: skip
-    if answer.headers.get("Date"):
-        away = abs(parsedate_to_datetime(answer.headers["Date"]).timestamp() - sent)
+    if response.headers.get("Date"):
+        away = abs(parsedate_to_datetime(response.headers["Date"]).timestamp() - sent)
         if away > CLOCK_SECONDS:
             yield Finding(BAD, f"this clock and the server's are {away:.0f} s apart", "synchronize both with NTP")
-    for trouble in troubles(call):
-        yield Finding(BAD, trouble)
+    for problem in cluster_problems(call):
+        yield Finding(BAD, problem)
     yield from _nodes(call)
     yield from _hardening(call)
 

@@ -257,10 +257,10 @@ def explain(call: Call) -> None:
     account = _account(call, one, find_node(call, call.text("node")) if call.text("node") else "")
     _explain_allocs(call, account["Reasons"] or [])
     _explain_groups(call, account["Groups"])
-    for look in account["Node"] or ():
-        call.title(f"Group {look['Group']!r} on node {short(look['NodeID'])}")
-        for obstacle in look["Obstacles"] or ["the task group fits on this node"]:
-            call.say(f"  - {obstacle}")
+    for node in account["Node"] or ():
+        call.title(f"Group {node['Group']!r} on node {short(node['NodeID'])}")
+        for reason in node["Obstacles"] or ["the task group fits on this node"]:
+            call.say(f"  - {reason}")
     if one["BlockedEval"]:
         call.say(f"Blocked evaluation {short(one['BlockedEval'])} places the rest when capacity is available.")
         show_entry(call, one["JobID"], one["Namespace"])

@@ -41,13 +41,13 @@ def scale(call: Call) -> int:
     }
     with call.trying("Error: cannot scale the job"):
         data = call.client.put(path("job", job_id, "scale"), request, namespace=namespace).data
-    answer = shaped("JobRegisterResponse", data)
-    if answer["Warnings"]:
-        call.say(call.colour(f"Job Warnings:\n{answer['Warnings']}", "1;33") + "\n")
-    if call.on("detach") or not answer["EvalID"]:
+    response = shaped("JobRegisterResponse", data)
+    if response["Warnings"]:
+        call.say(call.colour(f"Job Warnings:\n{response['Warnings']}", "1;33") + "\n")
+    if call.on("detach") or not response["EvalID"]:
         call.say("Scaled the job")
-        return _tell(call, answer["EvalID"])
-    return monitor(call, answer["EvalID"], verbose=call.on("verbose"))
+        return _tell(call, response["EvalID"])
+    return monitor(call, response["EvalID"], verbose=call.on("verbose"))
 
 
 def _tell(call: Call, eval_id: str) -> int:
@@ -72,10 +72,10 @@ def revert(call: Call) -> int:
         version = _version(call, job_id, namespace, call.args[1])
         request = {"JobID": job_id, "JobVersion": version}
         data = call.client.put(path("job", job_id, "revert"), request, namespace=namespace).data
-    answer = shaped("JobRegisterResponse", data)
-    if call.on("detach") or not answer["EvalID"]:
-        return _tell(call, answer["EvalID"])
-    return monitor(call, answer["EvalID"], verbose=call.on("verbose"))
+    response = shaped("JobRegisterResponse", data)
+    if call.on("detach") or not response["EvalID"]:
+        return _tell(call, response["EvalID"])
+    return monitor(call, response["EvalID"], verbose=call.on("verbose"))
 
 
 def _version(call: Call, job_id: str, namespace: str, wanted: str) -> int:
@@ -105,7 +105,7 @@ def promote(call: Call) -> int:
     groups = call.texts("group")
     request = {"DeploymentID": deployment["ID"], "All": not groups, "Groups": list(groups) or None}
     with call.trying(f'Error: cannot promote deployment "{deployment["ID"]}" of job "{job_id}"'):
-        answer = call.client.put(path("deployment", "promote", deployment["ID"]), request).data
-    if call.on("detach") or not answer["EvalID"]:
-        return _tell(call, answer["EvalID"])
-    return monitor(call, answer["EvalID"], verbose=call.on("verbose"))
+        response = call.client.put(path("deployment", "promote", deployment["ID"]), request).data
+    if call.on("detach") or not response["EvalID"]:
+        return _tell(call, response["EvalID"])
+    return monitor(call, response["EvalID"], verbose=call.on("verbose"))

@@ -42,9 +42,9 @@ def dispatch(call: Call) -> int:
     with call.trying("Error: cannot dispatch the job"):
         where = path("job", job_id, "dispatch")
         token = call.text("idempotency-token") or None
-        answer = call.client.put(where, request, namespace=namespace, idempotency_token=token).data
+        response = call.client.put(where, request, namespace=namespace, idempotency_token=token).data
     call.client.namespace = namespace
-    child, eval_id = answer["DispatchedJobID"], answer["EvalID"]
+    child, eval_id = response["DispatchedJobID"], response["EvalID"]
     facts = [("Dispatched Job ID", child)]
     facts += [("Evaluation ID", short(eval_id, call.on("verbose")))] if eval_id else []
     call.say(pairs(facts))

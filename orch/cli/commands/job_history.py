@@ -37,9 +37,9 @@ def history(call: Call) -> None:
     against = {"diff_tag": call.text("diff-tag") or None, "diff_version": call.text("diff-version") or None}
     with call.trying("Error: cannot list the job versions"):
         where = path("job", job_id, "versions")
-        answer = call.client.get(where, namespace=namespace, diffs=call.on("p") or None, **against).data
-    versions = shaped("Job", answer["Versions"] or [])
-    diffs = shaped("JobDiff", answer.get("Diffs") or [])
+        response = call.client.get(where, namespace=namespace, diffs=call.on("p") or None, **against).data
+    versions = shaped("Job", response["Versions"] or [])
+    diffs = shaped("JobDiff", response.get("Diffs") or [])
     if call.text("version"):
         wanted = _number(call.text("version"))
         at = next((at for at, one in enumerate(versions) if one["Version"] == wanted), None)

@@ -52,29 +52,29 @@ def plan(call: Call) -> int:
             where = path("job", found.job.get("ID") or "", "plan")
             asked = request | {"Explain": True} if call.on("explain") else request
             data = call.client.put(where, asked, **place_of(found.job)).data
-            answer = shaped("JobPlanResponse", data)
+            response = shaped("JobPlanResponse", data)
     except Failure as error:
         raise Failure(str(error), code=BROKEN) from error
-    if answer["Diff"]:
-        call.say(job_diff(answer["Diff"], call.colour, verbose=call.on("verbose")) + "\n")
+    if response["Diff"]:
+        call.say(job_diff(response["Diff"], call.colour, verbose=call.on("verbose")) + "\n")
     call.say(call.bold("Scheduler dry-run:"))
-    call.say(_outcome(call, answer, found.job) + "\n")
+    call.say(_outcome(call, response, found.job) + "\n")
     for group in data.get("Explanations") or ():
         call.say(explanation(group) + "\n")
-    show_warnings(call, answer["Warnings"], found)
-    preempted = (answer["Annotations"] or {}).get("PreemptedAllocs")
+    show_warnings(call, response["Warnings"], found)
+    preempted = (response["Annotations"] or {}).get("PreemptedAllocs")
     if preempted:
         call.say(call.colour("Preemptions:\n", "1;33"))
         call.say(_preemptions(preempted))
     given = "".join(f'-{flag}="{value}" ' for flag in ("var", "var-file") for value in call.texts(flag))
-    index = answer["JobModifyIndex"]
+    index = response["JobModifyIndex"]
     call.say(_ADVICE.format(index=index, program=call.program, arguments=given, path=call.args[0]))
-    return int(_changes(answer))
+    return int(_changes(response))
 
 
-def _outcome(call: Call, answer: Json, job: Json) -> str:
+def _outcome(call: Call, response: Json, job: Json) -> str:
     """The summary of placement failures and the next periodic launch."""
-    failed = answer["FailedTGAllocs"]
+    failed = response["FailedTGAllocs"]
     if not failed:
         text = call.colour("- All tasks successfully allocated.", "1;32")
     else:
@@ -82,7 +82,7 @@ def _outcome(call: Call, answer: Json, job: Json) -> str:
         text = call.colour(f"- WARNING: {what}.", "1;33")
         groups = [f"  {title}\n{reasons}" for title, reasons in placement_failures(failed, "    ")]
         text += "\n" + call.colour("\n\n".join(groups), "33")
-    due = nanoseconds(answer.get("NextPeriodicLaunch"))
+    due = nanoseconds(response.get("NextPeriodicLaunch"))
     if due and not job.get("ParameterizedJob"):
         text += "\n" + call.colour(f"- The first periodic launch would be at {from_now(due)}.", "32")
     return text
@@ -99,8 +99,8 @@ def _preemptions(allocs: list[Json]) -> str:
     return table((("Job Type", "Preemptions"), *sorted(Counter(one["JobType"] for one in allocs).items())))
 
 
-def _changes(answer: Json) -> bool:
+def _changes(response: Json) -> bool:
     """Whether any allocation would start or stop."""
-    wanted = ((answer["Annotations"] or {}).get("DesiredTGUpdates") or {}).values()
+    wanted = ((response["Annotations"] or {}).get("DesiredTGUpdates") or {}).values()
     names = ("Stop", "Place", "Migrate", "DestructiveUpdate", "Canary")
     return any(updates[name] for updates in wanted for name in names)

@@ -51,15 +51,15 @@ def run(call: Call) -> int:
     place = place_of(found.job)
     job_id = str(found.job.get("ID") or "")
     with showing_places(call, found):
-        answer = _register(call, _request(call, found.job, found.submission), place)
-    show_warnings(call, answer["Warnings"], found)
+        response = _register(call, _request(call, found.job, found.submission), place)
+    show_warnings(call, response["Warnings"], found)
     is_template = found.job.get("Periodic") or found.job.get("ParameterizedJob")
-    has_no_eval = is_template if regions.spans(found.job) else not answer["EvalID"]
+    has_no_eval = is_template if regions.spans(found.job) else not response["EvalID"]
     page = f"jobs/{quote(job_id, safe='')}@{place.get('namespace') or call.namespace or 'default'}"
     if call.on("detach") or has_no_eval:
         call.say("Job registration successful")
-        if answer["EvalID"]:
-            call.say(f"Evaluation ID: {answer['EvalID']}")
+        if response["EvalID"]:
+            call.say(f"Evaluation ID: {response['EvalID']}")
         elif found.job.get("Periodic") and not found.job.get("ParameterizedJob"):
             _say_next_launch(call, found.job["Periodic"])
         if waits and has_no_eval:
@@ -72,7 +72,7 @@ def run(call: Call) -> int:
     if regions.spans(found.job):
         code = regions.follow(call, job_id, call.client.namespace, waits=waits)
     else:
-        code = monitor(call, answer["EvalID"], verbose=call.on("verbose"))
+        code = monitor(call, response["EvalID"], verbose=call.on("verbose"))
         if found.job.get("Orch"):
             code = _report_hold(call, job_id, waits) or code
     if not waits:
@@ -113,8 +113,8 @@ def _request(call: Call, job: dict[str, Any], submission: dict[str, object]) -> 
 
 def _register(call: Call, request: dict[str, Any], place: dict[str, str]) -> dict[str, Any]:
     try:
-        answer: dict[str, Any] = shaped("JobRegisterResponse", call.client.put("/v1/jobs", request, **place).data)
-        return answer
+        response: dict[str, Any] = shaped("JobRegisterResponse", call.client.put("/v1/jobs", request, **place).data)
+        return response
     except OrchError as error:
         if "Enforcing job modify index" in str(error):
             raise Failure(f"{error}\nThe job is unchanged.") from error

@@ -44,11 +44,11 @@ def stop(call: Call) -> int:
         }
         with call.trying(f'Error: cannot stop job "{job_id}"'):
             data = call.client.delete(path("job", job_id), namespace=namespace, **options).data
-            answer = shaped("JobRegisterResponse", data)
-        if answer["Warnings"]:
-            call.warn(answer["Warnings"])
-        if answer["EvalID"]:
-            code = max(code, follow(call, answer["EvalID"]))
+            response = shaped("JobRegisterResponse", data)
+        if response["Warnings"]:
+            call.warn(response["Warnings"])
+        if response["EvalID"]:
+            code = max(code, follow(call, response["EvalID"]))
         if call.on("global") and not call.on("detach"):
             code = max(code, regions.show_stop(call, job_id, namespace))
     return code
@@ -85,13 +85,15 @@ def start(call: Call) -> int:
             if not job["Stop"]:
                 raise Failure(f'Job "{job["Name"]}" is not stopped, so there is nothing to start')
             job["Stop"] = False
-            answer = shaped("JobRegisterResponse", call.client.put("/v1/jobs", {"Job": job}, namespace=namespace).data)
+            response = shaped(
+                "JobRegisterResponse", call.client.put("/v1/jobs", {"Job": job}, namespace=namespace).data
+            )
         if regions.spans(job) and not call.on("detach"):
             code = max(code, regions.follow(call, job_id, namespace))
-        elif not answer["EvalID"]:
+        elif not response["EvalID"]:
             call.say("Job registration successful")
         elif call.on("detach"):
-            call.say(f"Job start successful\nEvaluation ID: {answer['EvalID']}")
+            call.say(f"Job start successful\nEvaluation ID: {response['EvalID']}")
         else:
-            code = max(code, follow(call, answer["EvalID"]))
+            code = max(code, follow(call, response["EvalID"]))
     return code

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from orch.cli.command import Call, command
-from orch.cli.failure import has_answered
+from orch.cli.failure import has_responded
 from orch.cli.jobfile import FLAGS, place_of, read_job, reject_unsafe
 from orch.cli.shapes import shaped
 from orch.cli.wrong_file import JobFile, checked_here, located, told
@@ -22,20 +22,20 @@ def validate(call: Call) -> int:
     found = read_job(call, call.args[0])
     with call.trying("Error: cannot validate the job"):
         try:
-            answer = _ask(call, found)
+            response = _ask(call, found)
         except SystemFailure as error:
-            if has_answered(error):
+            if has_responded(error):
                 raise
-            answer = None
+            response = None
     if call.program == "nomad":
         reject_unsafe(call, found)
-        return _tell_scripts(call, answer or _answer_here(found))
-    if answer is None:
+        return _tell_scripts(call, response or _validate_locally(found))
+    if response is None:
         call.warn(call.colour(f"Checked without a cluster: no server responds at {call.client.address}.\n", "33"))
         problems = checked_here(found)
     else:
-        wrong = answer["Error"] or "\n".join(answer["ValidationErrors"] or ())
-        problems = located(wrong, found) + located(answer["Warnings"], found, are_warnings=True)
+        wrong = response["Error"] or "\n".join(response["ValidationErrors"] or ())
+        problems = located(wrong, found) + located(response["Warnings"], found, are_warnings=True)
     if problems := found.warnings + problems:
         call.warn(told(call, problems, found.name))
     if any(not one.is_warning for one in problems):
@@ -46,11 +46,11 @@ def validate(call: Call) -> int:
 
 def _ask(call: Call, found: JobFile) -> dict[str, Any]:
     data = call.client.put("/v1/validate/job", {"Job": found.job}, **place_of(found.job)).data
-    answer: dict[str, Any] = shaped("JobValidateResponse", data)
-    return answer
+    response: dict[str, Any] = shaped("JobValidateResponse", data)
+    return response
 
 
-def _answer_here(found: JobFile) -> dict[str, Any]:
+def _validate_locally(found: JobFile) -> dict[str, Any]:
     """Validate locally, assuming that every namespace and node pool that the job names exists."""
     from orch.spec.prepare import prepare
     from orch.spec.settings import ANY_CLUSTER
@@ -59,13 +59,13 @@ def _answer_here(found: JobFile) -> dict[str, Any]:
     return {"Error": checked.error, "ValidationErrors": None, "Warnings": checked.warnings}
 
 
-def _tell_scripts(call: Call, answer: dict[str, Any]) -> int:
+def _tell_scripts(call: Call, response: dict[str, Any]) -> int:
     """Print the result in the format that scripts for Nomad expect."""
-    text = answer["Error"] or "\n".join(answer["ValidationErrors"] or ())
+    text = response["Error"] or "\n".join(response["ValidationErrors"] or ())
     if text:
         call.warn(call.colour(f"Job validation errors:\n{text}", "1;31"))
-    if answer["Warnings"]:
-        call.say(call.colour(f"Job Warnings:\n{answer['Warnings']}", "1;33") + "\n")
+    if response["Warnings"]:
+        call.say(call.colour(f"Job Warnings:\n{response['Warnings']}", "1;33") + "\n")
     if not text:
         call.say(call.colour("Job validation successful", "1;32"))
     return int(bool(text))

@@ -90,9 +90,9 @@ def _by_browser(call: Call, method: str) -> Any:
     if "code" not in back:
         reason = " ".join(back.get(name, "")[:200] for name in ("error", "error_description")).strip()
         raise Failure(f"The identity provider did not log you in: {reason or 'it gave no reason'}")
-    answer = {"State": back["state"], "Code": back["code"], "Iss": back.get("iss", "")}
+    response = {"State": back["state"], "Code": back["code"], "Iss": back.get("iss", "")}
     with call.trying("Error: cannot log in"):
-        return call.client.post("/v1/acl/oidc/complete-auth", {**begun, **answer}).data
+        return call.client.post("/v1/acl/oidc/complete-auth", {**begun, **response}).data
 
 
 class _CallbackServer(ThreadingTCPServer):

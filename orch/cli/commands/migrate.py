@@ -144,9 +144,9 @@ def _as_json(inventory: Inventory, assessments: Mapping[str, Assessment], outcom
 def _report_jobs(call: Call, jobs: Sequence[Mapping[str, Any]], assessments: Mapping[str, Assessment]) -> None:
     for job in jobs:
         found = assessments[name_of(job)]
-        verdict = call.colour("cannot run", "31") if found.blockers else call.colour("can run", "32")
+        result = call.colour("cannot run", "31") if found.blockers else call.colour("can run", "32")
         state = "" if is_active(job) else ", stopped" if job["Stop"] else ", finished"
-        call.say(f"{call.bold(name_of(job))} ({job['Type']}{state}): {verdict}")
+        call.say(f"{call.bold(name_of(job))} ({job['Type']}{state}): {result}")
         for label, lines in (("problem", found.blockers), ("needs", found.needs), ("warning", found.warnings)):
             for line in lines:
                 call.say(f"  {label:<8} {line}".replace("\n", "\n" + " " * 9))

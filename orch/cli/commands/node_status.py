@@ -219,8 +219,8 @@ def _resources(call: Call, node: Json, allocs: Sequence[Json], stats: Json) -> N
     call.title("Host Resource Utilization")
     disks = stats.get("DiskStats") or [{"Used": 0, "Size": 0}]
     used = f"{stats.get('CPUTicksConsumed') or 0:.0f}/{has['Cpu']['CpuShares']} MHz"
-    room = _share(stats["Memory"]["Used"], stats["Memory"]["Total"])
-    call.say(table((("CPU", "Memory", "Disk"), (used, room, _share(disks[0]["Used"], disks[0]["Size"])))))
+    memory_use = _share(stats["Memory"]["Used"], stats["Memory"]["Total"])
+    call.say(table((("CPU", "Memory", "Disk"), (used, memory_use, _share(disks[0]["Used"], disks[0]["Size"])))))
     if call.on("stats"):
         rows = [(one["Device"], size(one["Size"]), size(one["Used"]), f"{one['UsedPercent']:.0f}%") for one in disks]
         call.title("Disk Stats")

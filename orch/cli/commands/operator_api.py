@@ -59,12 +59,12 @@ def _ask(
         call.warn(f"> {method} {call.client.address}{target}")
         call.warn("".join(f"> {name}: {value}\n" for name, value in headers.items()).rstrip("\n"))
     connection.request(method, target, body, headers)
-    answer = connection.getresponse()
+    response = connection.getresponse()
     if call.on("verbose"):
-        call.warn(f"< HTTP/1.1 {answer.status} {answer.reason}")
-        call.warn("".join(f"< {name}: {value}\n" for name, value in answer.getheaders()).rstrip("\n"))
+        call.warn(f"< HTTP/1.1 {response.status} {response.reason}")
+        call.warn("".join(f"< {name}: {value}\n" for name, value in response.getheaders()).rstrip("\n"))
     decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
-    while part := answer.read1(65536):
+    while part := response.read1(65536):
         if call.is_terminal:
             call.stdout.write_exact(decoder.decode(part))
         else:

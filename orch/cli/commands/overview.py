@@ -19,10 +19,10 @@ from orch.cli.commands.queue import queue_row
 from orch.cli.devices import HEAD, device_rows
 from orch.cli.failure import Failure
 from orch.cli.outcome import is_unsuccessful, reason
+from orch.cli.problems import cluster_problems
 from orch.cli.render import age, short, table
 from orch.cli.shapes import shaped
 from orch.cli.terminal import control
-from orch.cli.troubles import troubles
 from orch.model.errors import OrchError
 
 Json = Mapping[str, Any]
@@ -43,7 +43,7 @@ QUEUES: Final = {
 _LABELS: Final = {"at work": "in progress", "plans": "queued plans"}
 
 
-def _look(call: Call) -> tuple[dict[str, Any], list[NodeLoad]]:
+def _fetch(call: Call) -> tuple[dict[str, Any], list[NodeLoad]]:
     """Query the cluster once."""
     with call.trying("Error: cannot get the cluster"):
         jobs = call.read("JobListStub", "/v1/jobs", namespace="*")
@@ -58,7 +58,7 @@ def _look(call: Call) -> tuple[dict[str, Any], list[NodeLoad]]:
         "Address": call.client.address,
         "Servers": _optional(call, "/v1/status/peers") or [],
         "Leader": _optional(call, "/v1/status/leader") or "",
-        "Troubles": troubles(call),
+        "Troubles": cluster_problems(call),
         "Queues": {word: gauges.get(name, 0) for name, word in QUEUES.items()},
         "Nodes": dict(Counter(one["Status"] for one in nodes)),
         "Ineligible": sum(one["SchedulingEligibility"] != "eligible" for one in nodes),
@@ -141,7 +141,7 @@ def overview(call: Call) -> None:
 
     Recent failures include failed and lost allocations, and tasks that are in a crash loop.
     """
-    seen, _ = _look(call)
+    seen, _ = _fetch(call)
     if call.prints_data(seen):
         return
     call.say("\n".join(_summary(call, seen)))
@@ -171,7 +171,7 @@ def top(call: Call) -> None:
     for refresh in count(1):
         head = f"{call.client.address}  {time.strftime('%H:%M:%S')}"
         try:
-            seen, loads = _look(call)
+            seen, loads = _fetch(call)
             rate = "" if before is None else _write_rate(seen["Writes"] - before[0], time.monotonic() - before[1])
             before = seen["Writes"], time.monotonic()
             lines = _screen(call, [head, "", *_summary(call, seen), *capacity_lines(call, loads)], seen, loads, rate)

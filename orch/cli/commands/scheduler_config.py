@@ -86,7 +86,7 @@ def change(call: Call) -> None:
             place = config["PreemptionConfig"] if field in config["PreemptionConfig"] else config
             place[field] = boolean(flag, call.text(flag))
     with call.trying("Error: cannot change the scheduler configuration"):
-        answer = call.client.put(WHERE, config, cas=call.text("check-index") or None).data
-    if call.text("check-index") and not answer["Updated"]:
+        response = call.client.put(WHERE, config, cas=call.text("check-index") or None).data
+    if call.text("check-index") and not response["Updated"]:
         raise Failure("Not updated: the modify index of the scheduler configuration differs from -check-index")
     call.say("Updated the scheduler configuration")

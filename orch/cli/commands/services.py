@@ -86,11 +86,11 @@ def _instances(found: Sequence[Json]) -> str:
 def _details(found: Sequence[Json]) -> str:
     names = ("ID", "ServiceName", "Namespace", "JobID", "AllocID", "NodeID", "Datacenter")
     titles = ("ID", "Service Name", "Namespace", "Job ID", "Alloc ID", "Node ID", "Datacenter")
-    texts = []
+    strings = []
     for one in found:
         facts = [(title, one[name]) for title, name in zip(titles, names, strict=True)]
-        texts.append(pairs([*facts, ("Address", f"{one['Address']}:{one['Port']}"), ("Tags", _tags(one))]) + "\n")
-    return "\n".join(texts)
+        strings.append(pairs([*facts, ("Address", f"{one['Address']}:{one['Port']}"), ("Tags", _tags(one))]) + "\n")
+    return "\n".join(strings)
 
 
 @command(

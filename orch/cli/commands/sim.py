@@ -65,9 +65,9 @@ def _replay(call: Call, kind: Kind[Any]) -> int:
 
     options = kind.draw(call.number("seed"))
     call.say(str(options))
-    verdict, violation = _told(call, kind, options)
+    result, violation = _told(call, kind, options)
     if violation is None:
-        call.say(str(verdict))
+        call.say(str(result))
         return 0
     call.say(call.bold(str(violation)))
     simplest = shrink(kind, options, violation.rule, limit_s=call.number("seconds"))
@@ -85,9 +85,9 @@ def _told(call: Call, kind: Kind[Any], options: Any) -> tuple[object, Violation 
     from orch.sim.checkers import Violation
     from orch.sim.story import Story
 
-    story, verdict, violation = Story(), None, None
+    story, result, violation = Story(), None, None
     try:
-        verdict = kind.run(options, story)
+        result = kind.run(options, story)
     except Violation as broken:
         violation = broken
     lines = list(story.about(*call.args))
@@ -98,7 +98,7 @@ def _told(call: Call, kind: Kind[Any], options: Any) -> tuple[object, Violation 
     if path := call.text("svg"):
         title = f"{kind.name}, seed {options.seed}: {violation or 'no invariant was violated'}"
         Path(path).write_text(story.picture(title, story.lines[-1][0]), encoding="utf-8")
-    return verdict, violation
+    return result, violation
 
 
 def _measure(call: Call, kind: Kind[Any]) -> int:
@@ -111,7 +111,7 @@ def _measure(call: Call, kind: Kind[Any]) -> int:
         found = hunt(kind, count(call.number("first")), mutant=mutant, limit_s=call.number("seconds"))
         missed += found.seed is None
         times.append(found.cpu_s)
-        verdict = found.violation[:90] if found.seed is not None else "NOT FOUND"
-        call.say(f"{mutant.name:52} {found.runs:5} runs {found.cpu_s:7.1f} s  {verdict}")
+        result = found.violation[:90] if found.seed is not None else "NOT FOUND"
+        call.say(f"{mutant.name:52} {found.runs:5} runs {found.cpu_s:7.1f} s  {result}")
     call.say(f"{len(times) - missed} of {len(times)} injected bugs found, median {median(times or [0]):.1f} s")
     return 1 if missed else 0

@@ -8,7 +8,7 @@ from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, load, switc
 from orch.cli.failure import Failure
 from orch.cli.flags import parse
 from orch.cli.lookup import is_name
-from orch.cli.troubles import troubles
+from orch.cli.problems import cluster_problems
 
 KINDS: Final = {
     "jobs": "job status",
@@ -38,8 +38,8 @@ def status(call: Call) -> int | None:
     The ID may belong to a job, allocation, node, evaluation, deployment, volume, CSI plugin or namespace.
     """
     if not call.args:
-        for trouble in troubles(call):
-            call.warn(call.colour(trouble, "31"))
+        for problem in cluster_problems(call):
+            call.warn(call.colour(problem, "31"))
         return _show(call, "job status", ())
     wanted = call.args[0]
     if is_name(wanted):

@@ -33,7 +33,7 @@ OWNER: Final = {
 DOMAIN = option("domain", "Domain used in certificate names and file names.", "nomad", "name")
 
 
-def _write(call: Call, name: str, data: bytes, *, is_secret: bool, is_authority: bool = False) -> None:
+def _write(call: Call, name: str, data: bytes, *, is_secret: bool, is_ca: bool = False) -> None:
     try:
         handle = disk.open_file(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if is_secret else 0o644)
     except FileExistsError:
@@ -42,7 +42,7 @@ def _write(call: Call, name: str, data: bytes, *, is_secret: bool, is_authority:
         raise Failure(f"cannot write {name}: {error.strerror}") from None
     with os.fdopen(handle, "wb") as file:
         file.write(data)
-    what = ("CA certificate" if is_authority else "Certificate") + (" key" if is_secret else "")
+    what = ("CA certificate" if is_ca else "Certificate") + (" key" if is_secret else "")
     call.say(f"==> {what} saved to: {name}")
 
 
@@ -126,8 +126,8 @@ def ca_create(call: Call) -> None:
     certificate = builder.sign(key, hashes.SHA256())
     name = f"{call.text('domain')}-agent-ca"
     text = certificate.public_bytes(serialization.Encoding.PEM)
-    _write(call, f"{name}.pem", text, is_secret=False, is_authority=True)
-    _write(call, f"{name}-key.pem", _pem(key), is_secret=True, is_authority=True)
+    _write(call, f"{name}.pem", text, is_secret=False, is_ca=True)
+    _write(call, f"{name}-key.pem", _pem(key), is_secret=True, is_ca=True)
 
 
 @command(
@@ -158,7 +158,7 @@ def cert_create(call: Call) -> None:
     if len(roles) != 1:
         raise Failure("Exactly one of -server, -client and -cli must be given")
     domain, region = call.text("domain"), call.text("region")
-    authority = _read(call.text("ca") or f"{domain}-agent-ca.pem", "CA")
+    ca = _read(call.text("ca") or f"{domain}-agent-ca.pem", "CA")
     signer = _signing_key(call.text("key") or f"{domain}-agent-ca-key.pem")
     key = ec.generate_private_key(ec.SECP256R1())
     name = f"{roles[0]}.{region}.{domain}"
@@ -167,7 +167,7 @@ def cert_create(call: Call) -> None:
     ]
     names += [x509.IPAddress(_address(one)) for one in ("127.0.0.1", *call.texts("additional-ipaddress"))]
     uses = [ExtendedKeyUsageOID.CLIENT_AUTH] + ([] if roles[0] == "cli" else [ExtendedKeyUsageOID.SERVER_AUTH])
-    builder = _certificate(name, authority.subject, key, call.number("days"))
+    builder = _certificate(name, ca.subject, key, call.number("days"))
     builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     builder = builder.add_extension(x509.ExtendedKeyUsage(uses), critical=False)
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # for strict clients

@@ -42,8 +42,8 @@ def _put_csi(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
         raise Failure("-id applies only to host volumes: set `id` in the file of a CSI volume")
     where = path("volume", "csi", volume.get("ID") or "-", *(("create",) if verb == "create" else ()))
     with call.trying(f"Error: cannot {verb} the volume"):
-        answer = call.client.put(where, {"Volumes": [volume]}, namespace=volume.get("Namespace")).data
-    for made in answer["Volumes"]:
+        response = call.client.put(where, {"Volumes": [volume]}, namespace=volume.get("Namespace")).data
+    for made in response["Volumes"]:
         call.say(f"{done} external volume {made['ExternalID']} with ID {made['ID']}")
 
 
@@ -52,10 +52,10 @@ def _put_host(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
         volume["ID"] = find_volume(call, call.text("id"), "host")["ID"]
     request = {"Volume": volume, "PolicyOverride": call.on("policy-override")}
     with call.trying(f"Error: cannot {verb} the volume"):
-        answer = call.client.put(f"/v1/volume/host/{verb}", request).data
-    volume = answer["Volume"]
-    if answer.get("Warnings"):
-        call.say(call.colour(f"Volume Warnings:\n{answer['Warnings']}", "1;33") + "\n")
+        response = call.client.put(f"/v1/volume/host/{verb}", request).data
+    volume = response["Volume"]
+    if response.get("Warnings"):
+        call.say(call.colour(f"Volume Warnings:\n{response['Warnings']}", "1;33") + "\n")
     call.say(f"==> {done} host volume {volume['Name']} with ID {volume['ID']}")
     if verb == "create" and not call.on("detach"):
         _until_ready(call, volume)

@@ -83,8 +83,8 @@ def _group_blockers(group: Json) -> Iterator[str]:
 
 def _template_code(task: Json) -> str:
     """The actions of a task's inline templates, without their strings and comments."""
-    texts = (one.get("EmbeddedTmpl") or "" for one in task.get("Templates") or ())
-    return " ".join(_STRING.sub("", action) for text in texts for action in _ACTION.findall(text))
+    strings = (one.get("EmbeddedTmpl") or "" for one in task.get("Templates") or ())
+    return " ".join(_STRING.sub("", action) for text in strings for action in _ACTION.findall(text))
 
 
 def _job_needs(job: Json) -> Iterator[str]:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from orch.cli.failure import has_answered
+from orch.cli.failure import has_responded
 from orch.cli.lookup import path
 from orch.cli.migration.assessment import portable
 from orch.client.sync_client import Client
@@ -93,7 +93,7 @@ class Target:
         try:
             return Outcome(kind, name_of(one), self._job(one) if kind == "job" else self._object(kind, one))
         except OrchError as error:
-            if not has_answered(error) or isinstance(error, NoLeader):
+            if not has_responded(error) or isinstance(error, NoLeader):
                 raise
             reason = " ".join(str(error).split())
             if isinstance(error, Conflict) and kind == "variable":  # that response holds the variable's items

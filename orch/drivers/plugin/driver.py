@@ -51,7 +51,7 @@ follow "$0" & follow "$1" >&2; wait
 """
 """Reads two FIFOs until they are marked as finished, because a restarted plugin keeps writing to them."""
 SECOND: Final = 1_000_000_000
-LOOK_AGAIN: Final = 0.02
+POLL_INTERVAL: Final = 0.02
 
 
 @final
@@ -71,8 +71,8 @@ class PluginDriver:
         able = self._ask("Capabilities", schema.make("Nothing"), "Capabilities").capabilities
         self.has_own_root = able.fs_isolation in OWN_ROOTS
 
-    def _ask(self, method: str, request: Any, answer: str = "Nothing", timeout: float | None = 60.0) -> Any:
-        return self._plugin.call(schema.DRIVER, method, request, answer, timeout)
+    def _ask(self, method: str, request: Any, response: str = "Nothing", timeout: float | None = 60.0) -> Any:
+        return self._plugin.call(schema.DRIVER, method, request, response, timeout)
 
     def fingerprint(self) -> DriverInfo:
         found = self._plugin.first(schema.DRIVER, "Fingerprint", schema.make("Nothing"), "Fingerprint")
@@ -130,9 +130,9 @@ class PluginDriver:
             return os.devnull, os.devnull
         check_log_directory(task)
         self._stop_collector(task.id)
-        folder = self._supervisors.pipe_folder(task.id)
-        folder.mkdir(mode=0o700, parents=True)
-        pipes = [folder / stream for stream in ("stdout", "stderr")]
+        directory = self._supervisors.pipe_folder(task.id)
+        directory.mkdir(mode=0o700, parents=True)
+        pipes = [directory / stream for stream in ("stdout", "stderr")]
         for pipe in pipes:
             os.mkfifo(pipe, 0o600)
         spec = {
@@ -183,7 +183,7 @@ class PluginDriver:
         for path in paths:  # confined, because the FIFOs of an adopted task can be in its log directory
             with contextlib.suppress(OSError, EscapesDirectory):
                 Confined(path.parents[1], follow=False).write(f"{path}.end", b"")
-        while self._supervisors.wait(_collector(handle.id), LOOK_AGAIN) is None and time.monotonic() < deadline:
+        while self._supervisors.wait(_collector(handle.id), POLL_INTERVAL) is None and time.monotonic() < deadline:
             for path in paths:
                 _wake_reader(path)
 

@@ -58,10 +58,10 @@ def load_plugins(
     return tuple(drivers), tuple(devices)
 
 
-def _read_settings(folder: Path) -> dict[str, tuple[Sequence[str], Mapping[str, Any]]]:
+def _read_settings(directory: Path) -> dict[str, tuple[Sequence[str], Mapping[str, Any]]]:
     """`args` and `config` by the name of the program."""
     settings: dict[str, tuple[Sequence[str], Mapping[str, Any]]] = {}
-    for path in sorted(folder.glob("*.hcl")):
+    for path in sorted(directory.glob("*.hcl")):
         body, problems = parse_hcl(path.read_bytes(), str(path))
         found = Diagnostics()
         found.add(*problems)

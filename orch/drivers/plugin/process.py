@@ -31,12 +31,12 @@ PORTS: Final = (14000, 14512)
 log: Final = logging.getLogger("orch.drivers")
 START_TIMEOUT: Final = 30.0
 CALL_TIMEOUT: Final = 60.0
-END_PATIENCE: Final = 5.0
+EXIT_TIMEOUT: Final = 5.0
 PLUGIN_PREFIX: Final = "plugin."
 """The prefix of plugins' IDs among supervised processes."""
 BROKEN_OFF: Final = "Stream removed"
 """gRPC's message when the peer exits during a response; its status code is one that plugins also use."""
-LONGEST_SOCKET_FOLDER: Final = 80
+MAX_SOCKET_DIRECTORY: Final = 80
 """A socket's path has at most 107 bytes, and the plugin chooses the file name."""
 _GREETING: Final = re.compile(r"^1\|\d+\|(unix|tcp)\|([^|\n]+)\|grpc(?:\|.*)?$", re.MULTILINE)
 
@@ -49,7 +49,7 @@ class PluginProcess:
         self._supervisors = supervisors
         self._program = program
         self._args = tuple(args)
-        self._folder = folder
+        self._directory = folder
         self._id = f"{PLUGIN_PREFIX}{program.name}"
         self._lock = threading.Lock()
         self._channel: grpc.Channel | None = None
@@ -73,17 +73,17 @@ class PluginProcess:
         return self._ask(self._connected(), service, method, request, answer, timeout)
 
     def _ask(
-        self, channel: grpc.Channel, service: str, method: str, request: Any, answer: str, timeout: float | None
+        self, channel: grpc.Channel, service: str, method: str, request: Any, response: str, timeout: float | None
     ) -> Any:
         ask = channel.unary_unary(
-            f"/{service}/{method}", request_serializer=_pack, response_deserializer=schema.kind(answer).FromString
+            f"/{service}/{method}", request_serializer=_pack, response_deserializer=schema.kind(response).FromString
         )
         try:
             return ask(request, timeout=timeout)
         except grpc.RpcError as error:
             explained = _explain(self._program.name, method, error)
             if explained.recoverable and channel is self._channel:  # its process may take a moment to exit
-                self._supervisors.wait(self._id, END_PATIENCE)
+                self._supervisors.wait(self._id, EXIT_TIMEOUT)
             raise explained from None
 
     def stream(self, service: str, method: str, request: Any, answer: str, timeout: float | None = CALL_TIMEOUT) -> Any:
@@ -143,7 +143,7 @@ class PluginProcess:
 
     def _started_as(self) -> str:
         with contextlib.suppress(FileNotFoundError):
-            return (self._folder / "version").read_text()
+            return (self._directory / "version").read_text()
         return ""
 
     def _is_running(self) -> bool:
@@ -151,11 +151,11 @@ class PluginProcess:
 
     def _start(self) -> None:
         self._end()
-        self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-        (self._folder / "version").write_text(self._version())
-        sockets = str(self._folder) if len(str(self._folder)) <= LONGEST_SOCKET_FOLDER else "/tmp"
+        self._directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+        (self._directory / "version").write_text(self._version())
+        sockets = str(self._directory) if len(str(self._directory)) <= MAX_SOCKET_DIRECTORY else "/tmp"
         env = {"PATH": SYSTEM_PATH, "HOME": "/root", "TMPDIR": sockets, "PLUGIN_PROTOCOL_VERSIONS": APP_PROTOCOL}
-        logs = {"folder": str(self._folder), "name": "output", "max_files": 2, "max_bytes": 10_000_000}
+        logs = {"folder": str(self._directory), "name": "output", "max_files": 2, "max_bytes": 10_000_000}
         spec: Mapping[str, Any] = {
             "argv": [str(self._program), *self._args],
             "path": str(self._program),
@@ -179,12 +179,12 @@ class PluginProcess:
         self._supervisors.destroy(self._id)
         if greeting := self._greeting():
             Path(greeting[2]).unlink(missing_ok=True)
-        for old in self._folder.glob("output.*"):
+        for old in self._directory.glob("output.*"):
             old.unlink()
 
     def _greeting(self) -> re.Match[str] | None:
-        texts = (path.read_text(errors="replace") for path in sorted(self._folder.glob("output.stdout.*")))
-        return next(filter(None, map(_GREETING.search, texts)), None)
+        strings = (path.read_text(errors="replace") for path in sorted(self._directory.glob("output.stdout.*")))
+        return next(filter(None, map(_GREETING.search, strings)), None)
 
     def _address(self) -> str:
         """The plugin's listening address. Waits until the plugin has printed the address."""
@@ -196,13 +196,15 @@ class PluginProcess:
                 self._supervisors.wait(self._id, CALL_TIMEOUT)  # its last output may not be written yet
                 break
             time.sleep(0.02)
-        errors = "".join(path.read_text(errors="replace") for path in self._folder.glob("output.stderr.*"))
+        errors = "".join(path.read_text(errors="replace") for path in self._directory.glob("output.stderr.*"))
         raise DriverError(f"the plugin {self._program} did not send the plugin handshake: {errors.strip()[-300:]}")
 
 
-def _stream(channel: grpc.Channel, service: str, method: str, request: Any, answer: str, timeout: float | None) -> Any:
+def _stream(
+    channel: grpc.Channel, service: str, method: str, request: Any, response: str, timeout: float | None
+) -> Any:
     ask = channel.unary_stream(
-        f"/{service}/{method}", request_serializer=_pack, response_deserializer=schema.kind(answer).FromString
+        f"/{service}/{method}", request_serializer=_pack, response_deserializer=schema.kind(response).FromString
     )
     return ask(request, timeout=timeout)
 

@@ -18,7 +18,7 @@ class PluginSession:
     def __init__(self, plugin: PluginProcess, setup: Any) -> None:
         self._input: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._input.put(setup)
-        self._answers = plugin.converse(schema.DRIVER, "ExecTaskStreaming", iter(self._input.get, None), "ExecOutput")
+        self._responses = plugin.converse(schema.DRIVER, "ExecTaskStreaming", iter(self._input.get, None), "ExecOutput")
         self._exit_code: int | None = None
 
     def write(self, data: bytes) -> None:
@@ -31,12 +31,12 @@ class PluginSession:
         self._input.put(schema.make("ExecInput", tty_size={"height": rows, "width": columns}))
 
     def output(self) -> Iterator[tuple[str, bytes]]:
-        for answer in self._answers:
+        for response in self._responses:
             for stream in ("stdout", "stderr"):
-                if data := getattr(answer, stream).data:
+                if data := getattr(response, stream).data:
                     yield stream, data
-            if answer.exited:
-                self._exit_code = answer.result.exit_code
+            if response.exited:
+                self._exit_code = response.result.exit_code
 
     def wait(self) -> int:
         if self._exit_code is None:
@@ -44,8 +44,8 @@ class PluginSession:
         return self._exit_code
 
     def kill(self) -> None:
-        self._answers.cancel()
+        self._responses.cancel()
 
     def close(self) -> None:
         self._input.put(None)
-        self._answers.cancel()
+        self._responses.cancel()

@@ -43,12 +43,12 @@ def expand_block(
         if not into.spend(ROUND_EFFORT, block.range):
             return
         inner = {**iterators, name: object_value({"key": key, "value": value})}
-        texts = _label_strings(labels, scope.with_names(inner), into=into)
-        if texts is not None:
+        strings = _label_strings(labels, scope.with_names(inner), into=into)
+        if strings is not None:
             yield Block(
                 block.range,
                 rule.type,
-                texts,
+                strings,
                 replace(content.body, iterators=inner),
                 block.label_ranges[0],
                 tuple(one.range for one in labels),
@@ -143,7 +143,7 @@ def _content(spec: Content, *, into: Diagnostics) -> Block | None:
 
 
 def _label_strings(labels: tuple[Expression, ...], scope: Scope, *, into: Diagnostics) -> tuple[str, ...] | None:
-    texts: list[str] = []
+    strings: list[str] = []
     summary = "Wrong dynamic label"
     for label in labels:
         value = evaluate(label, scope, into=into)
@@ -156,5 +156,5 @@ def _label_strings(labels: tuple[Expression, ...], scope: Scope, *, into: Diagno
             into.error(summary, "A block's label must be a string, but this label is null.", label.range)
         if value.is_null or not value.is_known:
             return None
-        texts.append(value.raw)
-    return tuple(texts)
+        strings.append(value.raw)
+    return tuple(strings)

@@ -136,12 +136,12 @@ def _binary(node: n.Binary, scope: Scope, *, into: Diagnostics) -> Value:
     chain = [node]
     while isinstance(inner := chain[-1].left, n.Binary):
         chain.append(inner)
-    aside = into.aside()
-    left = _value(chain[-1].left, scope, into=aside)
+    separate = into.aside()
+    left = _value(chain[-1].left, scope, into=separate)
     for link in reversed(chain):
-        right = _value(link.right, scope, into=aside)
-        left = _operate(link, left, right, failed=aside.has_errors, into=aside)
-    into.add(*aside.freeze())
+        right = _value(link.right, scope, into=separate)
+        left = _operate(link, left, right, failed=separate.has_errors, into=separate)
+    into.add(*separate.freeze())
     return left
 
 
@@ -164,13 +164,13 @@ def _operate(node: n.Binary, left: Value, right: Value, *, failed: bool, into: D
 
 
 def _unary(node: n.Unary, scope: Scope, *, into: Diagnostics) -> Value:
-    aside = into.aside()
-    operand = _value(node.operand, scope, into=aside)
-    into.add(*aside.freeze())
+    separate = into.aside()
+    operand = _value(node.operand, scope, into=separate)
+    into.add(*separate.freeze())
     wanted = NUMBER if node.operator == "-" else BOOL
     try:
         operand = convert(operand, wanted)
-        if operand.is_known and not aside.has_errors:
+        if operand.is_known and not separate.has_errors:
             return apply_unary(node.operator, operand)
     except ConversionError as error:
         detail = f"The value after the operator is wrong: {error}."
@@ -236,10 +236,10 @@ def _call(node: n.Call, scope: Scope, *, into: Diagnostics) -> Value:
         attempts = [_attempt(one, scope, into) for one in expressions]
         attempts += [partial(_settled, value) for value in expanded]
         return guarded(node, function, starts, lambda: function.run(scope.host, *attempts), into=into)
-    aside = into.aside()
-    values = [_argument(one, function.parameter(i), scope, into=aside) for i, one in enumerate(expressions)]
-    into.add(*aside.freeze())
-    result = run_function(node, function, (*values, *expanded), starts, scope.host, aside.has_errors, into=into)
+    separate = into.aside()
+    values = [_argument(one, function.parameter(i), scope, into=separate) for i, one in enumerate(expressions)]
+    into.add(*separate.freeze())
+    result = run_function(node, function, (*values, *expanded), starts, scope.host, separate.has_errors, into=into)
     return _charge(result, node, into=into)
 
 
@@ -258,9 +258,9 @@ def _attempt(
     expression: n.Expression, scope: Scope, ledger: Diagnostics
 ) -> Callable[[], tuple[Value, tuple[Diagnostic, ...]]]:
     def attempt() -> tuple[Value, tuple[Diagnostic, ...]]:
-        aside = ledger.aside()
-        value = _value(expression, scope, into=aside)
-        return value, aside.freeze()
+        separate = ledger.aside()
+        value = _value(expression, scope, into=separate)
+        return value, separate.freeze()
 
     return attempt
 
@@ -348,19 +348,19 @@ def _for(node: n.For, scope: Scope, *, into: Diagnostics) -> Value:
 
 def _template(node: n.Template, scope: Scope, *, into: Diagnostics) -> Value:
     """All parts as one string. Evaluation stops at the first error, so that one error gives one message."""
-    aside = into.aside()
-    texts: list[str] = []
+    separate = into.aside()
+    strings: list[str] = []
     known = True
     for part in node.parts:
-        value = _value(part, scope, into=aside)
+        value = _value(part, scope, into=separate)
         known = known and value.is_known
-        text = _as_text(value, part.range, node.range, into=aside)
-        if known and not aside.has_errors:
-            texts.append(text)
-    into.add(*aside.freeze())
-    if not known or not into.spend(sum(map(len, texts)), node.range):
+        text = _as_text(value, part.range, node.range, into=separate)
+        if known and not separate.has_errors:
+            strings.append(text)
+    into.add(*separate.freeze())
+    if not known or not into.spend(sum(map(len, strings)), node.range):
         return unknown_of(STRING)
-    return string("".join(texts))
+    return string("".join(strings))
 
 
 def _as_text(value: Value, where: Range, context: Range, *, into: Diagnostics) -> str:
@@ -383,8 +383,8 @@ def _join(node: n.Join, scope: Scope, *, into: Diagnostics) -> Value:
     pieces = _value(node.pieces, scope, into=into)
     if not pieces.is_wholly_known:
         return unknown_of(STRING)
-    texts = [str(one.raw) for one in pieces.raw]
-    return string("".join(texts)) if into.spend(sum(map(len, texts)), node.range) else unknown_of(STRING)
+    strings = [str(one.raw) for one in pieces.raw]
+    return string("".join(strings)) if into.spend(sum(map(len, strings)), node.range) else unknown_of(STRING)
 
 
 def _inner(node: n.Wrap | n.Parentheses, scope: Scope, *, into: Diagnostics) -> Value:

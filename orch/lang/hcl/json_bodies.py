@@ -117,10 +117,10 @@ def _blocks(
         into.error(_WRONG_TYPE, detail, _start(value))
         return
     opening = value.open_range
-    texts, ranges = tuple(one.text for one in labels), tuple(one.range for one in labels)
+    strings, ranges = tuple(one.text for one in labels), tuple(one.range for one in labels)
     for one in value.items if isinstance(value, Tuple) else (value,):
         held = Body(one.range, json=one, iterators=body.iterators)
-        yield Block(opening, rule.type, texts, held, type_range, ranges, opening, one.range)
+        yield Block(opening, rule.type, strings, held, type_range, ranges, opening, one.range)
 
 
 def _start(value: Expression) -> Range:

@@ -48,10 +48,10 @@ def iterate(value: Value) -> list[tuple[Value, Value]] | None:
 
 
 def evaluate_splat(node: n.Splat, scope: Scope, value_of: Evaluator, *, into: Diagnostics) -> Value:
-    aside = into.aside()
-    source = value_of(node.subject, scope, into=aside)
-    into.add(*aside.freeze())
-    if aside.has_errors:
+    separate = into.aside()
+    source = value_of(node.subject, scope, into=separate)
+    into.add(*separate.freeze())
+    if separate.has_errors:
         return UNKNOWN
     kind = source.type.kind
     is_sequence = kind in (Kind.TUPLE, Kind.LIST, Kind.SET)
@@ -136,9 +136,9 @@ def _condition_makes_sense(node: n.For, scope: Scope, value_of: Evaluator, *, in
     if node.condition is None:
         return True
     names = {name: UNKNOWN for name in (node.key_name, node.value_name) if name}
-    aside = into.aside()
-    value = value_of(node.condition, scope.with_names(names), into=aside)
-    into.add(*aside.freeze())
+    separate = into.aside()
+    value = value_of(node.condition, scope.with_names(names), into=separate)
+    into.add(*separate.freeze())
     where = node.condition.range
     if value.is_null:
         into.error(
@@ -151,7 +151,7 @@ def _condition_makes_sense(node: n.For, scope: Scope, value_of: Evaluator, *, in
         detail = f'The condition after "if" is wrong: {error}.'
         into.error("Wrong loop condition", detail, where, node.range)
         return False
-    return not aside.has_errors
+    return not separate.has_errors
 
 
 class _LoopExpression(NamedTuple):
@@ -178,7 +178,7 @@ _KEY: Final = _LoopExpression(
 
 
 def _ask(
-    question: _LoopExpression,
+    kind: _LoopExpression,
     expression: n.Expression,
     loop: n.For,
     inner: Scope,
@@ -189,14 +189,14 @@ def _ask(
 ) -> Any:
     """The result for one element, or None on failure. Only the `first` failure is reported."""
     value = value_of(expression, inner, into=into)
-    reason = question.is_null if value.is_null else ""
+    reason = kind.is_null if value.is_null else ""
     try:
         if value.is_known and not value.is_null:
-            return convert(value, question.type).raw
+            return convert(value, kind.type).raw
     except ConversionError as error:
-        reason = f"{question.is_invalid}: {error}."
+        reason = f"{kind.is_invalid}: {error}."
     if reason and first:
-        into.error(question.summary, reason, expression.range, loop.range)
+        into.error(kind.summary, reason, expression.range, loop.range)
     return None
 
 

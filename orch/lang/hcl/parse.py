@@ -179,8 +179,8 @@ class BodyParser(ExpressionParser):
         type_range = self.range(name)
         header = type_range.to(labels[-1][1]) if labels else type_range
         ranges = tuple([where for _, where in labels])
-        texts = tuple([text for text, _ in labels])
-        return Block(header, self.text(name), texts, body, type_range, ranges, opening, closing)
+        strings = tuple([text for text, _ in labels])
+        return Block(header, self.text(name), strings, body, type_range, ranges, opening, closing)
 
     def _headless(self, name: int, labels: list[tuple[str, Range]]) -> Block:
         """Handle a block type that is followed by neither a label nor a brace."""

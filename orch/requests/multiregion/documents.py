@@ -11,7 +11,7 @@ from orch.model.errors import Forbidden, UserError
 from orch.model.multiregion import FAILED, StopOptions
 from orch.requests.base import Context, Decision
 from orch.requests.jobs import deregister, register
-from orch.requests.multiregion.messages import Message, Outcome, Report, handles, own_region, rights_of
+from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles, own_region
 from orch.spec.faults import Faults
 from orch.spec.read_json import read_job
 from orch.state.apply_multiregion import part_of
@@ -119,16 +119,16 @@ def authorized_arguments(snapshot: Snapshot, message: Message, context: Context)
     arguments = local_arguments(message.request, context)
     if message.origin == own_region(context):
         return arguments
-    rights = rights_of(snapshot, message.origin, arguments.get("Submitter") or "", context)
-    if not rights.is_management and not may_submit(rights, message.namespace, arguments["Job"], "register-job"):
+    acl = acl_of(snapshot, message.origin, arguments.get("Submitter") or "", context)
+    if not acl.is_management and not may_submit(acl, message.namespace, arguments["Job"], "register-job"):
         raise Forbidden("Permission denied")
-    return {**arguments, "IsManager": rights.is_management}
+    return {**arguments, "IsManager": acl.is_management}
 
 
 def stopping(snapshot: Snapshot, message: Message, options: StopOptions, context: Context) -> Decision:
     """Stop the job in this region. Raises: Forbidden."""
-    rights = rights_of(snapshot, message.origin, options.submitter, context)
-    if not rights.allows(message.namespace, "submit-job", "purge-job" if options.purge else "deregister-job"):
+    acl = acl_of(snapshot, message.origin, options.submitter, context)
+    if not acl.allows(message.namespace, "submit-job", "purge-job" if options.purge else "deregister-job"):
         raise Forbidden("Permission denied")
     job = snapshot.job(message.namespace, message.job_id)
     if job is not None and job.stop and not options.purge:

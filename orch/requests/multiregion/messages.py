@@ -123,7 +123,7 @@ def next_stamp(context: Context, *seen: Stamp) -> Stamp:
     return max([context.now, *(number + 1 for number, _ in seen)]), own_region(context)
 
 
-def rights_of(snapshot: Snapshot, origin: str, accessor: str, context: Context) -> ACL:
+def acl_of(snapshot: Snapshot, origin: str, accessor: str, context: Context) -> ACL:
     """The privileges in this region of a token that the region `origin` authenticated.
 
     No secret is stored with a submission, so the token is named by its accessor ID. Only a global token counts: another

@@ -123,9 +123,9 @@ def offer(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         decision = register(snapshot, arguments, context)
     except UserError as error:
         # If an earlier version is running here, this region stays the holder although it rejects the update.
-        refusal = replace(record, description=str(error), is_accepted=is_live)
+        rejection = replace(record, description=str(error), is_accepted=is_live)
         report = Report(state=ACCEPTED if is_live else DECLINED, description=str(error))
-        return Outcome(report, (OfferUpsert(record=refusal),))
+        return Outcome(report, (OfferUpsert(record=rejection),))
     response = documents.response_of(decision, snapshot)
     accepted = OfferUpsert(record=replace(record, is_accepted=True, eval_id=response["EvalID"]))
     report = Report(state=ACCEPTED, eval_id=response["EvalID"], job_modify_index=response["JobModifyIndex"])
@@ -145,8 +145,8 @@ def revoke(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     try:
         decision = documents.stopping(snapshot, message, message.stop, context)
     except UserError as error:
-        refusal = replace(record, is_accepted=False, description=str(error))
-        return Outcome(Report(state=DECLINED, description=str(error)), (OfferUpsert(record=refusal),))
+        rejection = replace(record, is_accepted=False, description=str(error))
+        return Outcome(Report(state=DECLINED, description=str(error)), (OfferUpsert(record=rejection),))
     record = replace(record, eval_id=documents.response_of(decision, snapshot).get("EvalID", ""))
     return Outcome(Report(state=ACCEPTED, eval_id=record.eval_id), (OfferUpsert(record=record), *decision.commands))
 

@@ -68,8 +68,8 @@ def submit(message: Message) -> Conversation[Report]:
     reports: list[Report] = []
     for region in message.regions:
         check = Call(region, documents.CHECK, message)
-        is_last_chance = region == message.regions[-1] and all(report.state for report in reports)
-        reports.append((yield from attempt(check if is_last_chance else check._replace(seconds=PROBE_SECONDS))))
+        is_last_region = region == message.regions[-1] and all(report.state for report in reports)
+        reports.append((yield from attempt(check if is_last_region else check._replace(seconds=PROBE_SECONDS))))
         documents.raise_rejection(region, reports[-1])
         if reports[-1].state == UNKNOWN_REGION:
             raise UserError(reports[-1].description)

@@ -10,7 +10,7 @@ from orch.model.errors import Forbidden
 from orch.model.multiregion import Overflow, RegionRollout
 from orch.requests.base import Context
 from orch.requests.multiregion import overflow, parts
-from orch.requests.multiregion.messages import Message, Outcome, Report, handles, rights_of
+from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles
 from orch.state.apply_multiregion import overflow_of, part_of, rollout_of
 from orch.state.snapshot import Snapshot
 
@@ -40,7 +40,7 @@ def describe(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     part = part_of(snapshot, message.namespace, message.job_id)
     stamp = max([one.stamp for one in (rollout, part) if one is not None], default=message.stamp)
     try:
-        if not rights_of(snapshot, message.origin, message.submitter, context).allows(message.namespace, "read-job"):
+        if not acl_of(snapshot, message.origin, message.submitter, context).allows(message.namespace, "read-job"):
             raise Forbidden("Permission denied")
     except Forbidden as error:
         return Outcome(Report(state="unknown", description=str(error)))

@@ -25,20 +25,20 @@ class DiskHook(AllocHook):
     def prerun(self) -> None:
         """Create the directory and fill it."""
         context = self.context
-        folders, previous = context.folders, context.alloc.previous_allocation
-        folders.build()
+        directories, previous = context.folders, context.alloc.previous_allocation
+        directories.build()
         if context.has_run:
             return
         tasks = [task.name for task in context.group.tasks]
         if context.predecessor is not None:
             if self._disk.sticky or self._disk.migrate:
-                folders.inherit(context.predecessor, tasks)
+                directories.inherit(context.predecessor, tasks)
         elif previous and self._disk.migrate:
             context.is_migrating = True
             try:
-                problem = fetch_disk(previous, folders, tasks, context.shared.servers, context.cancellation)
+                problem = fetch_disk(previous, directories, tasks, context.shared.servers, context.cancellation)
             finally:
                 context.is_migrating = False
-            folders.build()
+            directories.build()
             if problem:
                 self.tell(problem)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import final
 
 from orch.lifecycle import events
-from orch.lifecycle.health import CheckStatus, Verdict
+from orch.lifecycle.health import CheckStatus, HealthResult
 from orch.model.alloc import AllocDeploymentStatus
 from orch.runtime.alloc_control import AllocControl
 from orch.runtime.alloc_hooks.base import AllocHook
@@ -45,7 +45,7 @@ class HealthHook(AllocHook):
         """Stop without a result."""
         self._watch.end()
 
-    def _decided(self, verdict: Verdict) -> None:
-        for task, reason in verdict.reasons.items():
+    def _decided(self, health: HealthResult) -> None:
+        for task, reason in health.reasons.items():
             self.state.note(task, events.unhealthy(reason))
         self.context.shared.changed(self.context.alloc.id)

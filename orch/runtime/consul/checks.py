@@ -89,13 +89,13 @@ class AllocConsulChecks:
         now = time.time_ns()
         with self._lock:
             found = {key: str(checks[key].get("Status")) for key in self._watched if key in checks}
-            is_news, self._statuses = found != self._statuses, found
+            has_changed, self._statuses = found != self._statuses, found
             failed = [
                 self._watched[key]
                 for key, restart in self._restarts.items()
                 if key in found and restart.observe(found[key], now)
             ]
-        if is_news:
+        if has_changed:
             self._hooks.on_result()
         for one in failed:
             self._hooks.on_restart(one.task, f"healthcheck: check {quoted(one.check.name)} unhealthy")

@@ -219,11 +219,11 @@ class Upkeep:
         self._responded_at = time.monotonic()
 
     def _describe(self) -> None:
-        answer = self.consul.read("agent/self").value
-        if not isinstance(answer, dict) or "Config" not in answer:
+        response = self.consul.read("agent/self").value
+        if not isinstance(response, dict) or "Config" not in response:
             raise SystemFailure("the server at consul.address is not a Consul agent")
         self._described = time.monotonic()
-        self._set_attributes(attributes(answer, self._cluster))
+        self._set_attributes(attributes(response, self._cluster))
 
     def _set_attributes(self, found: Mapping[str, str]) -> None:
         if found != self._attributes:

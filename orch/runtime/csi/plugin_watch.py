@@ -85,6 +85,6 @@ class StorageWatch:
 
     def _give_up(self, problem: str) -> None:
         config = self._task.csi_plugin_config
-        patience = format_duration(config.health_timeout if config else 0)
-        self._restart(events.restart_signaled(f"The CSI plugin was unhealthy for {patience}: {problem}"))
+        timeout = format_duration(config.health_timeout if config else 0)
+        self._restart(events.restart_signaled(f"The CSI plugin was unhealthy for {timeout}: {problem}"))
         self._wait_for_health()

@@ -37,15 +37,15 @@ from orch.runtime.csi.plugins import NODE, RunningPlugin, StoragePlugins
 
 log: Final = logging.getLogger("orch.runtime")
 KIND: Final = "csi_volume"
-PATIENCE: Final = 60.0
+RETRY_TIMEOUT: Final = 60.0
 """Seconds for which transient errors are retried, since a plugin may be restarting."""
 TIMEOUTS: Final = 3
 """How many calls of one step may time out."""
-END_PATIENCE: Final = 10.0
+UNMOUNT_TIMEOUT: Final = 10.0
 """The same for unmounting, which the servers request again later."""
-LAST_PATIENCE: Final = 5.0
+PLUGIN_STOP_TIMEOUT: Final = 5.0
 """Seconds that stopping a plugin waits for its volumes to be unmounted."""
-LOOK_AGAIN: Final = 0.05
+POLL_INTERVAL: Final = 0.05
 PAUSE: Final = 0.5
 LONGEST_PAUSE: Final = 5.0
 """The maximum backoff in seconds."""
@@ -111,14 +111,18 @@ class StorageVolumes:
             return known
         grant = self._claim(alloc_id, name, cancellation, tell)
         with self._volume_lock(grant.namespace, grant.volume_id):
-            return _retry(lambda: self._stage_and_publish(alloc_id, name, grant), PATIENCE, cancellation.wait, tell)
+            return _retry(
+                lambda: self._stage_and_publish(alloc_id, name, grant), RETRY_TIMEOUT, cancellation.wait, tell
+            )
 
     def _claim(self, alloc_id: str, name: str, cancellation: threading.Event, tell: Tell) -> VolumeGrant:
         """Claim the volume, waiting while a previous allocation releases it."""
         pause, told = PAUSE, ""
         while True:
             try:
-                return _retry(partial(self._servers.claim_volume, alloc_id, name), PATIENCE, cancellation.wait, tell)
+                return _retry(
+                    partial(self._servers.claim_volume, alloc_id, name), RETRY_TIMEOUT, cancellation.wait, tell
+                )
             except Conflict as error:
                 if str(error) != told:
                     told = str(error)
@@ -176,7 +180,7 @@ class StorageVolumes:
         """Unmount an allocation's volumes. Failures are retried later. Idempotent."""
         for volume in self._of(alloc_id):
             try:
-                _retry(partial(self._unpublish, volume), END_PATIENCE, _sleep, lambda text: None, timeouts=1)
+                _retry(partial(self._unpublish, volume), UNMOUNT_TIMEOUT, _sleep, lambda text: None, timeouts=1)
             except OrchError as error:
                 log.warning("cannot unmount volume %s yet: %s", volume.volume_id, error)
 
@@ -188,9 +192,9 @@ class StorageVolumes:
 
     def wait_until_given_back(self, plugin_id: str) -> None:
         """Before a plugin stops, wait briefly for allocations that are stopping to unmount its volumes."""
-        deadline = time.monotonic() + LAST_PATIENCE
+        deadline = time.monotonic() + PLUGIN_STOP_TIMEOUT
         while time.monotonic() < deadline and any(one.plugin_id == plugin_id for one in list(self._known.values())):
-            time.sleep(LOOK_AGAIN)
+            time.sleep(POLL_INTERVAL)
 
     def expand(self, alloc_id: str, namespace: str, volume_id: str, least: int) -> None:
         """Expand a mounted volume to at least `least` bytes. Raises: OrchError."""
@@ -282,19 +286,19 @@ def _sleep(seconds: float) -> bool:
 
 
 def _retry(
-    work: Callable[[], T], patience: float, pause: Callable[[float], bool], tell: Tell, *, timeouts: int = TIMEOUTS
+    work: Callable[[], T], timeout: float, pause: Callable[[float], bool], tell: Tell, *, timeouts: int = TIMEOUTS
 ) -> T:
     """Retry transient errors with backoff. `pause` waits, and returns whether to give up. Raises: OrchError.
 
     A call that timed out may still be in progress in the plugin, so a timeout extends the deadline.
     """
-    deadline, delay, told = time.monotonic() + patience, PAUSE, ""
+    deadline, delay, told = time.monotonic() + timeout, PAUSE, ""
     while True:
         try:
             return work()
         except SystemFailure as error:
             if isinstance(error, Timeout) and (timeouts := timeouts - 1) > 0:
-                deadline = time.monotonic() + 2 * patience
+                deadline = time.monotonic() + 2 * timeout
             elif isinstance(error, Timeout) or time.monotonic() > deadline:
                 raise
             if str(error) != told:

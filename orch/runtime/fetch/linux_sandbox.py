@@ -35,7 +35,7 @@ READABLE: Final = (
 CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
 EXECUTE, WRITE_FILE, READ_FILE, READ_DIR = 1, 2, 4, 8
 REFER, TRUNCATE = 1 << 13, 1 << 14
-FIRST_RIGHTS: Final = (1 << 13) - 1
+ABI_1_ACCESS: Final = (1 << 13) - 1
 SCOPES: Final = 3
 """No abstract sockets and no signals beyond this process and its children."""
 
@@ -64,27 +64,27 @@ def _forbid_other_files(directory: Path) -> None:
     version = LIBC.syscall(CREATE_RULESET, None, ctypes.c_size_t(0), 1)
     if version < 1:
         return
-    rights = FIRST_RIGHTS | (REFER if version >= 2 else 0) | (TRUNCATE if version >= 3 else 0)
-    wanted = struct.pack("=QQQ", rights, 0, SCOPES) if version >= 6 else struct.pack("=Q", rights)
+    access = ABI_1_ACCESS | (REFER if version >= 2 else 0) | (TRUNCATE if version >= 3 else 0)
+    wanted = struct.pack("=QQQ", access, 0, SCOPES) if version >= 6 else struct.pack("=Q", access)
     rules = _must(LIBC.syscall(CREATE_RULESET, wanted, ctypes.c_size_t(len(wanted)), 0))
     for path in READABLE:
         _allow(rules, path, EXECUTE | READ_FILE | READ_DIR)
     _allow(rules, "/dev/null", READ_FILE | WRITE_FILE)
-    _allow(rules, str(directory), rights)
+    _allow(rules, str(directory), access)
     _must(LIBC.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
     _must(LIBC.syscall(RESTRICT_SELF, rules, 0))
     os.close(rules)
 
 
-def _allow(rules: int, path: str, rights: int) -> None:
+def _allow(rules: int, path: str, access: int) -> None:
     """Allow a file, or a directory with its contents. A missing path needs no rule."""
     try:
         place = os.open(path, os.O_PATH | os.O_CLOEXEC)
     except OSError:
         return
     if not Path(path).is_dir():
-        rights &= ~READ_DIR
-    _must(LIBC.syscall(ADD_RULE, rules, 1, struct.pack("=Qi", rights, place), 0))
+        access &= ~READ_DIR
+    _must(LIBC.syscall(ADD_RULE, rules, 1, struct.pack("=Qi", access, place), 0))
     os.close(place)
 
 

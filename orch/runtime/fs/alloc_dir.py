@@ -23,8 +23,8 @@ from orch.runtime.fs.confined import Confined
 
 OPEN: Final = 0o777
 PRIVATE: Final = 0o700
-SHARED_FOLDERS: Final = ("data", "logs", "tmp")
-TASK_FOLDERS: Final = ("local", "secrets", "private", "tmp")
+SHARED_DIRECTORIES: Final = ("data", "logs", "tmp")
+TASK_DIRECTORIES: Final = ("local", "secrets", "private", "tmp")
 
 
 @cache
@@ -57,8 +57,8 @@ class AllocDir:
             self.root.parent.chmod(0o711)  # whatever the agent's umask is
         self.root.mkdir(exist_ok=True)
         self.root.chmod(0o755)
-        for folder in ("", *SHARED_FOLDERS):
-            _make(f"{self.shared}/{folder}".rstrip("/"), OPEN, _nobody())
+        for directory in ("", *SHARED_DIRECTORIES):
+            _make(f"{self.shared}/{directory}".rstrip("/"), OPEN, _nobody())
 
     def build_task(self, name: str, owner: tuple[int, int] | None) -> None:
         """Create a task's directories. Idempotent.
@@ -66,12 +66,12 @@ class AllocDir:
         `owner` is the task's user, who alone may enter `secrets` and `private`. None means that the task has its own
         root and its users are unknown; then only the agent's user may enter the task directory on the host.
         """
-        folder = str(self.task(name))
-        _make(folder, OPEN if owner else PRIVATE, _nobody() if owner else users.current())
-        _make(f"{folder}/local", OPEN, _nobody())
-        _make(f"{folder}/tmp", 0o1777, _nobody())
+        directory = str(self.task(name))
+        _make(directory, OPEN if owner else PRIVATE, _nobody() if owner else users.current())
+        _make(f"{directory}/local", OPEN, _nobody())
+        _make(f"{directory}/tmp", 0o1777, _nobody())
         for secret in ("secrets", "private"):
-            _make(f"{folder}/{secret}", PRIVATE if owner else OPEN, owner or _nobody())
+            _make(f"{directory}/{secret}", PRIVATE if owner else OPEN, owner or _nobody())
 
     def inherit(self, predecessor: AllocDir, tasks: Sequence[str]) -> None:
         """Take over the sticky disk of a terminal allocation: the shared `data`, and each task's `local`."""
@@ -92,8 +92,8 @@ class AllocDir:
     def forget_secrets(self, tasks: Iterable[str]) -> None:
         """Unmount the tmpfs of each task's `secrets` and `private`, where there is one. Idempotent."""
         for name in tasks:
-            for folder in ("secrets", "private"):
-                mounts.unmount(f"{self.root}/{name}/{folder}")
+            for directory in ("secrets", "private"):
+                mounts.unmount(f"{self.root}/{name}/{directory}")
 
     def destroy(self) -> None:
         """Remove the allocation directory. A volume that is still mounted inside keeps its data."""

@@ -21,7 +21,7 @@ SNIFFED: Final = 512
 READ_SIZE: Final = 64 * 1024
 SHARED: Final = 0o644
 """Mode of the secrets of a task with its own root: its user is unknown, and its directory is closed to others."""
-SECRET_FOLDERS: Final = ("secrets", "private")
+SECRET_DIRECTORIES: Final = ("secrets", "private")
 _TEXT_CONTROLS: Final = frozenset(b"\t\n\x0c\r\x1b")
 
 
@@ -70,7 +70,7 @@ class AllocFiles:
             parts = opened.parts
             if stat.S_ISDIR(mode):
                 raise UserError(f'"{path}" is a directory: list it instead')
-            if len(parts) > 1 and parts[1].casefold() in SECRET_FOLDERS:
+            if len(parts) > 1 and parts[1].casefold() in SECRET_DIRECTORIES:
                 raise UserError(f'"{path}" is in a task\'s secrets or private directory, which the API does not serve')
             if not stat.S_ISREG(mode):
                 raise UserError(f'file "{path}" is not a regular file')

@@ -103,7 +103,7 @@ class Collector:
     ) -> None:
         self._shared = shared
         self._runners = runners
-        self._forget = forget
+        self._discard = forget
         self._pool = pool
         self._limits = Limits.of(shared.config.options)
         self._sizes: dict[str, int] = {}
@@ -161,7 +161,7 @@ class Collector:
 
     def _remove(self, runner: AllocRunner, reason: str) -> None:
         log.info("allocation %s is removed from the disk: %s", runner.alloc.id, reason)
-        self._forget(runner)
+        self._discard(runner)
 
     def _in_pool(self, work: Callable[[AllocRunner], T], runners: list[AllocRunner]) -> list[T]:
         try:

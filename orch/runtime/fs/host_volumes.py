@@ -26,7 +26,7 @@ class HostVolumes:
     """This host's dynamic volumes. They are stored in the node's database."""
 
     def __init__(self, folder: Path, store: NodeStore, plugin_dir: str = PLUGIN_DIR) -> None:
-        self._folder = folder
+        self._directory = folder
         self._store = store
         self._lock = threading.Lock()
         self._plugins = VolumePlugins(plugin_dir, folder)
@@ -51,7 +51,7 @@ class HostVolumes:
         with self._lock:
             self._check_name(wish.id, wish.name)
             if wish.plugin == PLUGIN:
-                path = self._make_folder(wish)
+                path = self._make_directory(wish)
             elif wish.plugin in self._plugins.versions():
                 path = self._have_made(wish)
             else:
@@ -63,29 +63,29 @@ class HostVolumes:
             self._remember(ClientHostVolume(name=wish.name, path=path, id=wish.id))
         return path
 
-    def _have_made(self, wish: HostVolumeRequest) -> str:
+    def _have_made(self, request: HostVolumeRequest) -> str:
         """Run a plugin. The request is stored first, so a volume that a crash left half created can be deleted."""
-        if wish.id in self._known:
-            return self._plugins.create(wish)
-        self._store.put(Write("volume_wish", wish.id, wish))
-        self._made = {**self._made, wish.id: wish}
+        if request.id in self._known:
+            return self._plugins.create(request)
+        self._store.put(Write("volume_wish", request.id, request))
+        self._made = {**self._made, request.id: request}
         try:
-            return self._plugins.create(wish)
+            return self._plugins.create(request)
         except OrchError:
             with suppress(OrchError):  # deletion is retried when the servers remove the volume
-                self._remove(wish.id)
+                self._remove(request.id)
             raise
 
-    def _make_folder(self, wish: HostVolumeRequest) -> str:
+    def _make_directory(self, request: HostVolumeRequest) -> str:
         try:
-            mode = int(wish.parameters.get("mode", "0700"), 8)
-            owner = int(wish.parameters.get("uid", "-1")), int(wish.parameters.get("gid", "-1"))
+            mode = int(request.parameters.get("mode", "0700"), 8)
+            owner = int(request.parameters.get("uid", "-1")), int(request.parameters.get("gid", "-1"))
         except ValueError as error:
             raise UserError(f"mode must be octal, uid and gid must be numbers: {error}") from error
-        path = self._folder / wish.id
+        path = self._directory / request.id
         try:
             path.mkdir(parents=True, exist_ok=True)
-            self._folder.chmod(0o711)
+            self._directory.chmod(0o711)
             path.chmod(mode)
             if sys.platform != "win32":
                 os.chown(path, *owner)
@@ -112,8 +112,8 @@ class HostVolumes:
         volume, made = self._known.get(volume_id), self._made.get(volume_id)
         if made is not None and made.plugin != PLUGIN:
             self._plugins.delete(made)
-        elif volume is not None and Path(volume.path) == self._folder / volume_id:
-            Confined(self._folder).remove(volume_id)
+        elif volume is not None and Path(volume.path) == self._directory / volume_id:
+            Confined(self._directory).remove(volume_id)
         self._store.put(Write("host_volume", volume_id, None), Write("volume_wish", volume_id, None))
         self._known = {key: other for key, other in self._known.items() if key != volume_id}
         self._made = {key: other for key, other in self._made.items() if key != volume_id}

@@ -22,12 +22,12 @@ from orch.platform import handles, users
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.confined import Confined, EscapesDirectory, set_times
 
-LOOK_AGAIN: Final = 0.5
+POLL_INTERVAL: Final = 0.5
 """Seconds between polls for the end of the previous allocation."""
 END_OF_ARCHIVE: Final = bytes(1024)
 
 
-def moving_folders(tasks: Sequence[str]) -> tuple[str, ...]:
+def migrated_directories(tasks: Sequence[str]) -> tuple[str, ...]:
     """The directories that migrate, relative to the allocation directory."""
     return "alloc/data", *(f"{task}/local" for task in tasks)
 
@@ -38,20 +38,20 @@ def fetch_disk(
     """Wait until an allocation on another node is terminal and copy its data. Returns an error message, or ""."""
     try:
         while not servers.has_ended(previous):
-            if cancellation.wait(LOOK_AGAIN):
+            if cancellation.wait(POLL_INTERVAL):
                 return ""
-        unpack_disk(servers.alloc_data(previous), folders.root, moving_folders(tasks))
+        unpack_disk(servers.alloc_data(previous), folders.root, migrated_directories(tasks))
     except (OrchError, OSError, tarfile.TarError) as error:
-        for folder in moving_folders(tasks):
-            folders.files.remove(folder)
+        for directory in migrated_directories(tasks):
+            folders.files.remove(directory)
         return f"the disk of allocation {previous} could not be moved here; starting with an empty disk: {error}"
     return ""
 
 
-def pack_disk(output: IO[bytes], root: Path, folders: Sequence[str]) -> None:
+def pack_disk(output: IO[bytes], root: Path, directories: Sequence[str]) -> None:
     """Write an archive of these directories below `root`. Symlinks are stored, never followed. Raises: OSError."""
     files = Confined(root, follow=False)
-    waiting = list(reversed(folders))
+    waiting = list(reversed(directories))
     first_names: dict[tuple[int, int], str] = {}
     with tarfile.open(fileobj=output, mode="w|") as archive:
         while waiting:
@@ -62,7 +62,7 @@ def pack_disk(output: IO[bytes], root: Path, folders: Sequence[str]) -> None:
                 directory.child(name) as entry,
             ):
                 member = _member(path, entry, first_names)
-                if member is None or (path in folders and not member.isdir()):
+                if member is None or (path in directories and not member.isdir()):
                     continue
                 if member.isreg():
                     with open(entry.reopen(os.O_RDONLY), "rb") as file:
@@ -102,7 +102,7 @@ def unpack_disk(data: Iterator[bytes], root: Path, folders: Sequence[str]) -> No
     with tarfile.open(fileobj=pipe, mode="r|") as archive:  # type: ignore[call-overload]  # only `read` is needed
         for member in archive:
             for name in (member.name, *([member.linkname] if member.islnk() else [])):
-                is_inside = any(name.startswith(f"{folder}/") for folder in folders)
+                is_inside = any(name.startswith(f"{path}/") for path in folders)
                 if ".." in name.split("/") or not (is_inside or (name in folders and member.isdir())):
                     raise SystemFailure(f"the archive names {name}, which is not part of an ephemeral disk")
             if member.isdir():

@@ -62,12 +62,12 @@ def pin(source: handles.Handle, target: Path) -> None:
     _mount(None, bytes(target), MS_PRIVATE | MS_REC)
 
 
-def unpin(folder: Path) -> None:
+def unpin(directory: Path) -> None:
     """Remove a directory of pins, without touching the pinned files. Idempotent."""
     with contextlib.suppress(FileNotFoundError):
-        for target in folder.iterdir():
+        for target in directory.iterdir():
             unmount(target)
-        Confined(folder.parent).remove(folder.name)
+        Confined(directory.parent).remove(directory.name)
 
 
 def mount_memory(target: Path) -> None:

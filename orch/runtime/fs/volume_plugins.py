@@ -40,13 +40,13 @@ class VolumePlugins:
     """The plugins of one directory. `volumes` is the directory in which they create volumes."""
 
     def __init__(self, folder: str, volumes: Path) -> None:
-        self._folder = Path(folder)
+        self._directory = Path(folder)
         self._volumes = volumes
 
     def versions(self) -> dict[str, str]:
         """The plugins that respond to a fingerprint request, with their versions."""
         found = {}
-        for path in sorted(self._folder.glob("*")):
+        for path in sorted(self._directory.glob("*")):
             if path.is_file() and os.access(path, os.X_OK):
                 try:
                     found[path.name] = str(self._run(path.name, "fingerprint", {})["version"])
@@ -66,16 +66,16 @@ class VolumePlugins:
         """Have a volume removed with its data. Raises: OrchError."""
         self._run(wish.plugin, "delete", {**self._variables(wish), "DHV_CREATED_PATH": wish.path})
 
-    def _variables(self, wish: HostVolumeRequest) -> dict[str, str]:
+    def _variables(self, request: HostVolumeRequest) -> dict[str, str]:
         return {
-            "DHV_VOLUME_ID": wish.id,
-            "DHV_VOLUME_NAME": wish.name,
-            "DHV_NAMESPACE": wish.namespace,
-            "DHV_NODE_ID": wish.node_id,
-            "DHV_NODE_POOL": wish.node_pool,
-            "DHV_CAPACITY_MIN_BYTES": str(wish.capacity_min),
-            "DHV_CAPACITY_MAX_BYTES": str(wish.capacity_max),
-            "DHV_PARAMETERS": json.dumps(dict(wish.parameters)),
+            "DHV_VOLUME_ID": request.id,
+            "DHV_VOLUME_NAME": request.name,
+            "DHV_NAMESPACE": request.namespace,
+            "DHV_NODE_ID": request.node_id,
+            "DHV_NODE_POOL": request.node_pool,
+            "DHV_CAPACITY_MIN_BYTES": str(request.capacity_min),
+            "DHV_CAPACITY_MAX_BYTES": str(request.capacity_max),
+            "DHV_PARAMETERS": json.dumps(dict(request.parameters)),
         }
 
     def _run(self, plugin: str, operation: str, variables: Mapping[str, str]) -> dict[str, Any]:
@@ -84,10 +84,10 @@ class VolumePlugins:
             "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
             "DHV_OPERATION": operation,
             "DHV_VOLUMES_DIR": str(self._volumes),
-            "DHV_PLUGIN_DIR": str(self._folder),
+            "DHV_PLUGIN_DIR": str(self._directory),
         }
         try:
-            done = run_program([str(self._folder / plugin), operation], {**own, **variables}, timeout=TIMEOUT)
+            done = run_program([str(self._directory / plugin), operation], {**own, **variables}, timeout=TIMEOUT)
         except subprocess.TimeoutExpired:
             raise OrchError(f'the volume plugin "{plugin}" did not {operation} within {TIMEOUT:g} s') from None
         except OSError as error:

@@ -126,7 +126,7 @@ def _ask_grpc(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
     import grpc  # type: ignore[import-untyped]  # it has no types, and few nodes need it
 
     service = check.grpc_service.encode()[:MAX_SERVICE_NAME]
-    question = b"\x0a" + bytes((len(service),)) + service if service else b""
+    request = b"\x0a" + bytes((len(service),)) + service if service else b""
     host, port = address
     target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     options: dict[str, object] = {"grpc.use_local_subchannel_pool": 1, "grpc.enable_http_proxy": 0}
@@ -136,12 +136,12 @@ def _ask_grpc(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
     else:
         channel = grpc.insecure_channel(target, [*options.items()])
     try:
-        answer: bytes = channel.unary_unary(GRPC_METHOD, None, None)(question, timeout=timeout, wait_for_ready=False)
+        response: bytes = channel.unary_unary(GRPC_METHOD, None, None)(request, timeout=timeout, wait_for_ready=False)
     except grpc.RpcError as error:
         return Outcome("failure", output=f"gRPC {error.code().name}: {error.details()}")
     finally:
         channel.close()
-    state = answer[1] if answer[:1] == b"\x08" else 0
+    state = response[1] if response[:1] == b"\x08" else 0
     name = GRPC_STATES.get(state, str(state))
     return Outcome("success" if state == SERVING else "failure", output=f"gRPC {name}")
 

@@ -9,7 +9,7 @@ from typing import final
 
 from msgspec.structs import replace
 
-from orch.lifecycle.health import CheckStatus, HealthTracker, Verdict
+from orch.lifecycle.health import CheckStatus, HealthResult, HealthTracker
 from orch.model.alloc import Allocation, AllocDeploymentStatus, TaskState
 from orch.model.job import SERVICE, Job, TaskGroup
 from orch.runtime.config import Shared
@@ -23,7 +23,7 @@ class HealthWatch:
         self,
         shared: Shared,
         observe: Callable[[], tuple[Mapping[str, TaskState], tuple[CheckStatus, ...]]],
-        on_verdict: Callable[[Verdict], None],
+        on_verdict: Callable[[HealthResult], None],
     ) -> None:
         self._shared = shared
         self._observe = observe
@@ -71,14 +71,14 @@ class HealthWatch:
         with self._lock:
             if self._tracker is None:
                 return
-            verdict = self._tracker.observe(states, checks, now)
-            deadline = None if verdict else self._tracker.deadline
-            if verdict is not None:
+            health = self._tracker.observe(states, checks, now)
+            deadline = None if health else self._tracker.deadline
+            if health is not None:
                 self._tracker = None
-                self._status = replace(self._status or AllocDeploymentStatus(), healthy=verdict.healthy, timestamp=now)
+                self._status = replace(self._status or AllocDeploymentStatus(), healthy=health.healthy, timestamp=now)
         self._shared.timers.set(self._timer, deadline, self.check)
-        if verdict is not None:
-            self._on_result(verdict)
+        if health is not None:
+            self._on_result(health)
 
     def end(self) -> None:
         """The allocation is stopping: there will be no result."""

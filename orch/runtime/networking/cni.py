@@ -46,8 +46,8 @@ class CniNetworks:
     def versions(self) -> dict[str, str]:
         """Installed plugins with their versions."""
         found = {}
-        for folder in reversed(self._plugin_dirs):
-            for path in sorted(Path(folder).glob("*")):
+        for directory in reversed(self._plugin_dirs):
+            for path in sorted(Path(directory).glob("*")):
                 if os.access(path, os.X_OK) and path.is_file():
                     found[path.name] = _version(str(path), path.stat().st_mtime_ns)
         return found
@@ -121,7 +121,7 @@ class CniNetworks:
     ) -> dict[str, Any] | None:
         """Run one plugin. Raises: DriverError with the plugin's message."""
         kind = str(plugin.get("type", ""))
-        program = next((found for folder in self._plugin_dirs if (found := Path(folder, kind)).is_file()), None)
+        program = next((found for directory in self._plugin_dirs if (found := Path(directory, kind)).is_file()), None)
         if not re.fullmatch(r"[\w.-]+", kind) or program is None:
             raise DriverError(f'the CNI plugin "{kind}" is in none of {", ".join(self._plugin_dirs)}')
         network = task["network"]

@@ -18,12 +18,12 @@ from orch.model.errors import DriverError
 from orch.model.resources import PortMapping
 from orch.platform import LINUX, sockets, users
 
-PATIENCE: Final = 5.0
+RELEASE_TIMEOUT: Final = 5.0
 """Seconds to wait for a port's previous holder to release it."""
-LOOK_AGAIN: Final = 0.1
+POLL_INTERVAL: Final = 0.1
 
 
-def prove_free(ports: Sequence[PortMapping], wait: Callable[[float], bool], patience: float = PATIENCE) -> None:
+def prove_free(ports: Sequence[PortMapping], wait: Callable[[float], bool], patience: float = RELEASE_TIMEOUT) -> None:
     """Return once all ports are free, or when `wait` reports that the start was cancelled.
 
     Raises: DriverError that names the port and the process that holds it; the allocation may fit on another node.
@@ -34,7 +34,7 @@ def prove_free(ports: Sequence[PortMapping], wait: Callable[[float], bool], pati
             owner = _owner_of(taken.value)
             text = f'port {taken.value} ("{taken.label}") of {taken.host_ip or "this host"} is taken by {owner}'
             raise DriverError(text, recoverable=True)
-        if wait(LOOK_AGAIN):
+        if wait(POLL_INTERVAL):
             return
 
 

@@ -32,7 +32,7 @@ from .wire import Message, receive
 
 READ_SIZE: Final = 1 << 16
 RETRY_DELAY: Final = 0.25
-DAEMON_PATIENCE: Final = 600.0
+DAEMON_TIMEOUT: Final = 600.0
 """Seconds without the daemon after which the container counts as lost."""
 MAX_REPEATED: Final = 1 << 20
 """Bytes of terminal output that are read again to find the resume position. Longer output resumes by time, which
@@ -60,7 +60,7 @@ class Follower:
 
     def __init__(self, spec: Message, starter: socket.socket) -> None:
         self._spec = spec
-        self._folder: str = spec["folder"]
+        self._directory: str = spec["folder"]
         self._container: str = spec["container"]
         self._watchers = [starter]
         self._rejections = 0
@@ -90,7 +90,7 @@ class Follower:
 
     def run(self) -> list[socket.socket]:
         """Follow until the container exits. Returns the connections that were notified of the exit."""
-        with sockets.listen(f"{self._folder}/ctl.sock") as self._listener:
+        with sockets.listen(f"{self._directory}/ctl.sock") as self._listener:
             try:
                 self._follow()
             finally:
@@ -98,7 +98,7 @@ class Follower:
         return self._watchers
 
     def _follow(self) -> None:
-        record(self._folder, "state.json", {**self._spec["state"], **own_marks()})
+        record(self._directory, "state.json", {**self._spec["state"], **own_marks()})
         tell(self._watchers, {"started": self._spec["state"]})
         while True:
             try:
@@ -116,12 +116,12 @@ class Follower:
                 break
             except (OSError, ValueError):
                 self._missed_since = self._missed_since or time.monotonic()
-                if time.monotonic() - self._missed_since > DAEMON_PATIENCE:
+                if time.monotonic() - self._missed_since > DAEMON_TIMEOUT:
                     ended = {"exit_code": 0, "signal": 0, "error": "the container's daemon is still unreachable"}
                     break
                 self._serve(RETRY_DELAY)
         with contextlib.suppress(FileNotFoundError):  # the node has cleaned up already
-            record(self._folder, "exit.json", {**ended, "time": time.time_ns()})
+            record(self._directory, "exit.json", {**ended, "time": time.time_ns()})
         for file in self._files.values():
             file.close()
         tell_exit(self._watchers, ended)
@@ -244,7 +244,7 @@ class Follower:
 
     def _outcome(self) -> dict[str, Any]:
         while self._goes_on():
-            self._look_around()
+            self._poll()
         self._read_json("POST", "wait")
         if self._has_output and self._rejections < MAX_REJECTIONS:
             try:
@@ -272,8 +272,8 @@ class Follower:
                 if not data:
                     break
                 body += data
-        answer: dict[str, Any] = json.loads(body)
-        return answer
+        response: dict[str, Any] = json.loads(body)
+        return response
 
     # --- the node --------------------------------------------------------------------------------------------
 
@@ -284,11 +284,11 @@ class Follower:
         """
         is_ready = False
         while not is_ready:
-            is_ready = connection in self._look_around(connection)
+            is_ready = connection in self._poll(connection)
             if live and self._has_ended:
                 raise Ended
 
-    def _look_around(self, *connections: socket.socket) -> list[Any]:
+    def _poll(self, *connections: socket.socket) -> list[Any]:
         """Wait for events, handle them, and return them."""
         waiting: list[Any] = [self._listener, *connections]
         if self._process >= 0 and not self._has_ended:

@@ -17,34 +17,34 @@ start_time: Final = processes.start_time
 
 def kill_cgroup(folders: Iterable[str]) -> None:
     """Kill all processes of the cgroups. Freezing a cgroup, or setting its limit to 0, prevents forks meanwhile."""
-    for folder in folders:
-        freezer = f"{folder}/freezer.state"
-        if write_control(f"{folder}/cgroup.kill", "1"):
+    for directory in folders:
+        freezer = f"{directory}/freezer.state"
+        if write_control(f"{directory}/cgroup.kill", "1"):
             return
-        if not _pids(folder):
+        if not _pids(directory):
             continue
         frozen = write_control(freezer, "FROZEN")
-        processes.kill(_pids(folder))
-        if write_control(f"{folder}/pids.max", "0"):  # not earlier: the task could notice and exit by itself
-            processes.kill(_pids(folder))
+        processes.kill(_pids(directory))
+        if write_control(f"{directory}/pids.max", "0"):  # not earlier: the task could notice and exit by itself
+            processes.kill(_pids(directory))
         if frozen:
             write_control(freezer, "THAWED")
 
 
 def oom_kills(folders: Iterable[str]) -> int:
     """How many processes of the cgroups the OOM killer has killed."""
-    for folder in folders:
+    for directory in folders:
         for name in ("memory.events", "memory.oom_control"):
             with contextlib.suppress(OSError):
-                for line in read_control(f"{folder}/{name}").splitlines():
+                for line in read_control(f"{directory}/{name}").splitlines():
                     if line.startswith(b"oom_kill "):
                         return int(line.split()[1])
     return 0
 
 
-def _pids(folder: str) -> list[int]:
+def _pids(directory: str) -> list[int]:
     try:
-        return [int(line) for line in read_control(f"{folder}/cgroup.procs").split()]
+        return [int(line) for line in read_control(f"{directory}/cgroup.procs").split()]
     except OSError:
         return []
 

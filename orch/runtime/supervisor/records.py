@@ -44,9 +44,9 @@ def reserve(folder: str, name: str) -> None:
     _write_draft(folder, name, b"")
 
 
-def _write_draft(folder: str, name: str, data: bytes) -> None:
+def _write_draft(directory: str, name: str, data: bytes) -> None:
     """Overwrite the reserved space, padding the JSON with blanks."""
-    handle = disk.open_file(f"{folder}/{name}.new", os.O_WRONLY | os.O_CREAT)
+    handle = disk.open_file(f"{directory}/{name}.new", os.O_WRONLY | os.O_CREAT)
     try:
         os.write(handle, data.ljust(RESERVED))
     finally:

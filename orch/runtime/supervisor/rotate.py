@@ -24,10 +24,10 @@ class RotatingFile:
 
     def __init__(self, folder: str, name: str, *, max_files: int, max_bytes: int) -> None:
         self.lost_bytes = 0
-        self._folder: handles.Handle | None = None
+        self._directory: handles.Handle | None = None
         """None if the directory cannot be opened; all output then counts as lost."""
         with contextlib.suppress(OSError):
-            self._folder = handles.Handle.directory(folder, follow=False)
+            self._directory = handles.Handle.directory(folder, follow=False)
         self._name = name
         self._max_files = max(max_files, 1)
         self._max_bytes = max(max_bytes, 1)
@@ -56,9 +56,9 @@ class RotatingFile:
     def close(self) -> None:
         """Close the current file and the directory."""
         self._close_file()
-        if self._folder is not None:
-            self._folder.close()
-            self._folder = None
+        if self._directory is not None:
+            self._directory.close()
+            self._directory = None
 
     def _close_file(self) -> None:
         if self._file >= 0:
@@ -94,19 +94,21 @@ class RotatingFile:
     def _open(self) -> None:
         self._close_file()
         self._counted = 0
-        if self._folder is not None:
+        if self._directory is not None:
             with contextlib.suppress(OSError):
-                self._file = self._folder.open(self._path(self._number), os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
+                self._file = self._directory.open(
+                    self._path(self._number), os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644
+                )
                 self._counted = os.fstat(self._file).st_size
 
     def _next_file(self) -> None:
         self._number += 1
         self._go_to_free()
         self._open()
-        if self._folder is not None:
+        if self._directory is not None:
             for number in sorted(self._numbers())[: -self._max_files]:
                 with contextlib.suppress(OSError):
-                    os.unlink(self._folder.at(self._path(number)), dir_fd=self._folder.fd)
+                    os.unlink(self._directory.at(self._path(number)), dir_fd=self._directory.fd)
 
     def _go_to_free(self) -> None:
         """Skip full files, and anything other than a regular file."""
@@ -116,15 +118,15 @@ class RotatingFile:
             self._number += 1
 
     def _stat(self, number: int) -> os.stat_result | None:
-        if self._folder is not None:
+        if self._directory is not None:
             with contextlib.suppress(OSError):
-                return os.lstat(self._folder.at(self._path(number)), dir_fd=self._folder.fd)
+                return os.lstat(self._directory.at(self._path(number)), dir_fd=self._directory.fd)
         return None
 
     def _numbers(self) -> list[int]:
         """The numbers of the existing files."""
         try:
-            names = [name.rpartition(".") for name in self._folder.names()] if self._folder else []
+            names = [name.rpartition(".") for name in self._directory.names()] if self._directory else []
         except OSError:
             return []
         numbers = [int(end) for start, _, end in names if start == self._name and end.isdecimal()]

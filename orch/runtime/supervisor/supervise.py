@@ -36,7 +36,7 @@ PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18
 KILL_AGAIN: Final = 0.05
 """Seconds between two tries to kill what a task left behind."""
-OUTPUT_PATIENCE: Final = 2.0
+OUTPUT_TIMEOUT: Final = 2.0
 """Seconds to wait for the end of output after every process of the task is gone."""
 
 
@@ -58,7 +58,7 @@ class Supervisor:
 
     def __init__(self, spec: Message, starter: socket.socket) -> None:
         self._spec = spec
-        self._folder: str = spec["folder"]
+        self._directory: str = spec["folder"]
         self._watchers = [starter]
         self._selector = selectors.DefaultSelector()
         self._streams: dict[int, RotatingFile] = {}
@@ -81,7 +81,7 @@ class Supervisor:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(notify, warn_on_full_buffer=False)
         self._selector.register(wakeup, selectors.EVENT_READ, lambda: self._reap(wakeup))
-        listener = sockets.listen(f"{self._folder}/ctl.sock")
+        listener = sockets.listen(f"{self._directory}/ctl.sock")
         self._selector.register(listener, selectors.EVENT_READ, lambda: self._accept(listener))
         try:
             if not self._has_started():
@@ -131,8 +131,8 @@ class Supervisor:
             "time": time.time_ns(),
             **own_marks(),
         }
-        record(self._folder, "state.json", state)
-        reserve(self._folder, "exit.json")
+        record(self._directory, "state.json", state)
+        reserve(self._directory, "exit.json")
         tell(self._watchers, {"started": state})
 
     def _output(self, logs: Message, stream: str) -> int:
@@ -164,7 +164,7 @@ class Supervisor:
         assert self._exit is not None
         self._exit["lost_output"] = self._lost_output
         try:
-            record(self._folder, "exit.json", self._exit)
+            record(self._directory, "exit.json", self._exit)
         except FileNotFoundError:  # the node's data directory was removed, so no agent will clean up
             for group in self._groups:
                 with contextlib.suppress(OSError):
@@ -244,7 +244,7 @@ class Supervisor:
         if self._children_left():
             self._after(KILL_AGAIN, self._sweep)
         else:
-            self._after(OUTPUT_PATIENCE, self._end_streams)
+            self._after(OUTPUT_TIMEOUT, self._end_streams)
 
     def _kill_all(self) -> None:
         if self._spares_children:
@@ -285,13 +285,13 @@ class Supervisor:
                 self._exec(message, files, connection)
                 return
             case "signal":
-                answer = self._signal(int(message["signal"]))
+                response = self._signal(int(message["signal"]))
             case "stop":
-                answer = self._signal(int(message["signal"]))
+                response = self._signal(int(message["signal"]))
                 self._after(float(message["timeout"]), self._kill_all)
             case other:
-                answer = {"error": f"unknown request {other!r}"}
-        tell([connection], answer)
+                response = {"error": f"unknown request {other!r}"}
+        tell([connection], response)
         connection.close()
 
     def _signal(self, number: int) -> Message:

@@ -31,11 +31,11 @@ from .wire import PROTOCOL as PROTOCOL
 from .wire import Message, receive, send
 
 REQUEST_TIMEOUT: Final = 10.0
-LOOK_AROUND: Final = 30.0
+POLL_INTERVAL: Final = 30.0
 """Seconds between an idle zygote's checks that its socket still exists."""
 MAX_TASKS: Final = 200
 """Tasks that one supervisor holds, one after the other. What each leaves in memory is never collected."""
-IDLE_PATIENCE: Final = 60.0
+IDLE_TIMEOUT: Final = 60.0
 """Seconds that a supervisor without a task waits for the next one."""
 
 
@@ -51,7 +51,7 @@ def main(folder: str) -> None:
     gc.collect()
     gc.freeze()
     gc.disable()
-    listener.settimeout(LOOK_AROUND)
+    listener.settimeout(POLL_INTERVAL)
     while True:
         try:
             connection, _ = listener.accept()
@@ -60,18 +60,18 @@ def main(folder: str) -> None:
                 sys.exit(0)  # the node's data directory was removed
             continue
         try:
-            _answer(connection, listener)
+            _respond(connection, listener)
         except Exception:  # one bad request must not kill the process that all later tasks need
             traceback.print_exc()
         finally:
             connection.close()
 
 
-def _settle(folder: str) -> None:
+def _settle(directory: str) -> None:
     """Detach from the agent: working directory, umask, descriptors, signals and limits."""
     os.chdir("/")
     os.umask(0o077)
-    log = os.open(f"{folder}/zygote.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    log = os.open(f"{directory}/zygote.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     null = os.open(os.devnull, os.O_RDWR)
     for handle, number in ((null, 0), (log, 1), (log, 2)):
         os.dup2(handle, number)
@@ -79,10 +79,10 @@ def _settle(folder: str) -> None:
     reset_inherited_state()
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: None)  # ignoring would be inherited by tasks, a handler is not
-    signal.signal(signal.SIGCHLD, _look_after_supervisors)
+    signal.signal(signal.SIGCHLD, _reap_supervisors)
 
 
-def _look_after_supervisors(*_: object) -> None:
+def _reap_supervisors(*_: object) -> None:
     """Reap exited supervisors, and continue stopped supervisors.
 
     A stopped supervisor reads no output, so its task would block once the pipe is full.
@@ -93,7 +93,7 @@ def _look_after_supervisors(*_: object) -> None:
                 os.kill(found[0], signal.SIGCONT)
 
 
-def _answer(connection: socket.socket, listener: socket.socket) -> None:
+def _respond(connection: socket.socket, listener: socket.socket) -> None:
     connection.settimeout(REQUEST_TIMEOUT)
     received = receive(connection)
     if received is None:
@@ -124,17 +124,17 @@ def _hold_tasks(message: Message, connection: socket.socket) -> NoReturn:
             kind = Supervisor if message["op"] == "start" else Follower
             listeners = kind(message, connection).run()
             count += 1
-            request = _next_request(listeners, IDLE_PATIENCE if count < MAX_TASKS else 0) if IS_REUSED else None
+            request = _next_request(listeners, IDLE_TIMEOUT if count < MAX_TASKS else 0) if IS_REUSED else None
     except BaseException:
         traceback.print_exc()
         os._exit(1)
     os._exit(0)
 
 
-def _next_request(listeners: list[socket.socket], patience: float) -> tuple[Message, socket.socket] | None:
+def _next_request(listeners: list[socket.socket], timeout: float) -> tuple[Message, socket.socket] | None:
     """The next task from a client that was notified of the last exit; None if no task arrives in time."""
     while listeners:
-        ready: list[socket.socket] = select.select(listeners, [], [], patience)[0]
+        ready: list[socket.socket] = select.select(listeners, [], [], timeout)[0]
         if not ready:
             for connection in listeners:  # accept no more requests; requests already sent are still read
                 connection.shutdown(socket.SHUT_RD)

@@ -25,13 +25,13 @@ class DirectoryHook(TaskHook):
     def prestart(self) -> None:
         """Create what is missing."""
         context = self.context
-        folders, resources = context.alloc.folders, context.task.resources
+        directories, resources = context.alloc.folders, context.task.resources
         if not context.directory.exists():
             context.note(events.setup())
-        folders.build_task(context.name, None if context.has_own_root else context.owner)
+        directories.build_task(context.name, None if context.has_own_root else context.owner)
         size = (resources.secrets_mb if resources else 0) or DEFAULT_SECRETS_MB
         try:
-            folders.keep_secrets_in_memory(context.name, size)
+            directories.keep_secrets_in_memory(context.name, size)
         except PermissionError:  # root in an unprivileged container
             _warn_of_secrets_on_disk()
 

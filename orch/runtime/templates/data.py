@@ -95,9 +95,9 @@ class TemplateData:
             "nomadServices": go("...string -> any", self._services),
             "scratch": new_scratch(),
         }
-        denied = {name: _refusing("orch does not support this function") for name in DENIED}
+        denied = {name: _rejecting("orch does not support this function") for name in DENIED}
         foreign = {
-            name: _refusing(f"this node is not connected to {owner}")
+            name: _rejecting(f"this node is not connected to {owner}")
             for owner, names in FOREIGN.items()
             for name in names
         }
@@ -282,8 +282,8 @@ def hash_of(text: str) -> str:
     return digest
 
 
-def _refusing(reason: str) -> Function:
-    def refuse(*_: Any) -> NoReturn:
+def _rejecting(reason: str) -> Function:
+    def reject(*_: Any) -> NoReturn:
         raise TemplateError(reason)
 
-    return go("...any -> any", refuse)
+    return go("...any -> any", reject)

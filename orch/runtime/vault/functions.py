@@ -37,30 +37,30 @@ def vault_functions(secrets: Callable[[], VaultSecrets], into: Rendering) -> Fun
         name: str, read: Callable[[], VaultResponse], data: Mapping[str, str] | None = None
     ) -> VaultResponse | None:
         try:
-            answer = into.read(f"{name} {sorted((data or {}).items())}", read, without_request_id)
+            response = into.read(f"{name} {sorted((data or {}).items())}", read, without_request_id)
         except OrchError as error:
             into.missing.append(f"{name} ({error})")
             return None
         if not name.startswith("vault.list"):
-            into.hide([*_strings(answer.plain), *filter(None, (answer.token, answer.wrap_info.get("token")))])
-        return answer
+            into.hide([*_strings(response.plain), *filter(None, (response.token, response.wrap_info.get("token")))])
+        return response
 
     def secret(*words: str) -> Struct | None:
         path, data = _request("secret", words)
         if data:
-            answer = get(f"vault.write({path})", lambda: secrets().write(path, data), data)
+            response = get(f"vault.write({path})", lambda: secrets().write(path, data), data)
         else:
-            answer = get(f"vault.read({path})", lambda: secrets().read(path))
-        return None if answer is None else _secret(answer)
+            response = get(f"vault.read({path})", lambda: secrets().read(path))
+        return None if response is None else _secret(response)
 
     def names(path: str) -> Slice:
-        answer = get(f"vault.list({path})", lambda: secrets().list(path))
-        return Slice("[]string", answer.data.get("keys") or () if answer else ())
+        response = get(f"vault.list({path})", lambda: secrets().list(path))
+        return Slice("[]string", response.data.get("keys") or () if response else ())
 
     def certificate(*words: str) -> Struct | None:
         path, data = _request("pkiCert", words)
-        answer = get(f"vault.pki({path})", lambda: secrets().write(path, data), data)
-        return None if answer is None else _certificate(answer)
+        response = get(f"vault.pki({path})", lambda: secrets().write(path, data), data)
+        return None if response is None else _certificate(response)
 
     return {
         "secret": go("...string -> any", secret),
@@ -80,16 +80,16 @@ def _request(name: str, words: tuple[str, ...]) -> tuple[str, dict[str, str]]:
     return words[0].strip(), {key.strip(): value for key, _, value in pairs}
 
 
-def _secret(answer: VaultResponse) -> Struct:
+def _secret(response: VaultResponse) -> Struct:
     fields = {
-        "RequestID": answer.request_id,
-        "LeaseID": answer.lease_id,
-        "LeaseDuration": answer.seconds,
-        "Renewable": answer.is_renewable,
-        "Data": dict(answer.data),
-        "Warnings": Slice("[]string", answer.warnings or None),
-        "Auth": _auth(answer.auth),
-        "WrapInfo": _wrap_info(answer.wrap_info),
+        "RequestID": response.request_id,
+        "LeaseID": response.lease_id,
+        "LeaseDuration": response.seconds,
+        "Renewable": response.is_renewable,
+        "Data": dict(response.data),
+        "Warnings": Slice("[]string", response.warnings or None),
+        "Auth": _auth(response.auth),
+        "WrapInfo": _wrap_info(response.wrap_info),
     }
     return Struct("*dependency.Secret", fields)
 
@@ -116,13 +116,13 @@ def _wrap_info(info: Mapping[str, Any]) -> Struct:
     return Struct("*dependency.SecretWrapInfo", fields, is_nil=not info)
 
 
-def _certificate(answer: VaultResponse) -> Struct:
+def _certificate(response: VaultResponse) -> Struct:
     """Certificate, key and CA in PEM, each ending in a newline."""
-    chain = answer.data.get("ca_chain") or ()
+    chain = response.data.get("ca_chain") or ()
     fields = {
-        "Cert": _pem(answer.data.get("certificate")),
-        "Key": _pem(answer.data.get("private_key")),
-        "CA": _pem(answer.data.get("issuing_ca")),
+        "Cert": _pem(response.data.get("certificate")),
+        "Key": _pem(response.data.get("private_key")),
+        "CA": _pem(response.data.get("issuing_ca")),
         "CAChain": Slice("[]string", [_pem(one) for one in chain]),
     }
     own = Struct("dependency.PemEncoded", fields)

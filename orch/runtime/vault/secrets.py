@@ -52,12 +52,12 @@ class VaultSecrets:
         """The secret at a path. Raises: OrchError until a read has succeeded."""
 
         def ask() -> VaultResponse:
-            answer = self._session.ask("GET", self._real_path(path, "data")[0])
-            if not (answer.data or answer.auth or answer.wrap_info) or (
-                answer.data.get("data", "") is None and "metadata" in answer.data
+            response = self._session.ask("GET", self._real_path(path, "data")[0])
+            if not (response.data or response.auth or response.wrap_info) or (
+                response.data.get("data", "") is None and "metadata" in response.data
             ):
                 raise NotFound("no secret exists at this path")
-            return answer
+            return response
 
         return self._response(f"read {path}", ask)
 
@@ -110,19 +110,19 @@ class VaultSecrets:
             return None
         lease = {"lease_id": known.answer.lease_id, "increment": known.answer.seconds}
         try:
-            answer = self._session.ask("PUT", "sys/leases/renew", lease)
+            response = self._session.ask("PUT", "sys/leases/renew", lease)
         except UserError:
             return None
-        if 2 * answer.seconds < known.answer.seconds:
+        if 2 * response.seconds < known.answer.seconds:
             return None
-        return replace(known, due=time.time_ns() + _part(answer.seconds, 0.5))
+        return replace(known, due=time.time_ns() + _part(response.seconds, 0.5))
 
-    def _found(self, answer: VaultResponse, *, is_write: bool) -> Found:
-        now, data = time.time_ns(), answer.data
-        if answer.token and answer.seconds:  # a token that the template created; nothing renews it
-            due = now + _part(answer.seconds, 0.9)
-        elif answer.lease_id:
-            due = now + _part(answer.seconds, 0.5 if answer.is_renewable else 0.9)
+    def _found(self, response: VaultResponse, *, is_write: bool) -> Found:
+        now, data = time.time_ns(), response.data
+        if response.token and response.seconds:  # a token that the template created; nothing renews it
+            due = now + _part(response.seconds, 0.9)
+        elif response.lease_id:
+            due = now + _part(response.seconds, 0.5 if response.is_renewable else 0.9)
         elif "certificate" in data and isinstance(data.get("expiration"), int):
             due = now + _part(data["expiration"] - now // SECOND, 0.9)
         elif "rotation_period" in data and isinstance(data.get("ttl"), int):  # a static role, which Vault rotates
@@ -130,9 +130,9 @@ class VaultSecrets:
         elif is_write:
             due = NEVER
         else:
-            period = min(self._session.vault.refresh, answer.seconds * SECOND or NEVER)
+            period = min(self._session.vault.refresh, response.seconds * SECOND or NEVER)
             due = now + int(period * random.uniform(0.9, 1.1))
-        return Found(answer=answer, due=due)
+        return Found(answer=response, due=due)
 
     def _real_path(self, path: str, part: str) -> tuple[str, bool]:
         """The API path, and whether it is in a KV v2 engine, where users may omit `data` or `metadata`."""

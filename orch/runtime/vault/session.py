@@ -93,31 +93,31 @@ class VaultSession:
         with self._lock:
             if self.login.token and self._renew():
                 return False
-            answer = self.vault.login(self._sign(), self.config.role, self.config.namespace)
-            until = time.time_ns() + answer.seconds * SECOND if answer.seconds else 0
+            response = self.vault.login(self._sign(), self.config.role, self.config.namespace)
+            until = time.time_ns() + response.seconds * SECOND if response.seconds else 0
             self.login = Login(
-                token=answer.token,
-                life=answer.seconds,
+                token=response.token,
+                life=response.seconds,
                 until=until,
-                is_renewable=answer.is_renewable and not self.config.allow_token_expiration,
+                is_renewable=response.is_renewable and not self.config.allow_token_expiration,
                 found={key: _without_lease(one) for key, one in self.login.found.items()},
             )
             self._save()
             if not self.config.disable_file:
-                self._write("secrets/vault_token", answer.token)
+                self._write("secrets/vault_token", response.token)
             return True
 
     def _renew(self) -> bool:
         """Whether the token is still valid for at least half of its initial TTL."""
         how = ("POST", "auth/token/renew-self") if self.login.is_renewable else ("GET", "auth/token/lookup-self")
         try:
-            answer = self.ask(*how)
+            response = self.ask(*how)
         except UserError:
             return False
         if self.login.is_renewable:
-            if 2 * answer.seconds < self.login.life:  # the token is near its maximum TTL
+            if 2 * response.seconds < self.login.life:  # the token is near its maximum TTL
                 return False
-            self.login = replace(self.login, until=time.time_ns() + answer.seconds * SECOND)
+            self.login = replace(self.login, until=time.time_ns() + response.seconds * SECOND)
         return True
 
     def shown_in(self, tokens: Tokens) -> Tokens:
@@ -186,9 +186,9 @@ class VaultSession:
             return
 
 
-def without_request_id(answer: VaultResponse) -> VaultResponse:
+def without_request_id(response: VaultResponse) -> VaultResponse:
     """A response without the one field that differs on every read."""
-    return replace(answer, request_id="")
+    return replace(response, request_id="")
 
 
 def _without_lease(found: Found) -> Found:

@@ -58,10 +58,10 @@ class VaultWatch:
         self._plan(None)
 
     def _plan(self, when: int | None) -> None:
-        def look() -> None:
+        def poll() -> None:
             self._shared.workers.submit(self._poll)
 
-        self._shared.timers.set(self._name, when, look)
+        self._shared.timers.set(self._name, when, poll)
 
     def _poll(self) -> None:
         known = self._session.login

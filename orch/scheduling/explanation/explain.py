@@ -19,12 +19,18 @@ from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
 from orch.model.record import Record
 from orch.scheduling.ask import Ask, Grant
 from orch.scheduling.draw import draw_from
-from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, FilterInput, look, rows_served, standing_obstacles
-from orch.scheduling.explanation.suggestions import SHOWN_NODES, Remedy, remedies
+from orch.scheduling.explanation.filter_reasons import (
+    RUNS_ALREADY,
+    FilterInput,
+    find_filter_reasons,
+    rows_served,
+    static_filter_reasons,
+)
+from orch.scheduling.explanation.suggestions import SHOWN_NODES, Suggestion, find_suggestions
 from orch.scheduling.feasibility.feasible import ready_nodes
 from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.overlay import Overlay
-from orch.scheduling.ranking.fit_column import NO_ROOM
+from orch.scheduling.ranking.fit_column import NO_FIT
 from orch.scheduling.ranking.select import Placer, mean
 from orch.scheduling.settings import settings_for
 from orch.scheduling.view import ClusterView
@@ -32,7 +38,7 @@ from orch.scheduling.view import ClusterView
 SHOWN_CANDIDATES: Final = 5
 
 
-class Obstacles(Record):
+class FilteredNodes(Record):
     """The nodes that have the same filter reasons. `nodes` names some of them."""
 
     obstacles: tuple[str, ...]
@@ -62,8 +68,8 @@ class Explanation(Record):
     placed: int = 0
     missing: int = 0
     candidates: tuple[Candidate, ...] = ()
-    obstacles: tuple[Obstacles, ...] = ()
-    remedies: tuple[Remedy, ...] = ()
+    obstacles: tuple[FilteredNodes, ...] = ()
+    remedies: tuple[Suggestion, ...] = ()
 
 
 def explain(
@@ -86,21 +92,21 @@ def explain(
         return None
     after = _overlay(view, job, plan)
     placer = _placer(after, bundle, job, found)
-    sight = look(placer, _next_name(after, found))
-    lines = _lines(view, sight)
+    filtered = find_filter_reasons(placer, _next_name(after, found))
+    lines = _lines(view, filtered)
     fits = sum(line.count for line in lines if not line.obstacles)
     placed = [alloc for alloc in _new_allocs(bundle, plan) if alloc.task_group == group]
     missing = int(not fits) if missing is None else missing
     before = _placer(_overlay(view, job, plan, without=placed), bundle, job, found, only_ready=True)
     return Explanation(
         group=group,
-        nodes=len(sight.rows),
+        nodes=len(filtered.rows),
         fits=fits,
         placed=len(placed),
         missing=missing,
         candidates=rank(before, candidates, _next_name(before.overlay, found)) if fits or placed else (),
         obstacles=tuple(line for line in lines if line.obstacles and RUNS_ALREADY not in line.obstacles),
-        remedies=remedies(placer, _alone(view, job, plan, group), sight, missing) if missing else (),
+        remedies=find_suggestions(placer, _alone(view, job, plan, group), filtered, missing) if missing else (),
     )
 
 
@@ -109,10 +115,10 @@ def rank(placer: Placer, number: int, name: str = "") -> tuple[Candidate, ...]:
     is_open = placer.open_rows(name)
     fit = placer.fit()
     parts = placer.parts(fit)
-    final = np.where(is_open & (fit > NO_ROOM), mean(parts), NO_ROOM)
+    final = np.where(is_open & (fit > NO_FIT), mean(parts), NO_FIT)
     order = np.lexsort((np.arange(len(final)), -final))
-    final[list(rows_served(placer))] = NO_ROOM
-    able = (row for row in order.tolist() if final[row] > NO_ROOM and isinstance(placer.ask_node(row), Grant))
+    final[list(rows_served(placer))] = NO_FIT
+    able = (row for row in order.tolist() if final[row] > NO_FIT and isinstance(placer.ask_node(row), Grant))
     return tuple(
         Candidate(
             node_id=node.id, node=node.name or node.id, score=float(final[row]), scores=placer.scores_of(parts, row)
@@ -122,7 +128,7 @@ def rank(placer: Placer, number: int, name: str = "") -> tuple[Candidate, ...]:
     )
 
 
-def node_obstacles(
+def node_filter_reasons(
     view: ClusterView, bundle: EvalBundle, group: str, node_id: str, *, plan: Plan | None = None
 ) -> tuple[str, ...] | None:
     """All filter reasons of one node, with the node's actual values; None for an unknown node or group."""
@@ -132,15 +138,15 @@ def node_obstacles(
     if job is None or found is None or row is None or node is None:
         return None
     placer = _placer(_overlay(view, job, plan), bundle, job, found)
-    sight, ask = look(placer, _next_name(placer.overlay, found)), placer.ask
-    standing = tuple(standing_obstacles(node, ask))
-    texts = sight.texts[sight.codes[int(np.flatnonzero(sight.rows == row)[0])]]
+    filtered, ask = find_filter_reasons(placer, _next_name(placer.overlay, found)), placer.ask
+    standing = tuple(static_filter_reasons(node, ask))
+    reasons = filtered.texts[filtered.codes[int(np.flatnonzero(filtered.rows == row)[0])]]
     _, used = placer.overlay.use_in(row)
-    need, room = (ask.usage.cpu, ask.usage.memory, ask.usage.disk), view.capacity[:, row].tolist()
-    amounts = zip(("cpu", "memory", "disk"), ("MHz", "MiB", "MiB"), need, used, room, strict=True)
+    need, capacity = (ask.usage.cpu, ask.usage.memory, ask.usage.disk), view.capacity[:, row].tolist()
+    amounts = zip(("cpu", "memory", "disk"), ("MHz", "MiB", "MiB"), need, used, capacity, strict=True)
     short = [f"{more + use - have} {unit} {name} short" for name, unit, more, use, have in amounts if more + use > have]
-    others = [text for text in texts if text not in standing and not text.startswith("not enough ")]
-    return (*others, *standing_obstacles(node, ask, with_values=True), *short)
+    others = [text for text in reasons if text not in standing and not text.startswith("not enough ")]
+    return (*others, *static_filter_reasons(node, ask, with_values=True), *short)
 
 
 # --- the cluster as it would be ------------------------------------------------------------------------------
@@ -194,12 +200,12 @@ def _placer(overlay: Overlay, bundle: EvalBundle, job: Job, group: TaskGroup, *,
     return Placer(overlay, ask, nodes, draw_from("explain"), volumes=volume_check(bundle, group), is_system=is_system)
 
 
-def _lines(view: ClusterView, sight: FilterInput) -> tuple[Obstacles, ...]:
+def _lines(view: ClusterView, filtered: FilterInput) -> tuple[FilteredNodes, ...]:
     """One line for each set of filter reasons, the most frequent first."""
-    counts = np.bincount(sight.codes, minlength=len(sight.texts))
+    counts = np.bincount(filtered.codes, minlength=len(filtered.texts))
     lines = []
     for code in np.argsort(-counts, kind="stable").tolist():
-        nodes = (view.nodes[row] for row in sight.rows_of(code)[:SHOWN_NODES].tolist())
+        nodes = (view.nodes[row] for row in filtered.rows_of(code)[:SHOWN_NODES].tolist())
         names = tuple(node.name or node.id for node in nodes if node is not None)
-        lines.append(Obstacles(obstacles=sight.texts[code], count=int(counts[code]), nodes=names))
+        lines.append(FilteredNodes(obstacles=filtered.texts[code], count=int(counts[code]), nodes=names))
     return tuple(lines)

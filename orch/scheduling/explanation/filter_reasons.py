@@ -28,7 +28,7 @@ from orch.scheduling.view import HOLDS_MORE
 
 EXHAUSTED_PREFIX: Final = "not enough "
 DIMENSIONS: Final = ("cpu", "memory", "disk")
-ROOM: Final = tuple(
+EXHAUSTED_REASONS: Final = tuple(
     EXHAUSTED_PREFIX + " and ".join(name for bit, name in enumerate(DIMENSIONS) if bits >> bit & 1) for bits in range(8)
 )
 """The exhausted dimensions as a filter reason, indexed by a bit mask of the dimensions."""
@@ -52,12 +52,12 @@ class FilterInput:
         return rows
 
 
-def is_room(obstacle: str) -> bool:
+def is_exhaustion(obstacle: str) -> bool:
     """Whether the filter reason is a lack of CPU, memory or disk."""
     return obstacle.startswith(EXHAUSTED_PREFIX)
 
 
-def look(placer: Placer, alloc_name: str) -> FilterInput:
+def find_filter_reasons(placer: Placer, alloc_name: str) -> FilterInput:
     """Find the filter reasons of every candidate node for the allocation with this name.
 
     Ports and devices are checked only on nodes that have no other reason.
@@ -73,17 +73,17 @@ def look(placer: Placer, alloc_name: str) -> FilterInput:
         ("all problems", ask.job.node_pool, ask.job.datacenters, ask.job.constraints, ask.constraints, ask.drivers,
          ask.proxy_drivers,
          ask.devices, ask.network, ask.secret_providers),
-        lambda node: tuple(standing_obstacles(node, ask)),
+        lambda node: tuple(static_filter_reasons(node, ask)),
     )  # fmt: skip
     lacking = memo.codes[rows if by_row else view.kind_of[rows]]
     runs_already = rows_served(placer)
     asked = _asked(placer, rows)
-    texts: list[tuple[str, ...]] = []
+    reasons: list[tuple[str, ...]] = []
     codes_of: dict[object, int] = {}
     passing: dict[tuple[int, str], str] = {}
     codes = np.empty(len(rows), np.int64)
     facts = zip(rows.tolist(), lacking.tolist(), short.tolist(), is_full.tolist(), strict=True)
-    for place, (row, lack, lacks_room, full) in enumerate(facts):
+    for place, (row, lack, exhausted_bits, full) in enumerate(facts):
         state, more = "", ""
         if not view.ready[row]:
             node = view.nodes[row]
@@ -95,16 +95,16 @@ def look(placer: Placer, alloc_name: str) -> FilterInput:
             known = asked[place], state
             if known not in passing:
                 passing[known] = _transient_reasons(placer, asked[place], alloc_name, is_ready=not state)
-            more = passing[known] or ("" if lacks_room or full else _exhausted_grants(placer, asked[place]))
-        key = (state, lack, lacks_room, full, more)
+            more = passing[known] or ("" if exhausted_bits or full else _exhausted_grants(placer, asked[place]))
+        key = (state, lack, exhausted_bits, full, more)
         code = codes_of.get(key)
         if code is None:
-            code = codes_of[key] = len(texts)
-            room = ROOM[lacks_room] if lacks_room else ""
-            parts = (state, *memo.values[lack], more, MAX_ALLOCS if full else "", room)
-            texts.append(tuple(part for part in parts if part))
+            code = codes_of[key] = len(reasons)
+            exhausted = EXHAUSTED_REASONS[exhausted_bits] if exhausted_bits else ""
+            parts = (state, *memo.values[lack], more, MAX_ALLOCS if full else "", exhausted)
+            reasons.append(tuple(part for part in parts if part))
         codes[place] = code
-    return FilterInput(rows, codes, texts)
+    return FilterInput(rows, codes, reasons)
 
 
 def rows_served(placer: Placer) -> frozenset[int]:
@@ -144,13 +144,13 @@ def _transient_reasons(placer: Placer, row: int, alloc_name: str, *, is_ready: b
 
 def _exhausted_grants(placer: Placer, row: int) -> str:
     """The ports, devices or cores that are exhausted on a row."""
-    answer = placer.ask_node(row)
-    if isinstance(answer, Exhausted) and answer.dimension == DEVICES_HELD:
+    result = placer.ask_node(row)
+    if isinstance(result, Exhausted) and result.dimension == DEVICES_HELD:
         return device_holders(placer, [(row, 1)])
-    return TOO_FEW.get(answer.dimension, answer.dimension) if isinstance(answer, Exhausted) else ""
+    return TOO_FEW.get(result.dimension, result.dimension) if isinstance(result, Exhausted) else ""
 
 
-def standing_obstacles(node: Node, ask: Ask, *, with_values: bool = False) -> Iterator[str]:
+def static_filter_reasons(node: Node, ask: Ask, *, with_values: bool = False) -> Iterator[str]:
     """The reasons that do not depend on a node's allocations. `with_values` adds the node's values to constraints."""
     yield from _misplaced(node, ask.job)
     for driver in drivers_on(node, ask):

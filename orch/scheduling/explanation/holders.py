@@ -29,9 +29,9 @@ def device_holders(placer: Placer, blocks: Iterable[tuple[int, int]]) -> str:
     names: dict[str, None] = {}
     noun = "device"
     for row, number in blocks:
-        node, answer = placer.overlay.view.nodes[row], placer.ask_node(row)
+        node, result = placer.overlay.view.nodes[row], placer.ask_node(row)
         request = next(
-            (item for item in placer.ask.devices if isinstance(answer, Exhausted) and item == answer.wanted), None
+            (item for item in placer.ask.devices if isinstance(result, Exhausted) and item == result.wanted), None
         )
         if node is None or request is None:
             continue

@@ -70,7 +70,7 @@ def failure(placer: Placer, rows: Iterable[int], known: Eligibility, *, alloc_na
     `repeated`: the search was run a second time with eviction on, and by then every class is known.
     """
     every = np.fromiter(rows, np.int64)
-    blocks = _alike(placer, every)
+    blocks = _equivalence_classes(placer, every)
     if repeated:
         known.observe(placer, (row for row, _ in blocks))
     filtered, exhausted = Counter[str](), Counter[str]()
@@ -104,7 +104,7 @@ def failure(placer: Placer, rows: Iterable[int], known: Eligibility, *, alloc_na
     )
 
 
-def _alike(placer: Placer, rows: Ints) -> list[tuple[int, int]]:
+def _equivalence_classes(placer: Placer, rows: Ints) -> list[tuple[int, int]]:
     """One representative for the rows with the same kind and problem: (row, number of rows)."""
     view = placer.overlay.view
     fine = placer.static[rows]
@@ -113,13 +113,13 @@ def _alike(placer: Placer, rows: Ints) -> list[tuple[int, int]]:
         codes[fine] = placer.problem_codes(rows[fine])
     else:
         codes[fine] = -1
-    looks = view.kind_of[rows] * 8 + codes + 2
-    for verdict in placer.verdicts:
-        if verdict.by_row:
-            memo = verdict.memo(view)
-            looks = looks * (len(memo.values) + 1) + memo.codes[rows]
-    looks = np.where(codes == -1, -1 - rows, looks)  # these rows are checked individually
-    _, first, numbers = np.unique(looks, return_index=True, return_counts=True)
+    keys = view.kind_of[rows] * 8 + codes + 2
+    for result in placer.verdicts:
+        if result.by_row:
+            memo = result.memo(view)
+            keys = keys * (len(memo.values) + 1) + memo.codes[rows]
+    keys = np.where(codes == -1, -1 - rows, keys)  # these rows are checked individually
+    _, first, numbers = np.unique(keys, return_index=True, return_counts=True)
     order = np.argsort(first)
     return list(zip(rows[first[order]].tolist(), numbers[order].tolist(), strict=True))
 

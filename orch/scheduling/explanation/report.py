@@ -11,7 +11,7 @@ from orch.model.record import Record
 from orch.reconcile.changes import Reason
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.evaluate import TRIES
-from orch.scheduling.explanation.explain import SHOWN_CANDIDATES, Explanation, explain, node_obstacles
+from orch.scheduling.explanation.explain import SHOWN_CANDIDATES, Explanation, explain, node_filter_reasons
 from orch.scheduling.view import ClusterView
 
 
@@ -81,6 +81,6 @@ def waiting_by_group(failed: Iterable[str], queued: Mapping[str, int] | None, pl
 
 def _one_node(bundle: EvalBundle, view: ClusterView, plan: Plan, node_id: str) -> Iterator[NodeReport]:
     for group in bundle.job.task_groups if bundle.job else ():
-        obstacles = node_obstacles(view, bundle, group.name, node_id, plan=plan)
-        if obstacles is not None:
-            yield NodeReport(group=group.name, node_id=node_id, obstacles=obstacles)
+        reasons = node_filter_reasons(view, bundle, group.name, node_id, plan=plan)
+        if reasons is not None:
+            yield NodeReport(group=group.name, node_id=node_id, obstacles=reasons)

@@ -16,7 +16,7 @@ import numpy as np
 from orch.model.gang import gang_size
 from orch.model.record import Record
 from orch.scheduling.arrays import Ints
-from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, FilterInput, is_room
+from orch.scheduling.explanation.filter_reasons import RUNS_ALREADY, FilterInput, is_exhaustion
 from orch.scheduling.feasibility.constraint import DISTINCT_HOSTS
 from orch.scheduling.feasibility.distinct import distinct_rules
 from orch.scheduling.overlay import Overlay
@@ -75,7 +75,7 @@ OF_PROPERTIES: Final = ("distinct_property", "missing property ")
 """The filter reasons of a distinct_property constraint."""
 
 
-class Remedy(Record):
+class Suggestion(Record):
     """A suggestion. `places`: how many of the unplaced allocations would then be placed.
 
     `nodes` names some of the nodes that would become feasible.
@@ -110,54 +110,58 @@ class FreeCapacity:
         return found
 
 
-def remedies(placer: Placer, alone: Overlay, sight: FilterInput, missing: int) -> tuple[Remedy, ...]:
+def find_suggestions(placer: Placer, alone: Overlay, sight: FilterInput, missing: int) -> tuple[Suggestion, ...]:
     """What would help, the most useful first. `alone`: the cluster without any allocation of the group."""
     usage = placer.ask.usage
     need = np.array([usage.cpu, usage.memory, usage.disk])
-    open_codes = [code for code, texts in enumerate(sight.texts) if all(map(is_room, texts))]
+    open_codes = [code for code, reasons in enumerate(sight.texts) if all(map(is_exhaustion, reasons))]
     rows = sight.rows[np.isin(sight.codes, open_codes)]
-    room, wanted = _free_capacity(placer, alone, rows), len(rows) if placer.is_system else placer.ask.group.count
+    capacity, wanted = _free_capacity(placer, alone, rows), len(rows) if placer.is_system else placer.ask.group.count
     found = []
     job = placer.ask.job
-    if job.orch is not None and job.orch.gang and room.places_for(need) >= wanted:
+    if job.orch is not None and job.orch.gang and capacity.places_for(need) >= wanted:
         # The group's own amounts fit: the gang lacks devices, capacity for its other groups, or a common value.
         within = f" with one value of {job.orch.gang_within}" if job.orch.gang_within else ""
-        found.append(Remedy(text=f"free or add nodes{within} for all {gang_size(job)} gang members", places=missing))
-    elif less := _smaller(room, need, wanted):
-        found.append(Remedy(text=less, places=missing))
-    if not placer.is_system and 0 < (count := room.places_for(need)) < wanted:
-        found.append(Remedy(text=f"run {count} instead of {wanted}", places=missing))
+        found.append(
+            Suggestion(text=f"free or add nodes{within} for all {gang_size(job)} gang members", places=missing)
+        )
+    elif less := _smaller(capacity, need, wanted):
+        found.append(Suggestion(text=less, places=missing))
+    if not placer.is_system and 0 < (count := capacity.places_for(need)) < wanted:
+        found.append(Suggestion(text=f"run {count} instead of {wanted}", places=missing))
     if victims := _worth_of_preemption(placer, rows, need):
         text = f"let {placer.ask.job.type} jobs preempt (orch operator scheduler set-config)"
-        found.append(Remedy(text=text, places=min(victims, missing)))
-    closed = [code for code, texts in enumerate(sight.texts) if code not in open_codes and RUNS_ALREADY not in texts]
+        found.append(Suggestion(text=text, places=min(victims, missing)))
+    closed = [
+        code for code, reasons in enumerate(sight.texts) if code not in open_codes and RUNS_ALREADY not in reasons
+    ]
     fewest = min((len(sight.texts[code]) for code in closed), default=0)
     for code in closed:
-        texts = sight.texts[code]
-        if len(texts) > fewest or (found and fewest > 1):
+        reasons = sight.texts[code]
+        if len(reasons) > fewest or (found and fewest > 1):
             continue
         rows = sight.rows_of(code)
-        room = _free_capacity(placer, placer.overlay, rows, without=texts)
-        parts, places = [change_for(text) for text in texts if not is_room(text)], room.places_for(need)
-        if any(map(is_room, texts)):
+        capacity = _free_capacity(placer, placer.overlay, rows, without=reasons)
+        parts, places = [change_for(text) for text in reasons if not is_exhaustion(text)], capacity.places_for(need)
+        if any(map(is_exhaustion, reasons)):
             places = missing
-            parts.append(_smaller(room, need, missing) or "free capacity there")
+            parts.append(_smaller(capacity, need, missing) or "free capacity there")
         nodes = [placer.overlay.view.nodes[row] for row in rows[:SHOWN_NODES].tolist()]
         names = tuple(node.name or node.id for node in nodes if node is not None)
-        found.append(Remedy(text=" and ".join(parts), places=min(places, missing), nodes=names))
+        found.append(Suggestion(text=" and ".join(parts), places=min(places, missing), nodes=names))
     enough = missing if placer.ask.job.all_at_once else 0
     useful = [item for item in _merged(found, missing) if item.places >= enough]
     return tuple(sorted(useful, key=lambda item: -item.places)[:MOST])
 
 
-def _merged(found: list[Remedy], missing: int) -> Iterator[Remedy]:
+def _merged(found: list[Suggestion], missing: int) -> Iterator[Suggestion]:
     """Merge equal suggestions for nodes with different filter reasons."""
-    by_text: dict[str, list[Remedy]] = {}
-    for remedy in found:
-        by_text.setdefault(remedy.text, []).append(remedy)
-    for text, alike in by_text.items():
-        nodes = tuple(node for remedy in alike for node in remedy.nodes)[:SHOWN_NODES]
-        yield Remedy(text=text, places=min(sum(remedy.places for remedy in alike), missing), nodes=nodes)
+    by_text: dict[str, list[Suggestion]] = {}
+    for suggestion in found:
+        by_text.setdefault(suggestion.text, []).append(suggestion)
+    for text, similar in by_text.items():
+        nodes = tuple(node for suggestion in similar for node in suggestion.nodes)[:SHOWN_NODES]
+        yield Suggestion(text=text, places=min(sum(suggestion.places for suggestion in similar), missing), nodes=nodes)
 
 
 def change_for(obstacle: str) -> str:
@@ -173,9 +177,9 @@ def _worth_of_preemption(placer: Placer, rows: Ints, need: Ints) -> int:
     view, job = placer.overlay.view, placer.ask.job
     if settings_for(job, view.config, view.pools.get(job.node_pool)).preempts:
         return 0
-    room = _free_capacity(placer, placer.overlay, rows)
+    capacity = _free_capacity(placer, placer.overlay, rows)
     lower = view.used_below(job.priority - MIN_PRIORITY_GAP + 1)[:, rows]
-    return replace(room, free=room.free + lower).places_for(need) - room.places_for(need)
+    return replace(capacity, free=capacity.free + lower).places_for(need) - capacity.places_for(need)
 
 
 def _free_capacity(placer: Placer, overlay: Overlay, rows: Ints, *, without: tuple[str, ...] = ()) -> FreeCapacity:
@@ -197,13 +201,13 @@ def _free_capacity(placer: Placer, overlay: Overlay, rows: Ints, *, without: tup
     )
 
 
-def _smaller(room: FreeCapacity, need: Ints, count: int) -> str:
+def _smaller(capacity: FreeCapacity, need: Ints, count: int) -> str:
     """The largest size at which `count` allocations fit, cutting as few dimensions as possible; empty if none."""
     asked = np.flatnonzero(need).tolist()
     for number in range(1, len(asked) + 1):
         for dimensions in combinations(asked, number):
             steps = int(need[dimensions[0]]) if number == 1 else PERCENT
-            best = _largest_step(room, need, dimensions, steps, count)
+            best = _largest_step(capacity, need, dimensions, steps, count)
             if best:
                 size = _cut(need, dimensions, best, steps)
                 return "ask for " + ", ".join(f"{size[i]} instead of {need[i]} {UNITS[i]}" for i in dimensions)
@@ -218,11 +222,11 @@ def _cut(need: Ints, dimensions: tuple[int, ...], step: int, steps: int) -> Ints
     return size
 
 
-def _largest_step(room: FreeCapacity, need: Ints, dimensions: tuple[int, ...], steps: int, count: int) -> int:
+def _largest_step(capacity: FreeCapacity, need: Ints, dimensions: tuple[int, ...], steps: int, count: int) -> int:
     """The largest step below the full size at which `count` allocations fit; 0 if none."""
     low, high = 0, steps
     while high - low > 1:
         middle = (low + high) // 2
-        fits = room.places_for(_cut(need, dimensions, middle, steps)) >= count
+        fits = capacity.places_for(_cut(need, dimensions, middle, steps)) >= count
         low, high = (middle, high) if fits else (low, middle)
     return low

@@ -39,10 +39,10 @@ def check(operand: str, left: str | None, right: str | None) -> bool:
         return (left or "") != (right or "")
     if left is None or right is None:
         return False
-    return check_texts(operand, left, right)
+    return check_strings(operand, left, right)
 
 
-def check_texts(operand: str, left: str, right: str) -> bool:
+def check_strings(operand: str, left: str, right: str) -> bool:
     """The operators that need both sides."""
     if operand in EQUAL:
         return left == right

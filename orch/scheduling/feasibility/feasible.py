@@ -34,17 +34,17 @@ NO_DEVICES: Final = "missing devices"
 
 
 @final
-class Verdict:
+class FilterReasons:
     """Cached filter reasons, by node kind or, with unique targets, by row. They are computed on first use."""
 
-    def __init__(self, key: Hashable, by_row: bool, question: Callable[[Node], str]) -> None:
-        self._key, self.by_row, self._question = key, by_row, question
+    def __init__(self, key: Hashable, by_row: bool, predicate: Callable[[Node], str]) -> None:
+        self._key, self.by_row, self._compute = key, by_row, predicate
         self._memo: Memo | None = None
 
     def memo(self, view: ClusterView) -> Memo:
         """The reasons of all kinds or rows."""
         if self._memo is None:
-            self._memo = (view.ask_rows if self.by_row else view.ask_kinds)(self._key, self._question)
+            self._memo = (view.ask_rows if self.by_row else view.ask_kinds)(self._key, self._compute)
         return self._memo
 
     def reason(self, view: ClusterView, row: int) -> str:
@@ -61,7 +61,7 @@ class FeasibilityCache:
     feasible rows, read-only. `ports`: by kind, why the node's reserved ports are invalid, which rules the node out.
     """
 
-    verdicts: tuple[Verdict, Verdict]
+    verdicts: tuple[FilterReasons, FilterReasons]
     fine: Bools
     ports: Memo
     all_have_ports: bool
@@ -70,31 +70,31 @@ class FeasibilityCache:
 def feasibility_for(view: ClusterView, ask: Ask) -> FeasibilityCache:
     """The feasibility of one group, cached until a node changes."""
     needs = (ask.constraints, ask.drivers, ask.proxy_drivers, ask.devices, ask.network, ask.secret_providers)
-    return view.while_nodes_stay(("ground", ask.job.constraints, needs), lambda: _ground_for(view, ask, needs))
+    return view.while_nodes_stay(("ground", ask.job.constraints, needs), lambda: _new_cache(view, ask, needs))
 
 
-def _ground_for(view: ClusterView, ask: Ask, needs: Hashable) -> FeasibilityCache:
+def _new_cache(view: ClusterView, ask: Ask, needs: Hashable) -> FeasibilityCache:
     wanted = ask.job.constraints
     found = (
-        Verdict(("job", wanted), ask.job_escapes, lambda node: next(unmet_constraints(node, wanted), "")),
-        Verdict(("group", needs), ask.has_unique_constraints, lambda node: next(group_problems(node, ask), "")),
+        FilterReasons(("job", wanted), ask.job_escapes, lambda node: next(unmet_constraints(node, wanted), "")),
+        FilterReasons(("group", needs), ask.has_unique_constraints, lambda node: next(group_problems(node, ask), "")),
     )
     ports = view.ask_kinds("ports", _port_problem)
     return FeasibilityCache(found, _fine_rows(view, _single_checks(ask)), ports, bool(ports.fine.all()))
 
 
-def _single_checks(ask: Ask) -> Iterator[Verdict]:
+def _single_checks(ask: Ask) -> Iterator[FilterReasons]:
     """One check for each requirement, since different jobs share single requirements more often than all of them."""
     for item in (*ask.job.constraints, *ask.constraints):
         key = ("constraint", item.left_target, item.operand, item.right_target)
-        yield Verdict(key, escapes_class(item), partial(_constraint_problem, item))
-    yield Verdict(("drivers", ask.drivers, ask.proxy_drivers), False, lambda node: _driver_problem(node, ask))
+        yield FilterReasons(key, escapes_class(item), partial(_constraint_problem, item))
+    yield FilterReasons(("drivers", ask.drivers, ask.proxy_drivers), False, lambda node: _driver_problem(node, ask))
     network = ask.network
     ports = (*network.dynamic_ports, *network.reserved_ports) if network else ()
     networks = (network and network.mode, frozenset(port.host_network for port in ports))
     is_unique = ask.has_unique_constraints and (ask.has_host_templates or bool(ask.devices))
     parts = ("parts", ask.devices, networks, ask.secret_providers)
-    yield Verdict(parts, is_unique, lambda node: next(missing_parts(node, ask), ""))
+    yield FilterReasons(parts, is_unique, lambda node: next(missing_parts(node, ask), ""))
 
 
 def _constraint_problem(constraint: Constraint, node: Node) -> str:
@@ -113,12 +113,12 @@ def _port_problem(node: Node) -> str:
     return ""
 
 
-def _fine_rows(view: ClusterView, found: Iterable[Verdict]) -> Bools:
+def _fine_rows(view: ClusterView, found: Iterable[FilterReasons]) -> Bools:
     by_kind = np.ones(len(view.kinds), np.bool_)
     by_row: Bools | None = None
-    for verdict in found:
-        fine = verdict.memo(view).fine
-        if verdict.by_row:
+    for result in found:
+        fine = result.memo(view).fine
+        if result.by_row:
             by_row = fine if by_row is None else by_row & fine
         else:
             by_kind &= fine
@@ -195,7 +195,7 @@ def _network_problem(node: Node, ask: Ask) -> str:
     return ""
 
 
-def in_reach(view: ClusterView, pool: str, datacenters: Iterable[str]) -> Bools:
+def candidate_rows(view: ClusterView, pool: str, datacenters: Iterable[str]) -> Bools:
     """Rows of nodes in the pool (`all`: every pool) and in one of the datacenters (R-272), ready or not."""
     patterns = tuple(datacenters)
 
@@ -204,7 +204,7 @@ def in_reach(view: ClusterView, pool: str, datacenters: Iterable[str]) -> Bools:
             return "another node pool"
         return "" if any(fits(item, node.datacenter) for item in patterns) else "another datacenter"
 
-    return _fine_rows(view, (Verdict(("reach", pool, patterns), False, problem),)) & view.exists[: view.size]
+    return _fine_rows(view, (FilterReasons(("reach", pool, patterns), False, problem),)) & view.exists[: view.size]
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,7 +222,7 @@ def ready_nodes(view: ClusterView, job: Job) -> CandidateNodes:
 
 
 def _ready_nodes(view: ClusterView, job: Job) -> CandidateNodes:
-    rows = in_reach(view, job.node_pool, job.datacenters) & view.ready[: view.size]
+    rows = candidate_rows(view, job.node_pool, job.datacenters) & view.ready[: view.size]
     found: Counter[str] = Counter()
     for kind, number in enumerate(np.bincount(view.kind_of[: view.size][rows]).tolist()):
         node = view.kinds[kind]

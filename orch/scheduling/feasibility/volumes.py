@@ -74,9 +74,9 @@ class VolumeCheck:
         row_of = np.full(count + len(users), -1)
         row_of[classes[rows]] = rows
         found = np.flatnonzero(row_of >= 0)
-        answers = np.zeros(len(row_of), np.bool_)
-        answers[found] = [not self._problem(overlay, alloc_name, row, unmet) for row in row_of[found].tolist()]
-        result: Bools = mask & answers.take(classes)
+        results = np.zeros(len(row_of), np.bool_)
+        results[found] = [not self._problem(overlay, alloc_name, row, unmet) for row in row_of[found].tolist()]
+        result: Bools = mask & results.take(classes)
         return result
 
     def _classes(self, view: ClusterView, alloc_name: str) -> tuple[Ints, int]:
@@ -86,11 +86,11 @@ class VolumeCheck:
         """
         plugins = {self.csi_volumes[item.source].plugin_id for item in self._named(alloc_name, CSI)
                    if item.source in self.csi_volumes}  # fmt: skip
-        questions: list[tuple[Hashable, Callable[[Node], Hashable]]] = [
+        predicates: list[tuple[Hashable, Callable[[Node], Hashable]]] = [
             (("host volume", item.source), partial(_host_volume, item.source)) for item in self._named(alloc_name, HOST)
         ]
-        questions += [(("csi plugin", plugin), partial(_csi_plugin, plugin)) for plugin in sorted(plugins)]
-        memos = [view.ask_rows(key, question) for key, question in questions]
+        predicates += [(("csi plugin", plugin), partial(_csi_plugin, plugin)) for plugin in sorted(plugins)]
+        memos = [view.ask_rows(key, predicate) for key, predicate in predicates]
         if not memos:
             return np.zeros(view.size, np.int64), 1
         classes, count = memos[0].codes, max(len(memos[0].values), 1)

@@ -105,10 +105,10 @@ class Evictions:
 
     def _evaluate(self, rows: Ints) -> None:
         """Find out what these rows would cost. One of those that hold the same answers for all."""
-        alike: dict[Hashable, list[int]] = {}
+        similar: dict[Hashable, list[int]] = {}
         for row in rows.tolist():
-            alike.setdefault(self._holdings(row), []).append(row)
-        for first, *others in alike.values():
+            similar.setdefault(self._holdings(row), []).append(row)
+        for first, *others in similar.values():
             self.on_row(first)
             if others:
                 self._known[others] = True
@@ -166,10 +166,10 @@ class Evictions:
         victims: list[Candidate] = []
         for _ in range(MAX_ROUNDS):
             use = NodeUse(node, allocs)
-            answer = grant(node, use, placer.ask, placer.draw)
-            if not isinstance(answer, Exhausted):
+            result = grant(node, use, placer.ask, placer.draw)
+            if not isinstance(result, Exhausted):
                 break
-            more = _victims_for(node, use, answer, candidates, priority)
+            more = _victims_for(node, use, result, candidates, priority)
             if not more:
                 return None
             victims += more
@@ -181,15 +181,15 @@ class Evictions:
         if node.node_max_allocs and len(allocs) >= node.node_max_allocs:
             return None
         held = sum((usage_of(alloc.allocated_resources) for alloc in allocs), Usage())
-        room = capacity_of(node)
-        free = Usage(cpu=room.cpu - held.cpu, memory=room.memory - held.memory, disk=room.disk - held.disk)
-        need = Usage(cpu=answer.usage.cpu, memory=answer.usage.memory, disk=answer.usage.disk)
+        capacity = capacity_of(node)
+        free = Usage(cpu=capacity.cpu - held.cpu, memory=capacity.memory - held.memory, disk=capacity.disk - held.disk)
+        need = Usage(cpu=result.usage.cpu, memory=result.usage.memory, disk=result.usage.disk)
         if free.lacks(need):
             more = victims_for_amounts(free, need, candidates, priority)
             if not more:
                 return None
             victims += more
-        return Eviction(tuple(victims), answer, held + need)
+        return Eviction(tuple(victims), result, held + need)
 
     def _with_borrowers(self, candidates: list[Candidate]) -> list[Candidate]:
         """The candidates, with priorities that let an `UNTOUCHABLE` job preempt just those that this job may."""

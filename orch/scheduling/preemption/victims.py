@@ -64,27 +64,27 @@ def victims_for_amounts(
 ) -> tuple[Candidate, ...]:
     """Victims that free enough CPU, memory and disk; empty when that is impossible."""
     missing = wanted
-    room, picked = free, list[Candidate]()
+    capacity, picked = free, list[Candidate]()
     for _, same in groupby(evictable(candidates, priority), key=lambda item: item.priority):
         left = list(same)
-        while left and room.lacks(wanted):
+        while left and capacity.lacks(wanted):
             best = min(left, key=lambda item: distance(missing, item.usage) + item.penalty)
             left.remove(best)
             picked.append(best)
-            room = _sum(room, best.usage)
+            capacity = _sum(capacity, best.usage)
             missing = _difference(missing, best.usage)
-        if not room.lacks(wanted):
+        if not capacity.lacks(wanted):
             return _without_needless(picked, free, wanted)
     return ()
 
 
 def _without_needless(picked: list[Candidate], free: Usage, wanted: Usage) -> tuple[Candidate, ...]:
     """Drop victims that turned out not to be needed. Those farthest in size from the need are kept first (R-652)."""
-    room, kept = free, list[Candidate]()
+    capacity, kept = free, list[Candidate]()
     for item in sorted(picked, key=lambda item: -distance(wanted, item.usage)):
         kept.append(item)
-        room = _sum(room, item.usage)
-        if not room.lacks(wanted):
+        capacity = _sum(capacity, item.usage)
+        if not capacity.lacks(wanted):
             break
     return tuple(kept)
 
@@ -148,11 +148,11 @@ def _on_device(ask: NetworkResource, holders: list[Candidate], free: int) -> tup
         return ()
     if need == 0:
         return tuple(picked)
-    room, kept = free, list[Candidate]()
+    capacity, kept = free, list[Candidate]()
     for item in sorted(picked, key=lambda item: -abs(need - _mbits(item)) / need):
         kept.append(item)
-        room += _mbits(item)
-        if room >= need:
+        capacity += _mbits(item)
+        if capacity >= need:
             break
     return tuple(kept)
 

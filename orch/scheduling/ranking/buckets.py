@@ -108,7 +108,7 @@ class Buckets:
         self._classes: dict[tuple[int, int], _Class] = {}
         self._competing: list[tuple[float, int, int, int, _Class]] = []
         self._number = 0
-        self._is_refused = False
+        self._is_rejected = False
         bucket_of, self._values = _group_rows([uses.codes[heads.rows] for uses in sets])
         self._of_bucket: list[list[_Class]] = [[] for _ in self._values]
         self._with_value: list[dict[int, list[int]]] = [{} for _ in sets]
@@ -181,7 +181,7 @@ class Buckets:
 
     def refuse(self) -> None:
         """The last row cannot take the allocation after all: drop the row, and do not count the allocation."""
-        self._is_refused = True
+        self._is_rejected = True
 
     def pick(self, count: int) -> Iterator[tuple[int, float]]:
         """Rows for the next allocations, best first, with their scores."""
@@ -190,9 +190,9 @@ class Buckets:
             if version != group.version:
                 continue
             _, tie, place = self._take(group)
-            self._is_refused = False
+            self._is_rejected = False
             yield int(self._heads.rows[place]), -cost
-            if self._is_refused:
+            if self._is_rejected:
                 self._announce(group.bucket)
                 continue
             count -= 1

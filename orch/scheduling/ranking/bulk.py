@@ -16,7 +16,7 @@ from orch.scheduling.assignment.grant import Exhausted, grant
 from orch.scheduling.assignment.node_use import NodeUse
 from orch.scheduling.feasibility.property_set import PropertySet
 from orch.scheduling.ranking.buckets import Buckets
-from orch.scheduling.ranking.fit_column import NO_ROOM, score_fit, score_one
+from orch.scheduling.ranking.fit_column import NO_FIT, score_fit, score_one
 from orch.scheduling.ranking.greedy import Candidates, best_rows, in_order
 from orch.scheduling.ranking.score import as_column
 from orch.scheduling.ranking.select import Placer
@@ -81,20 +81,20 @@ def _ask_in_order(placer: Placer, pairs: Iterable[tuple[int, float]], count: int
     cpu = 0
     if _PortGrants.serves(placer):
         grants = _PortGrants(placer)
-        picks = ((row, score, answer) for row, score in pairs if isinstance(answer := grants.ask(row), Grant))
+        picks = ((row, score, result) for row, score in pairs if isinstance(result := grants.ask(row), Grant))
         yield list(islice(picks, count))
         return
     for row, score in pairs:
         if row in batch:  # its next grant depends on its previous grant
             yield list(batch.values())
             batch = {}
-        answer = placer.ask_node(row)
-        if isinstance(answer, Exhausted):
+        result = placer.ask_node(row)
+        if isinstance(result, Exhausted):
             continue
-        if batch and answer.usage.cpu != cpu:  # this row's cores have another speed
+        if batch and result.usage.cpu != cpu:  # this row's cores have another speed
             yield list(batch.values())
             batch = {}
-        batch[row], cpu = (row, score, answer), answer.usage.cpu
+        batch[row], cpu = (row, score, result), result.usage.cpu
         count -= 1
         if not count:
             break
@@ -103,7 +103,7 @@ def _ask_in_order(placer: Placer, pairs: Iterable[tuple[int, float]], count: int
 
 def _choose_by_bucket(placer: Placer, limits: tuple[tuple[PropertySet, int], ...], count: int) -> Iterator[list[Pick]]:
     fit = _open_fit(placer)
-    heads = _heads(placer, np.flatnonzero(fit > NO_ROOM), fit)
+    heads = _heads(placer, np.flatnonzero(fit > NO_FIT), fit)
     if not len(heads.rows):
         return
     is_plain, plain = placer.gives_plain(heads.rows), placer.ask.plain_grant
@@ -113,13 +113,13 @@ def _choose_by_bucket(placer: Placer, limits: tuple[tuple[PropertySet, int], ...
     buckets = Buckets(heads, placer.spreads, limits, later.after_one_more)
     batch: list[Pick] = []
     for row, score in buckets.pick(count):
-        answer = plain if is_plain else ask(row)
-        if isinstance(answer, Exhausted):
+        result = plain if is_plain else ask(row)
+        if isinstance(result, Exhausted):
             buckets.refuse()
         elif is_one_batch:
-            batch.append((row, score, answer))
+            batch.append((row, score, result))
         else:
-            yield [(row, score, answer)]
+            yield [(row, score, result)]
     yield batch
 
 
@@ -144,7 +144,7 @@ class _PortGrants:
         """The grant for one more pick of the row."""
         placer, last = self._placer, self._last.get(row)
         if last is None:
-            answer = placer.ask_node(row)
+            result = placer.ask_node(row)
         elif placer.ask.is_plain:
             return last
         else:
@@ -153,10 +153,10 @@ class _PortGrants:
                 use = self._uses[row] = placer.overlay.use_of(row).copy()
             assert use.ports is not None, "a node that granted ports has a valid network"
             use.ports.take_mapped(last.resources.shared.ports)
-            answer = grant(use.node, use, placer.ask, placer.draw)
-        if isinstance(answer, Grant):
-            self._last[row] = answer
-        return answer
+            result = grant(use.node, use, placer.ask, placer.draw)
+        if isinstance(result, Grant):
+            self._last[row] = result
+        return result
 
 
 @final
@@ -179,23 +179,23 @@ class _NextFit:
         self._taken[row] += 1
         if self._taken[row] == 1 and self._second is not None:
             fit = float(self._second[row])
-            return fit if fit > NO_ROOM else None
+            return fit if fit > NO_FIT else None
         count, used = placer.overlay.use_in(row)
         view, size, waiting = placer.overlay.view, placer.size, self._taken[row] if self._waits else 0
         more = waiting + 1
         capacity = view.capacity[:, row].tolist()
         cpu = int(placer.cpu_on(np.array([row]))[0]) if placer.ask.cores else size.cpu
         after = (used[0] + more * cpu, used[1] + more * size.memory, used[2] + more * size.disk)
-        if count + more > view.max_allocs[row] or any(use > room for use, room in zip(after, capacity, strict=True)):
+        if count + more > view.max_allocs[row] or any(use > free for use, free in zip(after, capacity, strict=True)):
             return None
         return score_one(capacity, after, spread=placer.prefer_empty)
 
 
 def _open_fit(placer: Placer) -> Floats:
-    """The fit of the next allocation on every row; `NO_ROOM` on rows where it is not allowed."""
+    """The fit of the next allocation on every row; `NO_FIT` on rows where it is not allowed."""
     is_closed = ~placer.open_rows()
     fit = placer.fit()
-    np.copyto(fit, NO_ROOM, where=is_closed)
+    np.copyto(fit, NO_FIT, where=is_closed)
     return fit
 
 
@@ -233,11 +233,11 @@ def _later_fits(placer: Placer, rows: Ints, numbers: Ints) -> Floats:
     """How well later new allocations fit on rows, one after the other; the second is number 1."""
     overlay, size = placer.overlay, placer.size
     if placer.hosts is not None:
-        return np.full((len(rows), len(numbers)), NO_ROOM)
+        return np.full((len(rows), len(numbers)), NO_FIT)
     capacity = overlay.view.capacity[:, rows, None]
     each = np.empty((3, len(rows), 1), np.int64)
     each[0, :, 0], each[1], each[2] = placer.cpu_on(rows), size.memory, size.disk
     after = overlay.used_in(rows)[:, :, None] + (numbers + 1) * each
     free = overlay.view.max_allocs[rows] - overlay.counts_in(rows)
     fits = (after <= capacity).all(axis=0) & (numbers < free[:, None])
-    return np.where(fits, score_fit(capacity, after, spread=placer.prefer_empty), NO_ROOM)
+    return np.where(fits, score_fit(capacity, after, spread=placer.prefer_empty), NO_FIT)

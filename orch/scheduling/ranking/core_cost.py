@@ -17,7 +17,7 @@ from orch.model.resources import CPUShare
 from orch.scheduling.arrays import Bools, Floats, Ints
 from orch.scheduling.ask import Ask
 from orch.scheduling.overlay import Overlay
-from orch.scheduling.ranking.fit_column import Size, score_room
+from orch.scheduling.ranking.fit_column import Size, score_capacity
 from orch.scheduling.view import ClusterView
 
 MIXED: Final = -1
@@ -64,7 +64,7 @@ def fit_with_cpu(overlay: Overlay, size: Size, cpu: Ints) -> Floats:
     view, used = overlay.view, overlay.used()
     used[0] += size.number * cpu
     free = view.max_allocs[: view.size] - overlay.counts()
-    return score_room(view.capacity[:, : view.size], used, free, replace(size, cpu=0))
+    return score_capacity(view.capacity[:, : view.size], used, free, replace(size, cpu=0))
 
 
 def _shared_cpu(ask: Ask) -> int:

@@ -14,7 +14,7 @@ import numpy as np
 from orch.model.record import Record
 from orch.scheduling.arrays import Floats, Ints
 
-NO_ROOM: Final = -np.inf
+NO_FIT: Final = -np.inf
 FEW: Final = 3
 """Up to this many rows are faster to score one by one than with numpy."""
 LN_10: Final = float(np.log(10.0))
@@ -63,8 +63,8 @@ def score_one(capacity: Sequence[int], used: Sequence[int], *, spread: bool) -> 
     return float(min(max(total - 2.0 if spread else 20.0 - total, 0.0), BEST_FIT) / BEST_FIT)
 
 
-def score_room(capacity: Ints, used: Ints, free: Ints, size: Size) -> Floats:
-    """Score of more allocations of that size on each row, 0 to 1, and `NO_ROOM` where they do not fit.
+def score_capacity(capacity: Ints, used: Ints, free: Ints, size: Size) -> Floats:
+    """Score of more allocations of that size on each row, 0 to 1, and `NO_FIT` where they do not fit.
 
     `free`: how many allocations each row may still take.
     """
@@ -75,7 +75,7 @@ def score_room(capacity: Ints, used: Ints, free: Ints, size: Size) -> Floats:
     is_full |= after[1] > capacity[1]
     is_full |= used[2] + number * size.disk > capacity[2]
     scores = score_fit(capacity, after, spread=size.prefer_empty)
-    np.putmask(scores, is_full, NO_ROOM)
+    np.putmask(scores, is_full, NO_FIT)
     return scores
 
 
@@ -114,7 +114,7 @@ class FitColumn:
             self.scores = self._score(view, every)
         elif rows:
             if len(self.scores) < view.size:
-                self.scores = np.concatenate([self.scores, np.full(view.size - len(self.scores), NO_ROOM)])
+                self.scores = np.concatenate([self.scores, np.full(view.size - len(self.scores), NO_FIT)])
             different = set(rows)
             if len(different) <= FEW:
                 for row in different:
@@ -130,10 +130,10 @@ class FitColumn:
         asked = (size.cpu, size.memory, size.disk)
         after = [used + size.number * each for used, each in zip(view.used[:, row].tolist(), asked, strict=True)]
         is_full = view.max_allocs[row] - view.counts[row] < size.number
-        if is_full or any(use > room for use, room in zip(after, capacity, strict=True)):
-            return float(NO_ROOM)
+        if is_full or any(use > free for use, free in zip(after, capacity, strict=True)):
+            return float(NO_FIT)
         return score_one(capacity, after, spread=size.prefer_empty)
 
     def _score(self, view: NodeRows, rows: Ints | slice) -> Floats:
         free = view.max_allocs[rows] - view.counts[rows]
-        return score_room(view.capacity[:, rows], view.used[:, rows], free, self._size)
+        return score_capacity(view.capacity[:, rows], view.used[:, rows], free, self._size)

@@ -17,12 +17,12 @@ from typing import Final, TypeAlias
 import numpy as np
 
 from orch.scheduling.arrays import Floats, Ints
-from orch.scheduling.ranking.fit_column import NO_ROOM
+from orch.scheduling.ranking.fit_column import NO_FIT
 
 DEEPER: Final = 4
 """The factor by which the scoring depth grows for rows that may take more allocations than were scored."""
 WORST: Final = float(np.finfo(np.float64).min)
-"""Lower than every score, and higher than `NO_ROOM`."""
+"""Lower than every score, and higher than `NO_FIT`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ LaterFits: TypeAlias = Callable[[Ints, Ints], Floats]
 
 
 def _later_scores(heads: Candidates, at: Ints, numbers: Ints, later_fits: LaterFits) -> Floats:
-    """The final scores of later allocations on the selected rows; `NO_ROOM` where they do not fit."""
+    """The final scores of later allocations on the selected rows; `NO_FIT` where they do not fit."""
     total = later_fits(heads.rows[at], numbers)
     total -= (heads.same[at, None] + numbers + 1.0) / heads.count  # there is always one of the group before them
     if heads.liking is not None:
@@ -69,10 +69,10 @@ def best_rows(first: Floats, start: int, count: int) -> Ints:
     Ties go to the rows that follow `start`.
     """
     if len(first) <= count:
-        return np.flatnonzero(first > NO_ROOM)
+        return np.flatnonzero(first > NO_FIT)
     limit = np.sort(first)[-count]  # with many equal scores, `np.partition` takes up to ten times as long
-    if limit == NO_ROOM:
-        return np.flatnonzero(first > NO_ROOM)
+    if limit == NO_FIT:
+        return np.flatnonzero(first > NO_FIT)
     near = np.flatnonzero(first >= limit)
     if len(near) == count:
         return near

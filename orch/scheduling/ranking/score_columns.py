@@ -44,7 +44,7 @@ class ScoreColumns:
         self.scored_by_grant: Bools | None = rows if has_affinity or rows.any() else None
         self._lacks: Bools = np.zeros(size, np.bool_)
         self._known: Bools = np.zeros(size, np.bool_)
-        self._refusals: dict[int, Exhausted] = {}
+        self._rejections: dict[int, Exhausted] = {}
         self._core_grants: dict[tuple[int, tuple[int, ...]], Grant | Exhausted] = {}
         self._cores = overlay.view.ask_rows("cores", _cores)
 
@@ -77,16 +77,16 @@ class ScoreColumns:
 
     def grant_on(self, row: int, draw: Draw) -> Grant | Exhausted:
         """One row's grant. Rows with the same cores, and the same cores in use, share a grant of nothing but cores."""
-        if self._refusals and self._lacks[row] and self._known[row]:
-            return self._refusals[row]
+        if self._rejections and self._lacks[row] and self._known[row]:
+            return self._rejections[row]
         ask, use = self._ask, self._overlay.use_of(row)
         if ask.has_ports or ask.devices or use.problem:
             return grant(use.node, use, ask, draw)
         key = (int(self._cores.codes[row]), use.held)
-        answer = self._core_grants.get(key)
-        if answer is None:
-            answer = self._core_grants[key] = grant(use.node, use, ask, draw)
-        return answer
+        result = self._core_grants.get(key)
+        if result is None:
+            result = self._core_grants[key] = grant(use.node, use, ask, draw)
+        return result
 
     def check(self, mask: Bools, *, only_idle: bool = False) -> None:
         """Compute the grants of those rows that have no valid result.
@@ -97,14 +97,14 @@ class ScoreColumns:
         if not len(rows):
             return
         view = self._overlay.view
-        alike = (view.special[rows] < (1 if self._ask.has_ports else HOLDS_MORE)) & (not self._names_instances)
+        similar = (view.special[rows] < (1 if self._ask.has_ports else HOLDS_MORE)) & (not self._names_instances)
         if self._overlay.changed_rows:
-            alike &= ~np.isin(rows, self._overlay.changed_rows)
-        for row in () if only_idle else rows[~alike].tolist():
+            similar &= ~np.isin(rows, self._overlay.changed_rows)
+        for row in () if only_idle else rows[~similar].tolist():
             self._record(row, self.grant_on(row, self._draw))
-        rows = rows[alike]
-        looks = view.kind_of[rows] * (len(self._cores.values) + 1) + self._cores.codes[rows]
-        _, first, numbers = np.unique(looks, return_index=True, return_inverse=True)
+        rows = rows[similar]
+        keys = view.kind_of[rows] * (len(self._cores.values) + 1) + self._cores.codes[rows]
+        _, first, numbers = np.unique(keys, return_index=True, return_inverse=True)
         for number, place in enumerate(first.tolist()):
             node = view.nodes[int(rows[place])]
             assert node is not None
@@ -119,14 +119,14 @@ class ScoreColumns:
             for device in self._ask.devices
         )
 
-    def _record(self, rows: Ints | int, answer: Grant | Exhausted) -> None:
+    def _record(self, rows: Ints | int, result: Grant | Exhausted) -> None:
         self._known[rows] = True
-        self._lacks[rows] = isinstance(answer, Exhausted)
-        if isinstance(answer, Exhausted):
-            self._refusals.update(dict.fromkeys([rows] if isinstance(rows, int) else rows.tolist(), answer))
+        self._lacks[rows] = isinstance(result, Exhausted)
+        if isinstance(result, Exhausted):
+            self._rejections.update(dict.fromkeys([rows] if isinstance(rows, int) else rows.tolist(), result))
         else:
-            self._cpu[rows] = answer.usage.cpu
-            self.liked[rows] = answer.device_score or 0.0
+            self._cpu[rows] = result.usage.cpu
+            self.liked[rows] = result.device_score or 0.0
 
 
 def _cores(node: Node) -> Hashable:

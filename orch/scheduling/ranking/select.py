@@ -29,7 +29,7 @@ from orch.scheduling.feasibility.distinct import distinct_rules
 from orch.scheduling.feasibility.feasible import feasibility_for
 from orch.scheduling.feasibility.volumes import NO_VOLUMES, VolumeCheck
 from orch.scheduling.overlay import Overlay
-from orch.scheduling.ranking.fit_column import NO_ROOM, Size
+from orch.scheduling.ranking.fit_column import NO_FIT, Size
 from orch.scheduling.ranking.score import Neighbours, affinity_scores, as_column, spread_rules
 from orch.scheduling.ranking.score_columns import ScoreColumns
 from orch.scheduling.ranking.shard import preferred_rows
@@ -44,7 +44,7 @@ SPREAD: Final = "allocation-spread"
 
 MAX_ALLOCS: Final = "max allocation exceeded"
 AMOUNTS: Final = ("", MAX_ALLOCS, "cpu", "memory", "disk")
-MANY_REFUSALS: Final = 16
+MANY_REJECTIONS: Final = 16
 """After so many rows failed to grant cores, all idle rows are checked, one row for each kind."""
 
 
@@ -102,9 +102,9 @@ class Placer:
         view = overlay.view
         self.overlay, self.ask, self.candidates = overlay, ask, candidates
         self.prefer_empty, self.is_system, self.volumes = prefer_empty, is_system, volumes
-        ground = self._ground = feasibility_for(view, ask)
-        self.verdicts = ground.verdicts
-        self.static = candidates & ground.fine
+        feasibility = self._feasibility = feasibility_for(view, ask)
+        self.verdicts = feasibility.verdicts
+        self.static = candidates & feasibility.fine
         self.hosts, self.properties = distinct_rules(overlay, ask, is_system=is_system)
         self.affinity = None if is_system else affinity_scores(view, ask)
         self.spreads = () if is_system else spread_rules(overlay, ask)
@@ -117,7 +117,7 @@ class Placer:
         self._columns = ScoreColumns(overlay, ask, draw, self.static) if self.must_ask else None
         self.is_scored_by_grant = self._columns is not None and self._columns.scored_by_grant is not None
         """Whether the score of any row depends on which cores or devices the row grants."""
-        overlay.follow_weakly(self._forget)
+        overlay.follow_weakly(self._invalidate)
         self.start_anew(draw)
 
     def start_anew(self, draw: Draw) -> None:
@@ -128,14 +128,14 @@ class Placer:
         size = self.overlay.view.size
         self.draw, self.start = draw, draw(size) if size else 0
         self._shard = None if self._preferred is None else preferred_rows(self, self._preferred)
-        self._answers: dict[int, Grant | Exhausted] = {}
-        self._refused: set[int] = set()
+        self._results: dict[int, Grant | Exhausted] = {}
+        self._rejected: set[int] = set()
 
-    def _forget(self, alloc: Allocation, rows: Sequence[int], sign: int) -> None:
-        if self._answers:
+    def _invalidate(self, alloc: Allocation, rows: Sequence[int], sign: int) -> None:
+        if self._results:
             for row in rows:
-                self._answers.pop(row, None)
-                self._refused.discard(row)
+                self._results.pop(row, None)
+                self._rejected.discard(row)
         if self._columns is not None:
             self._columns.forget(rows)
 
@@ -163,7 +163,7 @@ class Placer:
         if self.static[row]:
             return ""
         view = self.overlay.view
-        return next((reason for verdict in self.verdicts if (reason := verdict.reason(view, row))), "")
+        return next((reason for result in self.verdicts if (reason := result.reason(view, row))), "")
 
     def open_rows(self, alloc_name: str = "") -> Bools:
         """The feasible rows without a failed grant, as a new array. Computes the grants that the score depends on."""
@@ -171,11 +171,11 @@ class Placer:
         if (columns := self._columns) is not None:
             if columns.scored_by_grant is not None:
                 columns.check(mask & columns.scored_by_grant)
-            if len(self._refused) >= MANY_REFUSALS:
+            if len(self._rejected) >= MANY_REJECTIONS:
                 columns.check(mask, only_idle=True)
             mask &= ~columns.lacking()
-        if self._refused:
-            mask[list(self._refused)] = False
+        if self._rejected:
+            mask[list(self._rejected)] = False
         if self._shard is not None:
             mask &= self._shard
         return mask
@@ -186,7 +186,7 @@ class Placer:
         if self._columns is not None:
             self._columns.check(self.static)
             mask = self._columns.lacking()
-        mask[list(self._refused)] = True
+        mask[list(self._rejected)] = True
         return mask
 
     def widen(self) -> bool:
@@ -197,26 +197,30 @@ class Placer:
 
     def gives_plain(self, rows: Ints) -> bool:
         """Whether all these rows give the same grant, so that no row needs its own check."""
-        if not self.ask.is_plain or self.overlay.is_special or not self._ground.all_have_ports:
+        if not self.ask.is_plain or self.overlay.is_special or not self._feasibility.all_have_ports:
             return False
         return not self.overlay.view.special[rows].any()
 
     def ask_node(self, row: int) -> Grant | Exhausted:
         """The row's grant of ports, devices and cores, or what is exhausted. Cached until the row changes."""
-        answer = self._answers.get(row)
-        if answer is None:
+        result = self._results.get(row)
+        if result is None:
             view = self.overlay.view
-            if self.ask.is_plain and not self.overlay.holds_special(row) and self._ground.ports.fine[view.kind_of[row]]:
+            if (
+                self.ask.is_plain
+                and not self.overlay.holds_special(row)
+                and self._feasibility.ports.fine[view.kind_of[row]]
+            ):
                 return self.ask.plain_grant
             if self._columns is None:
                 use = self.overlay.use_of(row)
-                answer = grant(use.node, use, self.ask, self.draw)
+                result = grant(use.node, use, self.ask, self.draw)
             else:
-                answer = self._columns.grant_on(row, self.draw)
-            self._answers[row] = answer
-            if isinstance(answer, Exhausted):
-                self._refused.add(row)
-        return answer
+                result = self._columns.grant_on(row, self.draw)
+            self._results[row] = result
+            if isinstance(result, Exhausted):
+                self._rejected.add(row)
+        return result
 
     def problem_codes(self, rows: Ints) -> Ints:
         """The exhausted dimension of feasible rows, as indexes into `AMOUNTS`; -1 for rows that need their own check.
@@ -228,7 +232,7 @@ class Placer:
         is_short = after > view.capacity[:, rows]
         is_full = self.overlay.counts_in(rows) >= view.max_allocs[rows]
         codes = np.select([is_full, *is_short], [1, 2, 3, 4], 0)
-        if self.must_ask or not self._ground.all_have_ports:
+        if self.must_ask or not self._feasibility.all_have_ports:
             return np.full(len(rows), -1)
         alone = view.special[rows] > 0
         if self.overlay.is_special:
@@ -239,26 +243,26 @@ class Placer:
         """One row's grant, if the row is feasible and has capacity; otherwise None."""
         if self.filter_reason(row, alloc_name):
             return None
-        answer = self.ask_node(row)
-        return None if isinstance(answer, Exhausted) or self.problem_of(row) else answer
+        result = self.ask_node(row)
+        return None if isinstance(result, Exhausted) or self.problem_of(row) else result
 
     def problem_of(self, row: int) -> str:
         """The exhausted dimension of a feasible row; empty if there is none."""
-        answer = self.ask_node(row)
-        if isinstance(answer, Exhausted):
-            return answer.dimension
+        result = self.ask_node(row)
+        if isinstance(result, Exhausted):
+            return result.dimension
         count, (cpu, memory, disk) = self.overlay.use_in(row)
         view = self.overlay.view
         if count >= view.max_allocs[row]:
             return MAX_ALLOCS
-        wanted = (cpu + answer.usage.cpu, memory + answer.usage.memory, disk + answer.usage.disk)
+        wanted = (cpu + result.usage.cpu, memory + result.usage.memory, disk + result.usage.disk)
         pairs = zip(("cpu", "memory", "disk"), wanted, view.capacity[:, row].tolist(), strict=True)
-        return next((name for name, after, room in pairs if after > room), "")
+        return next((name for name, after, capacity in pairs if after > capacity), "")
 
     # --- ranking ------------------------------------------------------------------------------------------------------
 
     def fit(self, number: int = 1) -> Floats:
-        """The fit of the last of `number` more allocations on every row, from 0 to 1 or `NO_ROOM`, as a new array.
+        """The fit of the last of `number` more allocations on every row, from 0 to 1 or `NO_FIT`, as a new array.
 
         Call `open_rows` first.
         """
@@ -307,21 +311,21 @@ class Placer:
         if not len(mask):
             return None
         parts = self.parts(self.fit(), penalty)
-        final = mean(parts)  # a row without capacity keeps its `NO_ROOM` score in the mean
-        np.copyto(final, NO_ROOM, where=~mask)
+        final = mean(parts)  # a row without capacity keeps its `NO_FIT` score in the mean
+        np.copyto(final, NO_FIT, where=~mask)
         while True:
             row = self.first_best(final)
-            if final[row] == NO_ROOM:
+            if final[row] == NO_FIT:
                 return None
-            answer = self.ask_node(row)
-            if isinstance(answer, Grant):
+            result = self.ask_node(row)
+            if isinstance(result, Grant):
                 break
-            final[row] = NO_ROOM
-            if len(self._refused) == MANY_REFUSALS:
-                np.copyto(final, NO_ROOM, where=~self.open_rows(alloc_name))
+            final[row] = NO_FIT
+            if len(self._rejected) == MANY_REJECTIONS:
+                np.copyto(final, NO_FIT, where=~self.open_rows(alloc_name))
         node = self.overlay.view.nodes[row]
         assert node is not None
-        return Choice(row=row, node=node, grant=answer, final=float(final[row]), scores=self.scores_of(parts, row))
+        return Choice(row=row, node=node, grant=result, final=float(final[row]), scores=self.scores_of(parts, row))
 
     def first_best(self, final: Floats) -> int:
         """The row with the highest score; among equals the first from the start of this evaluation."""

@@ -15,7 +15,7 @@ from orch.scheduling.arrays import Bools, Floats, Ints
 from orch.scheduling.ask import Ask
 from orch.scheduling.feasibility.volumes import VolumeCheck
 from orch.scheduling.overlay import Overlay
-from orch.scheduling.ranking.fit_column import NO_ROOM, Size
+from orch.scheduling.ranking.fit_column import NO_FIT, Size
 from orch.scheduling.ranking.score import Neighbours, SpreadRule
 
 ENOUGH_NODES: Final = 8
@@ -48,7 +48,7 @@ def preferred_rows(placer: Placer, shard: Bools) -> Bools | None:
     ask, buckets = placer.ask, _buckets(placer)
     if buckets is not None and _needs_more_than_capacity(placer):
         return None
-    usable = shard & placer.static & (placer.overlay.fit(placer.size) > NO_ROOM)
+    usable = shard & placer.static & (placer.overlay.fit(placer.size) > NO_FIT)
     if placer.neighbours.counts:
         usable[list(placer.neighbours.counts)] = False
     count = max(ask.group.count, 1)

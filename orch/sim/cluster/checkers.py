@@ -246,8 +246,8 @@ def check_deadlines(state: Snapshot, *, now: int) -> None:
 def check_dispatched(state: Snapshot, tokens: Mapping[str, bool]) -> None:
     """A dispatch with an idempotency token runs once, however often it is retried."""
     children = Counter(job.dispatch_idempotency_token for job in state.jobs() if job.dispatch_idempotency_token)
-    for token, was_answered in tokens.items():
-        if children[token] > 1 or (was_answered and not children[token]):
+    for token, was_acknowledged in tokens.items():
+        if children[token] > 1 or (was_acknowledged and not children[token]):
             raise Violation("done once", f"the dispatch with token {token} was launched {children[token]} times")
 
 
@@ -273,9 +273,9 @@ def unsettled(state: Snapshot, *, now: int) -> str:
         if evaluation.status == PENDING and not evaluation.wait_until and not evaluation.wait:
             return f"an evaluation of {evaluation.job_id} ({evaluation.triggered_by}) is pending"
     for deployment in state.deployments():
-        has_room = any(group.placed_allocs for group in deployment.task_groups.values())
+        has_placed = any(group.placed_allocs for group in deployment.task_groups.values())
         job = state.job(deployment.namespace, deployment.job_id)
-        if deployment.is_active and has_room and not _lacks_members(job, state):
+        if deployment.is_active and has_placed and not _lacks_members(job, state):
             return f"the deployment of {deployment.job_id} is still active"  # else it is blocked on capacity
     return next(filter(None, (_unsettled_job(job, state, now) for job in state.jobs())), "")
 

@@ -48,7 +48,7 @@ class Run:
         self._starts: dict[str, int] = {}
         self._running: dict[str, int] = {}
         self._health: HealthTracker | None = None
-        self._verdict: AllocDeploymentStatus | None = alloc.deployment_status
+        self._deployment_status: AllocDeploymentStatus | None = alloc.deployment_status
         self.has_begun = False
 
     @property
@@ -83,7 +83,7 @@ class Run:
             self._job, self._group = job, group
             self._machine.change_group(group)
         if is_moved:
-            self._verdict, self._health = alloc.deployment_status, None
+            self._deployment_status, self._health = alloc.deployment_status, None
         self._watch_health()
 
     def stop(self) -> None:
@@ -108,14 +108,14 @@ class Run:
             client_status=status,
             client_description=description,
             task_states=self._machine.states,
-            deployment_status=self._verdict or self.alloc.deployment_status,
+            deployment_status=self._deployment_status or self.alloc.deployment_status,
             modify_time=self._host.clock.now(),
         )
 
     def _watch_health(self) -> None:
         migrates = self._group.migrate if self._job.type == SERVICE else None
         policy = self._group.update if self.alloc.deployment_id else migrates
-        is_known = self._verdict is not None and self._verdict.healthy is not None
+        is_known = self._deployment_status is not None and self._deployment_status.healthy is not None
         if policy is None or is_known or self._health is not None:
             return
         self._health = HealthTracker(
@@ -129,7 +129,7 @@ class Run:
 
     def _step(self, action: Callable[[AllocMachine, int], list[Effect]]) -> None:
         effects = action(self._machine, self._host.clock.now())
-        self._look_at_health()
+        self._check_health()
         self._set_timer()
         self._host.changed(self.alloc.id)
         for effect in effects:
@@ -147,12 +147,14 @@ class Run:
                 case _:
                     pass
 
-    def _look_at_health(self) -> None:
+    def _check_health(self) -> None:
         now = self._host.clock.now()
-        verdict = self._health.observe(self._machine.states, (), now) if self._health else None
-        if verdict is not None:
+        health = self._health.observe(self._machine.states, (), now) if self._health else None
+        if health is not None:
             self._health = None
-            self._verdict = replace(self._verdict or AllocDeploymentStatus(), healthy=verdict.healthy, timestamp=now)
+            self._deployment_status = replace(
+                self._deployment_status or AllocDeploymentStatus(), healthy=health.healthy, timestamp=now
+            )
             self._host.changed(self.alloc.id)
 
     def _set_timer(self) -> None:
@@ -168,7 +170,7 @@ class Run:
         if (deadline := self._machine.deadline) is not None and deadline <= self._host.clock.now():
             self._step(AllocMachine.tick)
         else:
-            self._look_at_health()
+            self._check_health()
             self._set_timer()
 
     def _started(self, task: str, serial: int) -> None:
@@ -212,7 +214,7 @@ class Host:
         self._node = node
         self._loop = loop
         self._serial = 0
-        self._news: dict[str, Allocation | None] = {}
+        self._updates: dict[str, Allocation | None] = {}
         self._wake = asyncio.Event()
 
     # --- for its tasks ----------------------------------------------------------------------------------------------
@@ -236,7 +238,7 @@ class Host:
 
     def changed(self, alloc_id: str) -> None:
         """Report this allocation soon."""
-        self._news[alloc_id] = None
+        self._updates[alloc_id] = None
         self._wake.set()
 
     # --- power ------------------------------------------------------------------------------------------------------
@@ -264,12 +266,12 @@ class Host:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            news, self._news = self._news, {}
-            reports = [fixed or self.runs[key].report() for key, fixed in news.items() if fixed or key in self.runs]
+            updates, self._updates = self._updates, {}
+            reports = [fixed or self.runs[key].report() for key, fixed in updates.items() if fixed or key in self.runs]
             try:
                 await agent.tell(tuple(reports))
             except OrchError:
-                self._news = {**news, **self._news}
+                self._updates = {**updates, **self._updates}
                 self._wake.set()
                 await asyncio.sleep(1.0)
             else:
@@ -318,12 +320,12 @@ class Host:
         if wanted.full:
             known = {alloc.id for alloc in wanted.allocs}
             for gone in [alloc_id for alloc_id in self.runs if alloc_id not in known]:
-                self._forget(gone)
+                self._collect(gone)
 
     def _add(self, alloc: Allocation, job: Job | None) -> None:
         if alloc.is_terminal:
             if not alloc.is_client_terminal:
-                self._news[alloc.id] = replace(alloc, client_status=COMPLETE)
+                self._updates[alloc.id] = replace(alloc, client_status=COMPLETE)
                 self._wake.set()
             return
         assert job is not None, f"{alloc.name} came without its job"
@@ -343,14 +345,14 @@ class Host:
         else:
             self.later(0.2, self._begin, alloc_id)
 
-    def _forget(self, alloc_id: str) -> None:
+    def _collect(self, alloc_id: str) -> None:
         run = self.runs[alloc_id]
         if run.is_finished:
             del self.runs[alloc_id]
         else:
             run.stop()
-            self.later(1.0, self._forget_later, alloc_id)
+            self.later(1.0, self._collect_later, alloc_id)
 
-    def _forget_later(self, alloc_id: str) -> None:
+    def _collect_later(self, alloc_id: str) -> None:
         if alloc_id in self.runs:
-            self._forget(alloc_id)
+            self._collect(alloc_id)

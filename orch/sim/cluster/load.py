@@ -30,7 +30,7 @@ USERS: Final = 4
 JOBS: Final = {"service": 12, "batch": 4, "system": 1, "periodic": 2, "template": 1}
 """How many jobs of each kind there are; their ids are `service-3` and so on."""
 GONE: Final = "stopped"
-PATIENCE: Final = 20.0
+REQUEST_TIMEOUT: Final = 20.0
 
 
 @final
@@ -100,7 +100,7 @@ class Users:
 
     async def _ask(self, servers: Servers, operation: str, **arguments: Any) -> Any:
         request = Ask(operation=operation, arguments=pack(arguments))
-        return unpack(await servers.call("ask", pack(request), timeout=PATIENCE), Any)
+        return unpack(await servers.call("ask", pack(request), timeout=REQUEST_TIMEOUT), Any)
 
     # --- jobs -------------------------------------------------------------------------------------------------------
 
@@ -120,7 +120,7 @@ class Users:
         asked = {"Namespace": "default", "JobID": job_id, "Group": "g", "Count": self._rng.randrange(1, 16)}
         changes = (self._submit(job_id, user, servers), self._quietly(servers, "job.scale", **asked))
         await asyncio.gather(*changes, return_exceptions=True)
-        await self._look_at(job_id, user)
+        await self._read_job(job_id, user)
 
     async def _submit(self, job_id: str, user: str, servers: Servers) -> None:
         self._serial += 1
@@ -129,7 +129,7 @@ class Users:
             job_id, str(self._serial), user, servers, "job.register", Job=job, JobID=job_id, Namespace="default"
         )
         if self._rng.random() < 0.5:  # read back the result
-            await self._look_at(job_id, user)
+            await self._read_job(job_id, user)
 
     async def _register_many(self, user: str, servers: Servers) -> None:
         """Register several jobs at once, so that schedulers compete for capacity."""
@@ -149,13 +149,13 @@ class Users:
         self._note(job_id, "write", value, began, self._cluster.loop.time(), user)
 
     async def _read(self, user: str, servers: Servers) -> None:
-        await self._look_at(self._some_job("service", "batch"), user)
+        await self._read_job(self._some_job("service", "batch"), user)
 
-    async def _look_at(self, job_id: str, user: str) -> None:
+    async def _read_job(self, job_id: str, user: str) -> None:
         """Read a job consistently from any server."""
         server = self._rng.choice(self._cluster.running("server") or [""])
         began = self._cluster.loop.time()
-        value = await self._cluster.within(server, lambda found: _look(found, job_id), timeout=PATIENCE)
+        value = await self._cluster.within(server, lambda found: _version(found, job_id), timeout=REQUEST_TIMEOUT)
         self._note(job_id, "read", value, began, self._cluster.loop.time(), user)
 
     def _note(
@@ -228,7 +228,7 @@ class Users:
             return  # such as a job that is not there
 
 
-def _look(server: Server, job_id: str) -> str:
+def _version(server: Server, job_id: str) -> str:
     job = server.state().job("default", job_id)
     return GONE if job is None or job.stop else job.meta.get("v", "")
 

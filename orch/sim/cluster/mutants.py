@@ -91,7 +91,7 @@ class _Anything(str):
         return False
 
 
-def _answer_early(original: Callable[..., Any]) -> Callable[..., Any]:
+def _respond_early(original: Callable[..., Any]) -> Callable[..., Any]:
     """Writes are acknowledged as soon as they are in the leader's own log."""
 
     def mutated(self: Replica, command: Any) -> Any:
@@ -162,6 +162,6 @@ CLUSTER_MUTANTS: Final[tuple[Mutant, ...]] = (
     Mutant("periodic jobs skip launches", periodic.PeriodicLauncher, "_plan", _restore_from_now),
     Mutant("dispatch forgets its tokens", children, "launch", called_with(idempotency_token="")),
     Mutant("requests about one job overtake each other", server, "subject", always("")),
-    Mutant("writes are acknowledged too early", Replica, "offer", _answer_early),
+    Mutant("writes are acknowledged too early", Replica, "offer", _respond_early),
     Mutant("consistent reads ask nobody", Replica, "read_barrier", instead(_no_barrier)),
 )

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, final
 
-from orch.actors.rpc.transport import MAX_CALL_SECONDS, NoActor, Peers, Receiver, answer_in_envelope, open_envelope
+from orch.actors.rpc.transport import MAX_CALL_SECONDS, NoActor, Peers, Receiver, open_envelope, respond_in_envelope
 from orch.model.errors import OrchError, Timeout
 from orch.sim.loop import Process, VirtualLoop
 
@@ -64,8 +64,8 @@ class Network:
         if actor is None:
             return  # nobody calls it
         asked, actor.asked = actor.asked, {}
-        for answer, method in asked.items():
-            self._loop.call_later(0.05 + self._rng.random(), _went_away, answer, name, method)
+        for response, method in asked.items():
+            self._loop.call_later(0.05 + self._rng.random(), _went_away, response, name, method)
 
     def seen_from(self, host: str) -> Peers:
         """The same actors as a host reaches them."""
@@ -83,37 +83,37 @@ class Network:
     async def call(self, host: str, target: str, method: str, payload: bytes, timeout: float) -> bytes:
         """One call; see `Peers.call`."""
         self.calls[method] += 1
-        answer: ApiResponse = self._loop.create_future()
-        expiry = self._loop.call_later(min(timeout, MAX_CALL_SECONDS), _expire, answer, target, method, timeout)
+        response: ApiResponse = self._loop.create_future()
+        expiry = self._loop.call_later(min(timeout, MAX_CALL_SECONDS), _expire, response, target, method, timeout)
         link = (host, target)
         # Computation takes no virtual time, so planning time is added to the plan's latency.
         thought = self._rng.random() * self._thinking if method == "plan.submit" else 0.0
         sent = self._loop.time() + thought + self.delay()
         arrival = self._arrivals[link] = max(sent, self._arrivals.get(link, 0.0))
-        self._loop.call_at(arrival, self._arrive, host, target, method, payload, answer, context=NOBODY)
+        self._loop.call_at(arrival, self._arrive, host, target, method, payload, response, context=NOBODY)
         try:
-            return open_envelope(await answer)
+            return open_envelope(await response)
         finally:
             expiry.cancel()
 
-    def _arrive(self, host: str, target: str, method: str, payload: bytes, answer: ApiResponse) -> None:
+    def _arrive(self, host: str, target: str, method: str, payload: bytes, response: ApiResponse) -> None:
         actor = self._actors.get(target)
         if actor is None:
-            _fail(answer, NoActor(f"no actor is named {target}"))
+            _fail(response, NoActor(f"no actor is named {target}"))
         elif (host, actor.host) in self.cut or (self.loss and self._rng.random() < self.loss):
             return
         elif not actor.process.is_alive:
-            self._loop.call_later(0.05, _went_away, answer, target, method)
+            self._loop.call_later(0.05, _went_away, response, target, method)
         else:
-            actor.asked[answer] = method
-            self._loop.create_task(self._serve(actor, host, method, payload, answer), context=actor.process.context)
+            actor.asked[response] = method
+            self._loop.create_task(self._serve(actor, host, method, payload, response), context=actor.process.context)
 
-    async def _serve(self, actor: _Actor, host: str, method: str, payload: bytes, answer: ApiResponse) -> None:
-        reply = await answer_in_envelope(actor.receiver, method, payload)
-        actor.asked.pop(answer, None)
+    async def _serve(self, actor: _Actor, host: str, method: str, payload: bytes, response: ApiResponse) -> None:
+        reply = await respond_in_envelope(actor.receiver, method, payload)
+        actor.asked.pop(response, None)
         if (actor.host, host) in self.cut or (self.loss and self._rng.random() < self.loss):
             return
-        self._loop.call_later(self.delay(), _answer, answer, reply, context=NOBODY)
+        self._loop.call_later(self.delay(), _respond, response, reply, context=NOBODY)
 
 
 @final
@@ -139,19 +139,19 @@ class _View:
         self._network.on_restart(target)
 
 
-def _answer(answer: ApiResponse, reply: bytes) -> None:
-    if not answer.done():
-        answer.set_result(reply)
+def _respond(response: ApiResponse, reply: bytes) -> None:
+    if not response.done():
+        response.set_result(reply)
 
 
-def _fail(answer: ApiResponse, error: OrchError) -> None:
-    if not answer.done():
-        answer.set_exception(error)
+def _fail(response: ApiResponse, error: OrchError) -> None:
+    if not response.done():
+        response.set_exception(error)
 
 
-def _went_away(answer: ApiResponse, target: str, method: str) -> None:
-    _fail(answer, Timeout(f"{target} disconnected during {method}; the outcome is unknown"))
+def _went_away(response: ApiResponse, target: str, method: str) -> None:
+    _fail(response, Timeout(f"{target} disconnected during {method}; the outcome is unknown"))
 
 
-def _expire(answer: ApiResponse, target: str, method: str, timeout: float) -> None:
-    _fail(answer, Timeout(f"{target} did not respond to {method} within {timeout:g} s"))
+def _expire(response: ApiResponse, target: str, method: str, timeout: float) -> None:
+    _fail(response, Timeout(f"{target} did not respond to {method} within {timeout:g} s"))

@@ -39,12 +39,12 @@ LAST_FAILURES: Final = 60.0
 
 Their follow-ups run some minutes later, and the time to converge starts after that.
 """
-IN_OFFICE: Final = 20.0
+LEADER_SETTLE_SECONDS: Final = 20.0
 """A leader must have handled every deadline after this many seconds of leadership."""
 
 LONGEST_IDLE: Final = 20.0
 """How long an evaluation may be unacked without a scheduler working on it: two lost responses."""
-LONGEST_SILENCE: Final = 45.0
+MAX_HEARTBEAT_GAP: Final = 45.0
 """Twice the heartbeat interval, plus the grace period and a margin."""
 MOST_CALLBACKS: Final = 30_000
 """Limit per second of virtual time: ten times a busy second. More indicates a busy loop."""
@@ -76,7 +76,7 @@ class ClusterRun:
         self._nemesis = ClusterNemesis(self.cluster)
         self._complaints = Complaints()
         self._violation: Violation | None = None
-        self._silent: dict[str, float] = {}
+        self._last_alive: dict[str, float] = {}
         """When the agent of each machine was seen last."""
         self._idle: dict[str, float] = {}
         """Deliveries that no scheduler works on, by their tokens, and since when."""
@@ -141,20 +141,25 @@ class ClusterRun:
             self._leader_state = (None, 0.0)
         elif self._leader_state[0] is not leader:
             self._leader_state = (leader, loop.time())
-        elif loop.time() - self._leader_state[1] > IN_OFFICE:
+        elif loop.time() - self._leader_state[1] > LEADER_SETTLE_SECONDS:
             check_deadlines(leader.state(), now=leader.clock.now())
-            self._check_silent(leader)
+            self._check_heartbeats(leader)
             self._check_idle(leader)
 
-    def _check_silent(self, leader: Server) -> None:
+    def _check_heartbeats(self, leader: Server) -> None:
         """The leader must detect missed heartbeats."""
         now = self.cluster.loop.time()
         for name, host in self.cluster.hosts.items():
             if self.cluster.process(name).is_alive:
-                self._silent[name] = now
+                self._last_alive[name] = now
                 continue
-            node, since = leader.state().node(host.node_id), self._silent.get(name, now)
-            if since > self._leader_state[1] + IN_OFFICE and now > since + LONGEST_SILENCE and node and node.is_ready:
+            node, since = leader.state().node(host.node_id), self._last_alive.get(name, now)
+            if (
+                since > self._leader_state[1] + LEADER_SETTLE_SECONDS
+                and now > since + MAX_HEARTBEAT_GAP
+                and node
+                and node.is_ready
+            ):
                 raise Violation("heartbeats", f"{name} has not heartbeated for {now - since:.0f} s, but is ready")
 
     def _check_idle(self, leader: Server) -> None:

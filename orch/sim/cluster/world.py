@@ -102,7 +102,7 @@ class Cluster:
         self.hosts: dict[str, Host] = {}
         self._actors: dict[str, Running] = {}
         self._rng = Random(f"starts/{options.seed}")
-        self._folder = tempfile.TemporaryDirectory(prefix="orch-sim-", dir=_memory_disk())
+        self._directory = tempfile.TemporaryDirectory(prefix="orch-sim-", dir=_memory_disk())
         self._server_names = tuple(f"server-{number}" for number in range(1, options.servers + 1))
 
     def begin(self) -> None:
@@ -123,7 +123,7 @@ class Cluster:
         for running in self._actors.values():
             self._end(running)
         close_tasks(self.loop)
-        self._folder.cleanup()
+        self._directory.cleanup()
 
     def tell(self, text: str) -> None:
         """Add a line to the trace, if one is recorded."""
@@ -219,7 +219,7 @@ class Cluster:
         settings = ServerSettings(
             id=number,
             voters=tuple(range(1, self.options.servers + 1)),
-            data_dir=str(Path(self._folder.name) / name),
+            data_dir=str(Path(self._directory.name) / name),
         )
         clock = VirtualClock(self.loop, self._skew())
         rng = Random(self._rng.random())
@@ -256,18 +256,18 @@ class Cluster:
         running = self._actors.get(name)
         if running is None or not isinstance(running.actor, Server) or not running.process.is_alive:
             raise NotFound(f"{name} is not running")
-        server, answer = running.actor, self.loop.create_future()
+        server, response = running.actor, self.loop.create_future()
 
         async def read() -> None:
             try:
                 await server.replica.read_barrier()
-                answer.set_result(look(server))
+                response.set_result(look(server))
             except OrchError as error:
-                answer.set_exception(error)
+                response.set_exception(error)
 
         self.loop.create_task(read(), context=running.process.context)
         try:
-            return await asyncio.wait_for(answer, timeout)
+            return await asyncio.wait_for(response, timeout)
         except TimeoutError as error:
             raise Timeout(f"{name} did not respond") from error
 

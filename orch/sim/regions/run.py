@@ -110,7 +110,7 @@ class RegionsRun:
             if call is not None and term:
                 region.driver.note_call(call.region, has_failed=isinstance(result, OrchError))
             try:
-                call = next(talk) if result is None else _answer(talk, result)
+                call = next(talk) if result is None else _respond(talk, result)
             except StopIteration as end:
                 done(end.value)
             except OrchError as error:
@@ -210,7 +210,7 @@ class RegionsRun:
         self._converse(self._regions[message.origin], talk, done)
 
 
-def _answer(talk: Conversation[Any], result: Report | OrchError) -> Call:
+def _respond(talk: Conversation[Any], result: Report | OrchError) -> Call:
     return talk.throw(result) if isinstance(result, OrchError) else talk.send(result)
 
 

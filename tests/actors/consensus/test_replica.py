@@ -12,7 +12,7 @@ import pytest
 from orch.actors.consensus import replica, snapshotter
 from orch.agent.server import ELECTION_TICKS
 from orch.raft.core import RaftCore
-from orch.raft.messages import Refusal, SnapshotMeta
+from orch.raft.messages import Rejection, SnapshotMeta
 from orch.storage.snapshots import SnapshotStore
 from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
@@ -40,7 +40,7 @@ async def test_no_read_has_the_name_of_one_from_before_a_restart(
     names: list[bytes] = []
     ask = RaftCore.read_index
 
-    def remember(core: RaftCore, name: bytes) -> Refusal | None:
+    def remember(core: RaftCore, name: bytes) -> Rejection | None:
         names.append(name)
         return ask(core, name)
 

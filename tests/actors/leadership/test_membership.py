@@ -11,7 +11,7 @@ import pytest
 from orch.actors import server
 from orch.actors.consensus.missing_disk import MissingDisk
 from orch.actors.consensus.server_status import ServerFacts
-from orch.actors.messages import Regroup
+from orch.actors.messages import MembershipChange
 from orch.agent.disks import DiskLost
 from orch.model.errors import Conflict, NotFound, StorageError
 from orch.model.history import AutopilotConfig
@@ -23,7 +23,7 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 QUICK = AutopilotConfig(server_stabilization_time=100 * MILLISECOND, last_contact_threshold=2 * SECOND)
 
 
-async def look_after(cluster: LocalCluster, config: AutopilotConfig = QUICK) -> None:
+async def run_autopilot(cluster: LocalCluster, config: AutopilotConfig = QUICK) -> None:
     """Have the autopilot work quickly."""
     from orch.model.codec import to_json
 
@@ -37,19 +37,19 @@ def conf(cluster: LocalCluster) -> ConfState:
 
 async def test_a_server_is_added_votes_and_another_one_goes(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
-        await look_after(cluster)
+        await run_autopilot(cluster)
         await cluster.server.ask("job.register", {"Job": sleeper("before")})
-        new = await cluster.server.change_group(Regroup(what="add", host="h4"))
+        new = await cluster.server.change_group(MembershipChange(what="add", host="h4"))
         assert new > 5, "an id is the index of the entry that added the server"
         await until(lambda: new in conf(cluster).voters)
         await until(lambda: cluster.servers[new].state().job("default", "before"))
 
         leader = cluster.server.id
-        await cluster.server.change_group(Regroup(what="remove", server=leader))
+        await cluster.server.change_group(MembershipChange(what="remove", server=leader))
         await until(lambda: leader not in cluster.servers)
         await until(lambda: cluster.server.replica.is_leader)
         await until(lambda: set(conf(cluster).voters) == {1, 2, 3, new} - {leader})
-        await cluster.server.change_group(Regroup(what="transfer", server=new))
+        await cluster.server.change_group(MembershipChange(what="transfer", server=new))
         await until(lambda: cluster.servers[new].replica.is_leader)
         await cluster.server.ask("job.register", {"Job": sleeper("after")})
         await until(lambda: all(one.state().job("default", "after") for one in cluster.servers.values()))
@@ -73,14 +73,14 @@ async def test_a_leader_that_hands_over_need_not_answer(tmp_path: Path) -> None:
             """The leader, whose answers come after others learned who leads now."""
 
             async def handle(self, method: str, payload: bytes) -> bytes:
-                answer = await leader.handle(method, payload)
+                response = await leader.handle(method, payload)
                 if method == "forward":
                     await until(lambda: asked.replica.leader == target.id)
                     await asyncio.sleep(0)
-                return answer
+                return response
 
         cluster.peers.add(f"server-{leader.id}", Late())
-        assert await asked.change_group(Regroup(what="transfer", server=target.id)) == target.id
+        assert await asked.change_group(MembershipChange(what="transfer", server=target.id)) == target.id
 
 
 @pytest.mark.parametrize("has_late_messages", [False, True])
@@ -100,7 +100,7 @@ async def test_a_server_that_was_removed_while_away_says_so(tmp_path, monkeypatc
 
         if has_late_messages:
             cluster.peers.add(f"server-{away}", Delayed())
-        await cluster.server.change_group(Regroup(what="remove", server=away))
+        await cluster.server.change_group(MembershipChange(what="remove", server=away))
         term = cluster.server.replica.core.status().term
         back = cluster.start_server(away)
         await until(lambda: "was removed from the Raft peer set" in back.trouble)
@@ -109,13 +109,13 @@ async def test_a_server_that_was_removed_while_away_says_so(tmp_path, monkeypatc
 
 async def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        await look_after(cluster)
+        await run_autopilot(cluster)
         for request, kind, words in (
-            (Regroup(what="remove", server=1), Conflict, "the only voter"),
-            (Regroup(what="remove", server=7), NotFound, "server 7 is not a Raft peer: the peers are 1"),
-            (Regroup(what="promote", server=1), Conflict, "already a voter"),
-            (Regroup(what="add", host="h1"), Conflict, "host h1 has server 1 already"),
-            (Regroup(what="add", host="moon"), NotFound, "no host 'moon'"),
+            (MembershipChange(what="remove", server=1), Conflict, "the only voter"),
+            (MembershipChange(what="remove", server=7), NotFound, "server 7 is not a Raft peer: the peers are 1"),
+            (MembershipChange(what="promote", server=1), Conflict, "already a voter"),
+            (MembershipChange(what="add", host="h1"), Conflict, "host h1 has server 1 already"),
+            (MembershipChange(what="add", host="moon"), NotFound, "no host 'moon'"),
         ):
             with pytest.raises(kind, match=words):
                 await cluster.server.change_group(request)
@@ -124,14 +124,14 @@ async def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
 
 async def test_a_reader_answers_and_never_votes(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-        await look_after(cluster)
-        reader = await cluster.server.change_group(Regroup(what="add", host="h2", is_reader=True))
+        await run_autopilot(cluster)
+        reader = await cluster.server.change_group(MembershipChange(what="add", host="h2", is_reader=True))
         await cluster.server.ask("job.register", {"Job": sleeper("web")})
         replica = cluster.servers[reader].replica
         await until(lambda: replica.leader)
         await replica.read_barrier()
         assert cluster.servers[reader].state().job("default", "web") is not None
-        other = await cluster.server.change_group(Regroup(what="add", host="h3"))
+        other = await cluster.server.change_group(MembershipChange(what="add", host="h3"))
         await until(lambda: other in conf(cluster).voters)
         assert conf(cluster).learners == (reader,)
         await cluster.servers[reader].ask("job.register", {"Job": sleeper("through-the-reader")})
@@ -140,7 +140,7 @@ async def test_a_reader_answers_and_never_votes(tmp_path: Path) -> None:
 @pytest.mark.slow
 async def test_a_server_that_lost_its_disk_is_replaced_and_never_votes_again(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
-        await look_after(cluster)
+        await run_autopilot(cluster)
         await cluster.server.ask("job.register", {"Job": sleeper("web")})
         lost = next(server.id for server in cluster.servers.values() if not server.replica.is_leader)
         await cluster.end_server(lost)
@@ -159,7 +159,7 @@ async def test_a_server_that_lost_its_disk_is_replaced_and_never_votes_again(tmp
 
 async def test_a_server_with_a_damaged_snapshot_says_which_and_is_replaced(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
-        await look_after(cluster)
+        await run_autopilot(cluster)
         await cluster.server.ask("job.register", {"Job": sleeper("web")})
         hurt = next(server for server in cluster.servers.values() if not server.replica.is_leader)
         await until(lambda: hurt.state().job("default", "web"))
@@ -173,7 +173,7 @@ async def test_a_server_with_a_damaged_snapshot_says_which_and_is_replaced(tmp_p
         with pytest.raises(StorageError, match=f"{file.name} is damaged: remove this server from the cluster"):
             cluster.start_server(hurt.id)
         await cluster.server.ask("job.register", {"Job": sleeper("meanwhile")})
-        await cluster.server.change_group(Regroup(what="remove", server=hurt.id))
-        new = await cluster.server.change_group(Regroup(what="add", host=f"h{hurt.id}"))
+        await cluster.server.change_group(MembershipChange(what="remove", server=hurt.id))
+        new = await cluster.server.change_group(MembershipChange(what="add", host=f"h{hurt.id}"))
         await until(lambda: new in conf(cluster).voters)
         assert {job.id for job in cluster.servers[new].state().jobs()} == {"web", "meanwhile"}

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from orch.actors.messages import Dequeue, Work
-from orch.actors.rpc.transport import PULSE
+from orch.actors.rpc.transport import LIVENESS_METHOD
 from orch.model.codec import pack, unpack
 from orch.model.errors import Timeout
 from orch.model.evaluation import Evaluation
@@ -35,7 +35,7 @@ class Mortal:
         self.is_held = self.is_stopped = False
 
     async def handle(self, method: str, payload: bytes) -> bytes:
-        if method == PULSE and not self.is_stopped:
+        if method == LIVENESS_METHOD and not self.is_stopped:
             return b""
         self.is_held = True
         await self.dies.wait()
@@ -48,13 +48,13 @@ def test_what_a_dead_scheduler_held_is_done_by_another_one(tmp_path: Path, end: 
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             mortal = Mortal(end)
             cluster.peers.add("mortal", mortal)
-            answer = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await cluster.server.ask("job.register", {"Job": JOB})
             request = Dequeue(scheduler="mortal", types=("service",), view_index=1, wait_ms=5_000, run="first")
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
-            assert [bundle.eval.id for bundle in work.bundles] == [answer["EvalID"]]
+            assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
             cluster.start_scheduler("other")
             mortal.dies.set()
-            await until(lambda: _is_terminal(cluster.server.state().eval(answer["EvalID"])), timeout=SOON)
+            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -64,13 +64,13 @@ def test_a_scheduler_that_was_stopped_loses_its_work_to_another_one(tmp_path: Pa
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             stopped = Mortal()
             cluster.peers.add("stopped", stopped)
-            answer = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await cluster.server.ask("job.register", {"Job": JOB})
             request = Dequeue(scheduler="stopped", types=("service",), view_index=1, wait_ms=5_000, run="first")
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
-            assert [bundle.eval.id for bundle in work.bundles] == [answer["EvalID"]]
+            assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
             cluster.start_scheduler("other")
             stopped.is_stopped = True
-            await until(lambda: _is_terminal(cluster.server.state().eval(answer["EvalID"])), timeout=SOON)
+            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -78,10 +78,10 @@ def test_a_scheduler_that_was_stopped_loses_its_work_to_another_one(tmp_path: Pa
 def test_a_scheduler_that_cannot_be_reached_yet_keeps_its_work(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
-            answer = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await cluster.server.ask("job.register", {"Job": JOB})
             request = Dequeue(scheduler="late", types=("service",), view_index=1, wait_ms=5_000, run="first")
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
-            assert [bundle.eval.id for bundle in work.bundles] == [answer["EvalID"]]
+            assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
             late = Mortal()
             cluster.peers.add("late", late)  # the leader was told that there is no such actor
             await until(lambda: late.is_held)
@@ -101,9 +101,9 @@ def test_work_is_not_given_to_the_request_of_a_dead_scheduler(tmp_path: Path) ->
             await until(lambda: mortal.is_held)
             mortal.dies.set()
             await until(asks.done, timeout=SOON)
-            answer = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await cluster.server.ask("job.register", {"Job": JOB})
             cluster.start_scheduler("other")
-            await until(lambda: _is_terminal(cluster.server.state().eval(answer["EvalID"])), timeout=SOON)
+            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -114,10 +114,10 @@ def test_work_whose_answer_got_lost_is_given_out_again(tmp_path: Path) -> None:
             lonely = cluster.start_scheduler("lonely")
             await until(lambda: lonely._view.index)
             cluster.peers.cut.add(("server-1", "lonely"))
-            answer = await cluster.server.ask("job.register", {"Job": JOB})
+            response = await cluster.server.ask("job.register", {"Job": JOB})
             await until(cluster.server.deliveries)
             cluster.peers.cut.clear()
-            await until(lambda: _is_terminal(cluster.server.state().eval(answer["EvalID"])), timeout=SOON)
+            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -128,8 +128,8 @@ def test_a_scheduler_whose_view_is_wrong_starts_anew(tmp_path: Path) -> None:
             (scheduler,) = cluster.schedulers.values()
             await until(lambda: scheduler._view.size)
             scheduler._view.checksum += 1
-            answer = await cluster.server.ask("job.register", {"Job": JOB})
-            await until(lambda: _is_terminal(cluster.server.state().eval(answer["EvalID"])), timeout=SOON)
+            response = await cluster.server.ask("job.register", {"Job": JOB})
+            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -155,8 +155,8 @@ def test_schedulers_keep_their_view_when_the_leader_changes(tmp_path: Path, monk
 
 
 async def _place(cluster: LocalCluster, name: str) -> None:
-    answer = await cluster.server.ask("job.register", {"Job": JOB | {"ID": name}})
-    await until(lambda: _is_terminal(cluster.server.state().eval(answer["EvalID"])), timeout=SOON)
+    response = await cluster.server.ask("job.register", {"Job": JOB | {"ID": name}})
+    await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
 
 def _is_terminal(evaluation: Evaluation | None) -> bool:

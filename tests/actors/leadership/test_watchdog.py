@@ -13,8 +13,8 @@ from tests.support.cluster import until
 class Process:
     """Answers its pulse as it was told to."""
 
-    def __init__(self, answers: bool = True, error: Exception | None = None) -> None:
-        self.answers, self.error = answers, error
+    def __init__(self, responses: bool = True, error: Exception | None = None) -> None:
+        self.answers, self.error = responses, error
         self.was_asked = False
 
     async def handle(self, method: str, payload: bytes) -> bytes:
@@ -32,7 +32,7 @@ def test_only_a_process_that_hangs_starts_anew() -> None:
         actors = {
             "busy": Process(),
             "killed": Process(error=Timeout("it went away")),
-            "stopped": Process(answers=False),
+            "stopped": Process(responses=False),
             "cut off": Process(),
         }
         peers.cut = {("cut off", "server-1")}

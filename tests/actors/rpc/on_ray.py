@@ -14,7 +14,7 @@ from typing import Any
 import psutil
 
 from orch.actors import supervisor
-from orch.actors.rpc.transport import PULSE, RayPeers
+from orch.actors.rpc.transport import LIVENESS_METHOD, RayPeers
 from orch.agent.own_ray import private_ray, set_ray_environment
 from orch.model.errors import NotFound, OrchError, Timeout
 
@@ -64,7 +64,7 @@ async def observe() -> dict[str, Any]:
     seen["large"] = await peers.call("server-1", "echo", large, timeout=120) == large
     seen["error"] = await error_of(peers.call("server-1", "missing", timeout=60))
     seen["deadline"] = await error_of(peers.call("server-1", "poll", timeout=0.01))
-    seen["pulse"] = await error_of(peers.call("server-1", PULSE, timeout=60))
+    seen["pulse"] = await error_of(peers.call("server-1", LIVENESS_METHOD, timeout=60))
     seen["titles"] = [process.cmdline()[0].split(".")[0].strip() for process in processes]
     seen["listeners"] = [sum(one.status == "LISTEN" for one in process.net_connections()) for process in processes]
     seen["poll_waited"] = not poll.done()

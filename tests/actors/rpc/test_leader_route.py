@@ -12,7 +12,7 @@ from orch.actors.tasks import end_tasks
 from orch.model.codec import pack
 from orch.model.errors import Timeout
 from tests.support.cluster import local_cluster, until
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 NAMES = ("server-1", "server-2", "server-3")
 REQUEST = ("group.health", pack(Nothing()))
@@ -55,7 +55,7 @@ async def test_calls_skip_the_followers_until_the_leader_is_unreachable(tmp_path
         cluster.peers.cut.add(("scheduler", f"server-{leader}"))
         with pytest.raises(Timeout):
             await route.call(*REQUEST, timeout=0.01)
-        assert await route.call(*REQUEST, timeout=PATIENCE)
+        assert await route.call(*REQUEST, timeout=TIMEOUT)
         assert "forward" in recorders[leader].methods
 
 
@@ -66,6 +66,6 @@ async def test_an_open_call_ends_when_the_leaders_host_is_lost(tmp_path):
         for other in (*NAMES, "scheduler"):
             cluster.peers.cut |= {(other, f"server-{lost}"), (f"server-{lost}", other)}
         with pytest.raises(Timeout, match="lost leadership"):
-            await route.call(*REQUEST, timeout=PATIENCE)
+            await route.call(*REQUEST, timeout=TIMEOUT)
         await until(lambda: route.leader not in (0, lost))
-        assert await route.call(*REQUEST, timeout=PATIENCE)
+        assert await route.call(*REQUEST, timeout=TIMEOUT)

@@ -15,9 +15,9 @@ from orch.model.errors import DriverError, NotFound, OrchError
 async def read_all(flow: Flow) -> bytes:
     data = b""
     while True:
-        news = await flow.take(5.0)
-        data += b"".join(news.parts)
-        if news.is_over:
+        parts = await flow.take(5.0)
+        data += b"".join(parts.parts)
+        if parts.is_over:
             return data
 
 

@@ -35,12 +35,12 @@ class Head:
         if target == "nobody":
             raise NotFound("no actor is named nobody")
 
-        async def answer(method: str, payload: bytes) -> bytes:
+        async def respond(method: str, payload: bytes) -> bytes:
             if method == "poll":
                 await asyncio.Event().wait()
             return b"+" + method.encode()
 
-        sessions = Sessions(answer)
+        sessions = Sessions(respond)
 
         def exchange(batch: bytes) -> Any:
             result: Future[bytes] = Future()

@@ -22,9 +22,9 @@ from tests.support.ports import free_port
 pytestmark = pytest.mark.slow
 
 
-async def asked(folder: Path, token: str, work: Callable[[Client], Any]) -> Any:
+async def asked(directory: Path, token: str, work: Callable[[Client], Any]) -> Any:
     """What the API answers there, or the status and sentence of its refusal."""
-    with_short_path = os.open(folder, os.O_PATH)
+    with_short_path = os.open(directory, os.O_PATH)
     client = Client(f"unix:///proc/self/fd/{with_short_path}/api.sock", token)
     try:
         return await asyncio.to_thread(work, client)
@@ -34,28 +34,28 @@ async def asked(folder: Path, token: str, work: Callable[[Client], Any]) -> Any:
         os.close(with_short_path)
 
 
-async def secrets_of(cluster: LocalCluster, folder: Path) -> Path:
+async def secrets_of(cluster: LocalCluster, directory: Path) -> Path:
     """The secrets folder of the job's only task, once it runs."""
     job: dict[str, Any] = sleeper("job")
     job["TaskGroups"][0]["Tasks"][0]["Identity"] = {"File": True}
     await cluster.server.ask("job.register", {"Job": job})
     await until(lambda: any(alloc.client_status == "running" for alloc in cluster.server.state().allocs()))
     (alloc,) = cluster.server.state().allocs()
-    return folder / "n1" / "alloc" / alloc.id / "main" / "secrets"
+    return directory / "n1" / "alloc" / alloc.id / "main" / "secrets"
 
 
 async def test_a_task_asks_the_api_with_its_identity_and_nobody_without(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
-        folder = await secrets_of(cluster, tmp_path)
-        assert stat.S_IMODE((folder / "api.sock").stat().st_mode) == 0o666
-        token = (folder / "nomad_token").read_text()
-        assert "Unauthorized" in await asked(folder, "", lambda api: api.get("/v1/jobs"))
-        assert "Permission denied" in await asked(folder, "x", lambda api: api.get("/v1/jobs"))
-        [found] = (await asked(folder, token, lambda api: api.get("/v1/jobs"))).data
+        directory = await secrets_of(cluster, tmp_path)
+        assert stat.S_IMODE((directory / "api.sock").stat().st_mode) == 0o666
+        token = (directory / "nomad_token").read_text()
+        assert "Unauthorized" in await asked(directory, "", lambda api: api.get("/v1/jobs"))
+        assert "Permission denied" in await asked(directory, "x", lambda api: api.get("/v1/jobs"))
+        [found] = (await asked(directory, token, lambda api: api.get("/v1/jobs"))).data
         assert found["ID"] == "job"
         large = {"Items": {"k": "v" * 60_000}}
-        await asked(folder, token, lambda api: api.put("/v1/var/large", large))
-        assert (await asked(folder, token, lambda api: api.get("/v1/var/large"))).data["Items"] == large["Items"]
+        await asked(directory, token, lambda api: api.put("/v1/var/large", large))
+        assert (await asked(directory, token, lambda api: api.get("/v1/var/large"))).data["Items"] == large["Items"]
 
         def first_sign(api: Client) -> bytes:
             stream = api.read("/v1/event/stream")
@@ -64,16 +64,16 @@ async def test_a_task_asks_the_api_with_its_identity_and_nobody_without(tmp_path
             finally:
                 stream.close()  # type: ignore[attr-defined]  # it is a generator
 
-        assert await asked(folder, token, first_sign) == b"{}\n"
+        assert await asked(directory, token, first_sign) == b"{}\n"
 
         agent = cluster.nodes.pop("n1")
         cluster.peers.remove("node-n1")
         await agent.close()  # the task goes on, and its socket comes back with the next agent
-        assert isinstance(await asked(folder, token, lambda api: api.get("/v1/jobs")), str)
+        assert isinstance(await asked(directory, token, lambda api: api.get("/v1/jobs")), str)
         cluster.start_node("n1")
         reply = None
         while not hasattr(reply, "data"):
-            reply = await asked(folder, token, lambda api: api.get("/v1/jobs"))
+            reply = await asked(directory, token, lambda api: api.get("/v1/jobs"))
         assert [job["ID"] for job in reply.data] == ["job"]
 
 

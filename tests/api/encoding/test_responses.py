@@ -77,10 +77,10 @@ def ask(address: str, method: str, path: str, body: str = "") -> tuple[int, str]
     """Status and text of an answer."""
     connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=30)
     connection.request(method, f"/v1/{path}", body.encode() or None)
-    answer = connection.getresponse()
-    text = answer.read().decode()
+    response = connection.getresponse()
+    text = response.read().decode()
     connection.close()
-    return answer.status, text
+    return response.status, text
 
 
 @pytest.mark.parametrize(("path", "status", "text"), READS, ids=[case[0] for case in READS])
@@ -97,8 +97,8 @@ def test_a_write_that_is_refused(address: str, method: str, path: str, body: str
 
 def test_some_paths_answer_every_method_as_if_it_were_a_question(address: str) -> None:
     for path in ("job/none/versions", "job/none/submission", f"client/allocation/{NOBODY}/stats", "client/fs/logs/x"):
-        answers = {ask(address, method, path) for method in ("GET", "PUT", "POST", "DELETE", "PATCH")}
-        assert len(answers) == 1, answers
+        responses = {ask(address, method, path) for method in ("GET", "PUT", "POST", "DELETE", "PATCH")}
+        assert len(responses) == 1, responses
 
 
 def test_of_two_values_of_one_key_the_last_counts(client: Client, address: str) -> None:

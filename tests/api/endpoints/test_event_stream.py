@@ -41,7 +41,7 @@ EVENT = Event(
     filter_keys=("web", "d1"),
     payload=Allocation(id="a1"),
 )
-WISH = Subscription(read_topics(()), "*")
+SUBSCRIPTION = Subscription(read_topics(()), "*")
 FIRST, LAST = 100_001, 101_500
 
 
@@ -74,7 +74,7 @@ def replayed(hub: Hub, index: int) -> list[int]:
     found = []
     with hub.subscribed(index) as position:
         while position < hub.published:
-            position, text = hub.payload_after(position, WISH)
+            position, text = hub.payload_after(position, SUBSCRIPTION)
             found += [json.loads(line)["Index"] for line in unframed(text).splitlines()]
     return found
 
@@ -87,7 +87,7 @@ async def test_subscribers_start_at_their_index_and_miss_nothing_after_that() ->
     assert replayed(hub, 0) == list(range(50, 150))
     assert replayed(hub, 140) == list(range(140, 150))
     with hub.subscribed(20_000) as position:
-        following = asyncio.create_task(hub.follow(position, WISH, lambda text: bool(lines.append(text))))
+        following = asyncio.create_task(hub.follow(position, SUBSCRIPTION, lambda text: bool(lines.append(text))))
         await asyncio.sleep(0)
         hub.add(20_001, (EVENT,))
         assert await following == position + 1
@@ -128,12 +128,12 @@ async def test_events_beyond_the_replay_stay_only_while_a_subscriber_is_behind()
     try:
         with hub.subscribed(0) as position:
             references = await add_payloads(hub, 1, 10)
-            hub.payload_after(position, WISH)
+            hub.payload_after(position, SUBSCRIPTION)
             references += await add_payloads(hub, 3 * KEPT, 10)
             assert alive(references) == len(references)
         assert alive(references) == KEPT
         with hub.subscribed(1 << 60) as position:
-            following = asyncio.create_task(hub.follow(position, WISH, lambda _: True))
+            following = asyncio.create_task(hub.follow(position, SUBSCRIPTION, lambda _: True))
             await asyncio.sleep(0)
             assert alive(await add_payloads(hub, 3 * KEPT, 10)) == KEPT
             hub.close()
@@ -151,7 +151,7 @@ async def test_a_command_above_the_byte_limit_still_reaches_subscribers() -> Non
 async def test_a_payload_ends_at_its_size_limit() -> None:
     hub = Hub()
     await add_payloads(hub, 10, MAX_UNREAD // 2)
-    assert hub.payload_after(0, WISH)[0] == 2
+    assert hub.payload_after(0, SUBSCRIPTION)[0] == 2
     assert replayed(hub, 0) == list(range(10))
 
 
@@ -174,19 +174,20 @@ async def test_a_subscriber_whose_events_were_dropped_gets_no_later_events(tmp_p
 
 
 async def test_up_to_date_subscribers_share_one_payload() -> None:
-    hub, texts = Hub(), (list[bytes](), list[bytes]())
+    hub, encoded = Hub(), (list[bytes](), list[bytes]())
     following = [
-        asyncio.create_task(hub.follow(0, WISH, lambda text, into=into: into.append(text) or True)) for into in texts
+        asyncio.create_task(hub.follow(0, SUBSCRIPTION, lambda text, into=into: into.append(text) or True))
+        for into in encoded
     ]
     await asyncio.sleep(0)
     for index in range(1, 4):
         hub.add(index, (EVENT,))
         await asyncio.sleep(0)
-    await until(lambda: len(texts[0]) == 2)
+    await until(lambda: len(encoded[0]) == 2)
     hub.close()
     await asyncio.gather(*following)
-    assert [unframed(text).count(b"\n") for text in texts[0]] == [1, 2], "later events are batched"
-    assert all(one is other for one, other in zip(*texts, strict=True))
+    assert [unframed(text).count(b"\n") for text in encoded[0]] == [1, 2], "later events are batched"
+    assert all(one is other for one, other in zip(*encoded, strict=True))
 
 
 async def test_the_second_event_after_a_quiet_period_does_not_wait_for_more() -> None:

@@ -9,12 +9,12 @@ import aiohttp
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from orch.actors.messages import Regroup
+from orch.actors.messages import MembershipChange
 from orch.api.encoding.metric_values import Measure
 from orch.api.endpoints.metrics import metrics_json, prometheus_text
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, secured, shell_task
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 FOUND = [
     Measure("nomad.client.allocs.memory.rss", 5, {"job": 'a "b"\\', "task": "x\ny"}),
@@ -57,11 +57,11 @@ def test_counters_keep_nomads_names() -> None:
 async def test_autopilot_metrics_show_a_dead_server(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, http=True) as cluster:
         if not cluster.servers[1].replica.is_leader:
-            await cluster.server.change_group(Regroup(what="transfer", server=1))
+            await cluster.server.change_group(MembershipChange(what="transfer", server=1))
         await until(lambda: cluster.servers[1].replica.is_leader)
 
         async def reaches(value: int) -> None:
-            async with asyncio.timeout(PATIENCE), aiohttp.ClientSession(cluster.address) as session:
+            async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession(cluster.address) as session:
                 while True:
                     text = await (await session.get("/v1/metrics?format=prometheus")).text()
                     if "autopilot" in text and {_value(text, "autopilot_healthy"), _value(text, "_tolerance")} == {
@@ -84,7 +84,7 @@ async def test_the_cpu_counter_keeps_its_value_when_a_task_goes_idle(tmp_path: P
         await until((tmp_path / "idle").exists)
         counts: list[float] = []
         text = ""
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while len(counts) < 2 or _value(text, "allocs_cpu_total_percent"):
                 text = (await api.raw("GET", "/v1/metrics?format=prometheus&node_id=*"))[1]
                 counts.append(_value(text, "allocs_cpu_total_ticks_count"))

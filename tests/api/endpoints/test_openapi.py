@@ -84,10 +84,10 @@ def test_typed_requests_are_as_the_document_says(name: str, spec: dict[str, Any]
         kind = operation["requestBody"]["content"]["application/json"]["schema"]["$ref"].rpartition("/")[2]
         assert set(body) <= set(spec["components"]["schemas"][kind]["properties"])
     if (result := get_type_hints(method)["return"]) is not type(None):
-        assert _answer(operation) == _result(result)
+        assert _response(operation) == _result(result)
 
 
-def _answer(operation: Mapping[str, Any]) -> Any:
+def _response(operation: Mapping[str, Any]) -> Any:
     content = operation["responses"]["200"].get("content", {}).get("application/json")
     return None if content is None else _without_null(content["schema"])
 
@@ -108,7 +108,7 @@ UNDOCUMENTED: Mapping[str, str] = {
     "ui ui_data": "it is for browsers",
     "openapi": "it is the document itself",
     "pause schedule_state put_license license_file utilization": "it is always refused",
-    "nothing nothing_there no_such_key_operation other_method not_a_question health_is_read gossip_keys discovery":
+    "nothing nothing_there no_such_key_operation other_method reject_peer_read health_is_read gossip_keys discovery":
         "it says that something else is meant",
     "profile": "it is for whoever looks for a fault of orch",
 }  # fmt: skip

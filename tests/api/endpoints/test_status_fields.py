@@ -12,14 +12,14 @@ import pytest
 
 from tests.support.cluster import local_cluster
 from tests.support.secured import secured
-from tests.support.wait import PATIENCE
+from tests.support.wait import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
 
 async def read_until(address: str, path: str, condition: Callable[[Any, Any], bool]) -> None:
     """GET until the body and the headers fit."""
-    async with asyncio.timeout(PATIENCE), aiohttp.ClientSession(address) as session:
+    async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession(address) as session:
         while True:
             async with session.get(path) as response:
                 if response.ok and condition(await response.json(), response.headers):

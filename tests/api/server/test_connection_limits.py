@@ -14,15 +14,15 @@ from aiohttp.http import HttpProcessingError
 from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection
 
 
-async def answer(request: web.BaseRequest) -> web.Response:
+async def respond(request: web.BaseRequest) -> web.Response:
     assert isinstance(request.protocol, HTTPConnection)
     request.protocol.has_asked = True
     return web.Response(text="hello")
 
 
-async def listen(door: ConnectionLimiter) -> tuple[asyncio.Server, int]:
+async def listen(limiter: ConnectionLimiter) -> tuple[asyncio.Server, int]:
     loop = asyncio.get_running_loop()
-    server = await loop.create_server(partial(door.visitor, web.Server(answer), loop), "127.0.0.1", 0)
+    server = await loop.create_server(partial(limiter.visitor, web.Server(respond), loop), "127.0.0.1", 0)
     return server, server.sockets[0].getsockname()[1]
 
 
@@ -32,8 +32,8 @@ async def first_line(reader: asyncio.StreamReader) -> bytes:
 
 def test_one_client_cannot_take_all_connections() -> None:
     async def story() -> None:
-        door = ConnectionLimiter(max_per_client=2)
-        server, port = await listen(door)
+        limiter = ConnectionLimiter(max_per_client=2)
+        server, port = await listen(limiter)
         async with server:
             connections = [await asyncio.open_connection("127.0.0.1", port) for _ in range(3)]
             assert await first_line(connections[2][0]) == b"HTTP/1.1 429 Too Many Requests\r\n"
@@ -47,8 +47,8 @@ def test_one_client_cannot_take_all_connections() -> None:
 
 def test_who_never_asks_anything_is_sent_away() -> None:
     async def story() -> None:
-        door = ConnectionLimiter(patience=0.05)
-        server, port = await listen(door)
+        limiter = ConnectionLimiter(patience=0.05)
+        server, port = await listen(limiter)
         async with server:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             writer.write(b"GET / HTTP/1.1\r\nHos")

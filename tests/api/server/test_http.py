@@ -85,9 +85,9 @@ REQUESTS: dict[str, tuple[str, str, bytes | None, int, str]] = {
 def test_wrong_requests_get_a_sentence(
     address: str, method: str, path: str, body: bytes | None, status: int, text: str
 ) -> None:
-    found, _, answer = send(address, method, path, body)
-    assert (found, text in answer.decode()) == (status, True), answer[:500]
-    assert b"Traceback" not in answer and b"Internal error" not in answer
+    found, _, response = send(address, method, path, body)
+    assert (found, text in response.decode()) == (status, True), response[:500]
+    assert b"Traceback" not in response and b"Internal error" not in response
 
 
 def test_a_body_beyond_the_limit_is_refused_while_others_are_served(address: str) -> None:
@@ -103,30 +103,30 @@ def test_a_body_beyond_the_limit_is_refused_while_others_are_served(address: str
             pass  # the server has hung up already
         assert send(address, "GET", "/v1/jobs")[0] == 200
         try:
-            answer = flood.recv(4096)
+            response = flood.recv(4096)
         except OSError:
-            answer = b""
-    assert not answer or b" 413 " in answer.split(b"\r\n")[0]
+            response = b""
+    assert not response or b" 413 " in response.split(b"\r\n")[0]
 
 
 def test_who_sends_too_large_a_body_first_reads_the_reason_then(address: str) -> None:
-    status, headers, answer = send(address, "PUT", "/v1/jobs", b" " * (server.MAX_BODY + (1 << 20)))
+    status, headers, response = send(address, "PUT", "/v1/jobs", b" " * (server.MAX_BODY + (1 << 20)))
     assert (status, headers["Connection"]) == (413, "close")
-    assert answer == b"the body of the request is larger than 16 MiB, which is the limit"
+    assert response == b"the body of the request is larger than 16 MiB, which is the limit"
 
 
 def test_a_body_that_is_packed_wrongly_is_the_mistake_of_who_sent_it(address: str) -> None:
-    status, headers, answer = send(address, "PUT", "/v1/jobs", b"abcde", {"Content-Encoding": "gzip"})
+    status, headers, response = send(address, "PUT", "/v1/jobs", b"abcde", {"Content-Encoding": "gzip"})
     assert (status, headers["Connection"]) == (400, "close")
-    assert answer == b"the body of the request cannot be read: Can not decode content-encoding: gzip"
+    assert response == b"the body of the request cannot be read: Can not decode content-encoding: gzip"
 
 
 def test_a_job_of_more_tasks_than_a_server_can_look_through_is_refused(address: str) -> None:
     tasks = [{"Name": f"t{number}"} for number in range(MAX_TASKS + 1)]
     body = json.dumps({"Job": {"ID": "large", "TaskGroups": [{"Name": "g", "Tasks": tasks}]}}).encode()
     for path in ("/v1/jobs", "/v1/job/large/plan", "/v1/validate/job"):
-        status, _, answer = send(address, "PUT", path, body)
-        assert (status, answer[:53]) == (400, b"the job has 5001 tasks, and at most 5000 are allowed:"), path
+        status, _, response = send(address, "PUT", path, body)
+        assert (status, response[:53]) == (400, b"the job has 5001 tasks, and at most 5000 are allowed:"), path
 
 
 def test_a_large_job_is_stored_as_it_was_sent(address: str) -> None:
@@ -137,8 +137,8 @@ def test_a_large_job_is_stored_as_it_was_sent(address: str) -> None:
     for priority in (50, 60):
         body = json.dumps({"Job": {**wanted, "Priority": priority}}).encode()
         assert len(body) > LARGE_COMMAND
-        status, _, answer = send(address, "PUT", "/v1/jobs", body)
-        assert status == 200, answer
+        status, _, response = send(address, "PUT", "/v1/jobs", body)
+        assert status == 200, response
         stored = json.loads(send(address, "GET", "/v1/job/ht-large")[2])
         assert stored["Priority"] == priority
         assert [task["Env"] for task in stored["TaskGroups"][0]["Tasks"]] == [task["Env"] for task in tasks]

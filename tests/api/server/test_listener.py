@@ -46,15 +46,15 @@ class Place(NamedTuple):
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     """A server and a node that runs one task."""
-    folder = tmp_path_factory.mktemp("tls")
-    make(folder, "-server")
-    make(folder, "-cli")
-    place = Place(folder, free_port(), free_port())
+    directory = tmp_path_factory.mktemp("tls")
+    make(directory, "-server")
+    make(directory, "-cli")
+    place = Place(directory, free_port(), free_port())
     ready, loop, stop = threading.Event(), asyncio.new_event_loop(), asyncio.Event()
 
     async def run() -> None:
-        cluster = LocalCluster(folder / "cluster")
-        server = cluster.start_server(1, (1,), options=server_options(folder))
+        cluster = LocalCluster(directory / "cluster")
+        server = cluster.start_server(1, (1,), options=server_options(directory))
         cluster.start_scheduler("scheduler-1")
         node = cluster.start_node("n1", http_addr=f"127.0.0.1:{place.node}", has_tls=True)
         server.keep([asyncio.create_task(serve(server, "127.0.0.1", place.server))])
@@ -67,7 +67,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
             await cluster.close()
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(certificates, "LOOK_SECONDS", 0.05)
+        patch.setattr(certificates, "POLL_SECONDS", 0.05)
         thread = threading.Thread(target=lambda: loop.run_until_complete(run()))
         thread.start()
         assert ready.wait(60), "the cluster did not start within a minute"
@@ -106,9 +106,9 @@ def test_others_do_not_come_in_and_hear_why(place: Place, port: int, tmp_path: P
         place.client(port, client_tls(place.folder, own=tmp_path)).get("/v1/nodes")
     with pytest.raises(SystemFailure, match="Pass the server's CA with -ca-cert"):
         place.client(port, client_tls(tmp_path)).get("/v1/nodes")
-    with pytest.raises(OrchError, match="this port speaks TLS: write its address with https://") as refused:
+    with pytest.raises(OrchError, match="this port speaks TLS: write its address with https://") as rejected:
         Client(f"http://127.0.0.1:{port}").get("/v1/nodes")
-    assert refused.value.status == NEEDS_TLS
+    assert rejected.value.status == NEEDS_TLS
 
 
 def test_the_name_to_expect_may_differ_from_the_address(place: Place) -> None:
@@ -173,10 +173,10 @@ def test_half_open_handshakes_count_against_their_address(place: Place) -> None:
         return web.Response(text="hello")
 
     async def story() -> None:
-        door = ConnectionLimiter(max_per_client=2)
-        visitor = partial(door.visitor, web.Server(hello), asyncio.get_running_loop())
+        limiter = ConnectionLimiter(max_per_client=2)
+        new_connection = partial(limiter.visitor, web.Server(hello), asyncio.get_running_loop())
         at = ("127.0.0.1", free_port())
-        async with open_port(door, visitor, *at, files_of(server_options(place.folder))):
+        async with open_port(limiter, new_connection, *at, files_of(server_options(place.folder))):
             half = [await asyncio.open_connection(*at) for _ in range(2)]
             half[0][1].write(b"\x16\x03\x01")
             context = client_tls(place.folder).context()

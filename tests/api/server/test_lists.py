@@ -39,9 +39,9 @@ async def test_others_are_answered_while_a_long_list_is_sent(encoding: str, monk
     app = web.Application()
     app.add_routes([web.get("/list", long_list), web.get("/other", other)])
     async with TestClient(TestServer(app)) as client:
-        answer = await client.get("/list", headers={"Accept-Encoding": encoding})
+        response = await client.get("/list", headers={"Accept-Encoding": encoding})
         assert (await client.get("/other")).ok
-        found = json.loads(await answer.read())
+        found = json.loads(await response.read())
     assert [item["ID"] for item in found] == [one.id for one in EVALS]
-    assert answer.headers["X-Nomad-Index"] == "7"
+    assert response.headers["X-Nomad-Index"] == "7"
     assert events.index("other") < len(EVALS), "the other request waited for the end of the list"

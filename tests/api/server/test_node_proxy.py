@@ -21,13 +21,13 @@ SCRIPT = "echo begun; i=0; while true; do i=$((i+1)); echo line $i; sleep 0.05; 
 
 
 @asynccontextmanager
-async def running_task(folder: Path) -> AsyncIterator[tuple[aiohttp.ClientSession, str, Any]]:
+async def running_task(directory: Path) -> AsyncIterator[tuple[aiohttp.ClientSession, str, Any]]:
     """A session with the API, the id of an allocation whose task `main` writes lines, and its cluster."""
     task = {"Name": "main", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", SCRIPT]}}
     job = {"ID": "talker", "TaskGroups": [{"Name": "g", "Tasks": [{**task, "KillTimeout": 1_000_000_000}]}]}
-    async with local_cluster(folder, http=True) as cluster, aiohttp.ClientSession(cluster.address) as session:
-        async with session.put("/v1/jobs", json={"Job": job}) as answer:
-            assert answer.status == 200, await answer.text()
+    async with local_cluster(directory, http=True) as cluster, aiohttp.ClientSession(cluster.address) as session:
+        async with session.put("/v1/jobs", json={"Job": job}) as response:
+            assert response.status == 200, await response.text()
         await until(lambda: any(alloc.client_status == "running" for alloc in cluster.server.state().allocs()))
         yield session, next(iter(cluster.server.state().allocs())).id, cluster
 
@@ -36,8 +36,8 @@ def test_logs_are_followed_as_they_grow_and_commands_talk_back(tmp_path: Path) -
     async def run() -> None:
         async with running_task(tmp_path) as (session, alloc_id, cluster):
             wanted = {"task": "main", "type": "stdout", "follow": "true", "plain": "true"}
-            async with session.get(f"/v1/client/fs/logs/{alloc_id}", params=wanted) as answer:
-                lines = [await answer.content.readline() for _ in range(12)]
+            async with session.get(f"/v1/client/fs/logs/{alloc_id}", params=wanted) as response:
+                lines = [await response.content.readline() for _ in range(12)]
             assert lines[:2] == [b"begun\n", b"line 1\n"]
             assert lines[-1] == b"line 11\n"
             await _talk(session, alloc_id)
@@ -71,8 +71,8 @@ def test_a_client_that_reads_nothing_harms_nobody(tmp_path: Path) -> None:
                 deaf.append(writer)
             async with session.get("/v1/event/stream", params={"topic": "Job:other"}) as events:
                 job = {"ID": "other", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [_sleeper()]}]}
-                async with session.put("/v1/jobs", json={"Job": job}) as answer:
-                    assert answer.status == 200, await answer.text()
+                async with session.put("/v1/jobs", json={"Job": job}) as response:
+                    assert response.status == 200, await response.text()
                 lines = [line async for line in _until_event(events)]
             assert lines[-1]["Events"][0]["Key"] == "other"
             for writer in deaf:

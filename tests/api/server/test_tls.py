@@ -20,42 +20,52 @@ from tests.support.certificates import CLIENT, SERVER, make, server_options
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """One of each kind, and one of each fault."""
-    folder = tmp_path_factory.mktemp("certificates")
-    make(folder, "-cli")
-    make(folder, "-server", "-days", "0")
-    (folder / f"{SERVER}.pem").rename(folder / "expired.pem")
-    (folder / f"{SERVER}-key.pem").rename(folder / "expired-key.pem")
-    make(folder, "-server")
-    key = load_pem_private_key((folder / f"{SERVER}-key.pem").read_bytes(), None)
-    sealed = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret"))
-    (folder / "sealed-key.pem").write_bytes(sealed)
-    (folder / "empty.pem").write_text("")
-    return folder
+    directory = tmp_path_factory.mktemp("certificates")
+    make(directory, "-cli")
+    make(directory, "-server", "-days", "0")
+    (directory / f"{SERVER}.pem").rename(directory / "expired.pem")
+    (directory / f"{SERVER}-key.pem").rename(directory / "expired-key.pem")
+    make(directory, "-server")
+    key = load_pem_private_key((directory / f"{SERVER}-key.pem").read_bytes(), None)
+    encrypted = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret"))
+    (directory / "sealed-key.pem").write_bytes(encrypted)
+    (directory / "empty.pem").write_text("")
+    return directory
 
 
 @pytest.mark.parametrize(
     ("cert", "key", "ca", "complaint"),
     [
-        ("nothing", "", "", "tls.cert_file: FOLDER/nothing.pem cannot be read: no such file or directory"),
-        ("empty", "", "", "tls.cert_file: FOLDER/empty.pem holds no certificate in PEM form"),
-        ("expired", "expired-key", "", r"tls.cert_file: FOLDER/expired.pem expired on \d{4}-\d\d-\d\d \d\d:\d\d UTC"),
-        (CLIENT, f"{CLIENT}-key", "", f"tls.cert_file: FOLDER/{CLIENT}.pem is a client-only certificate"),
-        ("", "nothing", "", "tls.key_file: FOLDER/nothing.pem cannot be read"),
-        ("", "sealed-key", "", "tls.key_file: FOLDER/sealed-key.pem holds no key in PEM form without a passphrase"),
-        ("", f"{CLIENT}-key", "", f"FOLDER/{CLIENT}-key.pem is not the key of the certificate in FOLDER/{SERVER}.pem"),
-        ("", "", "empty", "tls.ca_file: FOLDER/empty.pem holds no certificate in PEM form"),
-        ("", "", "expired", "tls.ca_file: FOLDER/expired.pem expired"),
+        ("nothing", "", "", "tls.cert_file: DIRECTORY/nothing.pem cannot be read: no such file or directory"),
+        ("empty", "", "", "tls.cert_file: DIRECTORY/empty.pem holds no certificate in PEM form"),
+        (
+            "expired",
+            "expired-key",
+            "",
+            r"tls.cert_file: DIRECTORY/expired.pem expired on \d{4}-\d\d-\d\d \d\d:\d\d UTC",
+        ),
+        (CLIENT, f"{CLIENT}-key", "", f"tls.cert_file: DIRECTORY/{CLIENT}.pem is a client-only certificate"),
+        ("", "nothing", "", "tls.key_file: DIRECTORY/nothing.pem cannot be read"),
+        ("", "sealed-key", "", "tls.key_file: DIRECTORY/sealed-key.pem holds no key in PEM form without a passphrase"),
+        (
+            "",
+            f"{CLIENT}-key",
+            "",
+            f"DIRECTORY/{CLIENT}-key.pem is not the key of the certificate in DIRECTORY/{SERVER}.pem",
+        ),
+        ("", "", "empty", "tls.ca_file: DIRECTORY/empty.pem holds no certificate in PEM form"),
+        ("", "", "expired", "tls.ca_file: DIRECTORY/expired.pem expired"),
     ],
 )
-def test_files_that_will_not_do_are_named(folder: Path, cert: str, key: str, ca: str, complaint: str) -> None:
-    options = server_options(folder)
+def test_files_that_will_not_do_are_named(directory: Path, cert: str, key: str, ca: str, complaint: str) -> None:
+    options = server_options(directory)
     check_files(options)
     for option, name in (("cert", cert), ("key", key), ("ca", ca)):
         if name:
-            options[f"tls.{option}_file"] = str(folder / f"{name}.pem")
-    with pytest.raises(UserError, match=complaint.replace("FOLDER", re.escape(str(folder)))):
+            options[f"tls.{option}_file"] = str(directory / f"{name}.pem")
+    with pytest.raises(UserError, match=complaint.replace("DIRECTORY", re.escape(str(directory)))):
         check_files(options)
 
 
@@ -99,8 +109,8 @@ def test_new_files_are_taken_once_they_rest_and_broken_ones_never(
     assert "has a new certificate" in caplog.text
 
 
-def test_nothing_older_than_tls_1_2_is_offered(folder: Path) -> None:
-    files = Files(cert=str(folder / "global-server-nomad.pem"), key=str(folder / "global-server-nomad-key.pem"))
+def test_nothing_older_than_tls_1_2_is_offered(directory: Path) -> None:
+    files = Files(cert=str(directory / "global-server-nomad.pem"), key=str(directory / "global-server-nomad-key.pem"))
     context = open_context(files)
     assert context.minimum_version == ssl.TLSVersion.TLSv1_2
     assert all(cipher["strength_bits"] >= 128 for cipher in context.get_ciphers())

@@ -18,8 +18,8 @@ FILE = 'job "a" {\n  group "g" {\n    task "t" {\n      driver = "raw_exec"\n   
 def _parse(address: str, text: str) -> tuple[int, Any]:
     body = json.dumps({"JobHCL": text, "Canonicalize": True}).encode()
     try:
-        with urllib.request.urlopen(f"{address}/v1/jobs/parse", body, timeout=60) as answer:
-            return answer.status, json.load(answer)
+        with urllib.request.urlopen(f"{address}/v1/jobs/parse", body, timeout=60) as response:
+            return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
 
@@ -34,7 +34,7 @@ def test_a_large_job_is_checked_as_a_small_one(address: str) -> None:
         task = {"Name": "t", "Driver": "", "Meta": {"k": padding}}
         job = {"ID": "a", "Type": "batch", "TaskGroups": [{"Name": "g", "Tasks": [task]}], "NodePool": "nowhere"}
         request = urllib.request.Request(f"{address}/v1/validate/job", json.dumps({"Job": job}).encode(), method="PUT")
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return json.load(response)
 
     assert check("x" * 100_000) == check("x")

@@ -31,7 +31,7 @@ RULES = {
 }
 
 
-class Door(ThreadingHTTPServer):
+class Proxy(ThreadingHTTPServer):
     """Passes requests on to Consul, but answers logins itself."""
 
     def __init__(self, agent: TestConsul) -> None:
@@ -60,7 +60,7 @@ class Door(ThreadingHTTPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    server: Door
+    server: Proxy
 
     def do_GET(self) -> None:
         self._pass_on()
@@ -82,8 +82,8 @@ class Handler(BaseHTTPRequestHandler):
         address = f"http://127.0.0.1:{self.server.agent.port}{self.path}"
         request = urllib.request.Request(address, body, headers, method=self.command)
         try:
-            with urllib.request.urlopen(request, timeout=90) as answer:
-                self._answer(answer.status, answer.read(), answer.headers.get("X-Consul-Index", "0"))
+            with urllib.request.urlopen(request, timeout=90) as response:
+                self._answer(response.status, response.read(), response.headers.get("X-Consul-Index", "0"))
         except urllib.error.HTTPError as error:
             self._answer(error.code, error.read(), error.headers.get("X-Consul-Index", "0"))
         except OSError:
@@ -101,12 +101,12 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def door() -> Iterator[Door]:
+def proxy() -> Iterator[Proxy]:
     with consul(ACL, ROOT) as agent:
         for name, rules in RULES.items():
             wait_until(lambda n=name, r=rules: agent.ask("acl/policy", {"Name": n, "Rules": r}), "a policy")
         agent.ask("kv/app", "secret")
-        server = Door(agent)
+        server = Proxy(agent)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server
         server.shutdown()
@@ -114,9 +114,9 @@ def door() -> Iterator[Door]:
 
 
 @pytest.mark.parametrize("driver", ["raw_exec", "exec"])
-def test_services_and_tasks_have_tokens_of_their_own(door: Door, tmp_path: Path, driver: str) -> None:
+def test_services_and_tasks_have_tokens_of_their_own(proxy: Proxy, tmp_path: Path, driver: str) -> None:
     options = {
-        "consul.address": f"http://127.0.0.1:{door.server_port}",
+        "consul.address": f"http://127.0.0.1:{proxy.server_port}",
         "consul.token_file": str(tmp_path / "token"),
         "consul.service_auth_method": "for-service",
         "consul.task_auth_method": "for-task",
@@ -133,22 +133,24 @@ def test_services_and_tasks_have_tokens_of_their_own(door: Door, tmp_path: Path,
             "Templates": [{"EmbeddedTmpl": ' {{ key "app" }}', "DestPath": "local/k"}],
         }
         alloc = node.submit(job(task, Services=[service]))
-        wait_until(lambda: door.agent.service("web"), "the service")
+        wait_until(lambda: proxy.agent.service("web"), "the service")
         wait_until(lambda: node.log(alloc).count(" ") == 2, "the task's words")
-        order = sorted(range(2), key=lambda at: door.logins[at]["AuthMethod"], reverse=True)  # they log in concurrently
-        for_task, for_service = (door.tokens[at] for at in order)
-        assert [door.logins[at] for at in order] == [
+        order = sorted(
+            range(2), key=lambda at: proxy.logins[at]["AuthMethod"], reverse=True
+        )  # they log in concurrently
+        for_task, for_service = (proxy.tokens[at] for at in order)
+        assert [proxy.logins[at] for at in order] == [
             {"AuthMethod": "for-task", "BearerToken": "token-of-main-consul_default"},
             {"AuthMethod": "for-service", "BearerToken": "token-of--consul-service_web"},
         ]
         assert node.log(alloc) == f"{for_task} {for_task} secret\n"
-        door.agent.ask(f"agent/service/deregister/{door.agent.service('web')[0]['Service']['ID']}", "")
-        door.revoke(for_service)
-        wait_until(lambda: len(door.tokens) == 3 and door.agent.service("web"), "the service to log in again")
-        again = door.tokens[2]
+        proxy.agent.ask(f"agent/service/deregister/{proxy.agent.service('web')[0]['Service']['ID']}", "")
+        proxy.revoke(for_service)
+        wait_until(lambda: len(proxy.tokens) == 3 and proxy.agent.service("web"), "the service to log in again")
+        again = proxy.tokens[2]
         node.stop(alloc)
         node.wait(alloc, "complete")
-        wait_until(lambda: not door.agent.service("web"), "the service to leave")
-        wait_until(lambda: {for_task, again} <= set(door.logouts), "both to log out")
+        wait_until(lambda: not proxy.agent.service("web"), "the service to leave")
+        wait_until(lambda: {for_task, again} <= set(proxy.logouts), "both to log out")
     finally:
         node.close()

@@ -88,8 +88,8 @@ def test_a_failing_check_restarts_its_task_and_counts_in_deployments(agent: Test
 
 
 def test_scripts_run_in_their_task_and_tell_consul(agent: TestConsul, node: TestNode) -> None:
-    look = "echo looked; exit $(cat $NOMAD_TASK_DIR/code)"
-    check = {"Name": "look", "Type": "script", "Command": "/bin/sh", "Args": ["-c", look], "Interval": SECOND}
+    poll = "echo looked; exit $(cat $NOMAD_TASK_DIR/code)"
+    check = {"Name": "look", "Type": "script", "Command": "/bin/sh", "Args": ["-c", poll], "Interval": SECOND}
     alloc = node.submit(
         job(
             {

@@ -50,7 +50,7 @@ def render(asker: Querier, source: str) -> tuple[str, list[str]]:
     return execute(parse(source, functions), functions), missing
 
 
-WELL = "{{ .ID }} {{ .Address }}:{{ .Port }} {{ .Tags }} {{ .Status }}"
+SERVICE_LINE = "{{ .ID }} {{ .Address }}:{{ .Port }} {{ .Tags }} {{ .Status }}"
 ALL = '{{ range service "web" "passing,warning" }}{{ .ID }}{{ end }}{{ range service "web|any" }}{{ .ID }}{{ end }}'
 TREE = '{{ range $k, $p := tree "app" | byKey }}{{ $k }}:{{ range $p }}{{ .Key }}={{ .Value }}{{ end }}{{ end }}'
 NODE = "{{ with node }}{{ .Node.Address }}{{ range .Services }} {{ .Service }}{{ end }}{{ end }}"
@@ -70,7 +70,7 @@ NODE = "{{ with node }}{{ .Node.Address }}{{ range .Services }} {{ .Service }}{{
         ('{{ safeLs "none" | len }}{{ safeTree "nix" | len }}', "00", "kv.list(none) kv.list(nix)"),
         ('{{ with tree "app" | explode }}{{ .a }}{{ .sub.b }}{{ end }}', "12", ""),
         (TREE, "sub:b=2", ""),
-        ('{{ range service "web" }}' + WELL + "{{ end }}", "w2 127.0.0.1:82 [a b] passing", ""),
+        ('{{ range service "web" }}' + SERVICE_LINE + "{{ end }}", "w2 127.0.0.1:82 [a b] passing", ""),
         (ALL, "w1w2w1w2", ""),
         ('{{ range service "a.web@dc1" }}{{ .ServiceMeta.v }}{{ .NodeDatacenter }}{{ end }}', "1dc1", ""),
         ('{{ service "none" | len }}{{ service "" | len }}{{ service | len }}', "000", ""),
@@ -96,9 +96,9 @@ def test_functions_give_what_is_in_consul(asker: Querier, source: str, text: str
     ],
 )
 def test_odd_arguments_are_refused(asker: Querier, source: str, reason: str) -> None:
-    with pytest.raises(TemplateError) as refused:
+    with pytest.raises(TemplateError) as rejected:
         render(asker, source)
-    assert reason in str(refused.value)
+    assert reason in str(rejected.value)
 
 
 def template(data: str, **fields: Any) -> dict[str, Any]:

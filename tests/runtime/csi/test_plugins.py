@@ -19,8 +19,8 @@ ROOT = Path(__file__).parents[3]
 
 @pytest.fixture
 def node() -> Iterator[TestNode]:
-    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as folder:  # paths of sockets must be short
-        node = TestNode(Path(folder))
+    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # paths of sockets must be short
+        node = TestNode(Path(directory))
         yield node
         node.close()
 

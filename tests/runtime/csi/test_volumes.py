@@ -29,10 +29,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.getuid() != 0, reason="onl
 class Storage:
     """A folder with a plugin that has one volume, and a host that uses it."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.state = folder / "storage"
-        self.host = VolumeHost(folder / "host")
+    def __init__(self, directory: Path) -> None:
+        self.folder = directory
+        self.state = directory / "storage"
+        self.host = VolumeHost(directory / "host")
         plugin = Plugin(self.state, "n1@here")
         with plugin.turn():
             plugin.state["volumes"]["v"] = {"id": "v", "name": "data", "bytes": 1}
@@ -69,11 +69,11 @@ class Storage:
 
 @pytest.fixture
 def storage() -> Iterator[Storage]:
-    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as folder:  # paths of sockets must be short
-        storage = Storage(Path(folder))
+    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # paths of sockets must be short
+        storage = Storage(Path(directory))
         yield storage
         storage.close()
-        assert mount_points(Path(folder)) == ()
+        assert mount_points(Path(directory)) == ()
 
 
 @pytest.mark.parametrize("call", ["NodeStageVolume", "NodePublishVolume"])
@@ -121,7 +121,7 @@ def test_readers_and_writers_share_one_staging_path(storage: Storage) -> None:
 
 def test_a_call_that_times_out_is_repeated(storage: Storage, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(csi, "MOUNT_TIMEOUT", 2.0)
-    monkeypatch.setattr(volumes, "PATIENCE", 2.0)
+    monkeypatch.setattr(volumes, "RETRY_TIMEOUT", 2.0)
     (storage.state / "hold").write_text("NodeStageVolume")
     told: list[str] = []
 

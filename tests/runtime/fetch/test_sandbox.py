@@ -41,12 +41,12 @@ def test_only_its_own_folder_and_the_programs_of_the_host(tmp_path: Path) -> Non
     secret.write_text("x")
     command = [sys.executable, "-c", PROGRAM, str(tmp_path / "work"), str(secret), str(os.getpid())]
     done = subprocess.run(command, capture_output=True, text=True, check=True, cwd=Path(__file__).parents[3])
-    refused = "FileNotFoundError" if str(tmp_path).startswith("/tmp/") and os.getuid() == 0 else "PermissionError"
+    rejected = "FileNotFoundError" if str(tmp_path).startswith("/tmp/") and os.getuid() == 0 else "PermissionError"
     assert done.stdout.split() == [
         "done",
         "OSError",
         "done",
-        refused,
+        rejected,
         "PermissionError",
         "PermissionError",
         "PermissionError",

@@ -13,9 +13,9 @@ from orch.runtime.fs.alloc_dir import AllocDir
 ME = (os.getuid(), os.getgid())
 
 
-def linked_secrets(folder: Path, target: Path) -> AllocDir:
+def linked_secrets(directory: Path, target: Path) -> AllocDir:
     """Folders in which the task has put a link to `target` in the place of its secrets."""
-    made = AllocDir(folder / "alloc")
+    made = AllocDir(directory / "alloc")
     made.build()
     made.build_task("main", ME)
     secrets = made.task("main") / "secrets"
@@ -27,9 +27,9 @@ def linked_secrets(folder: Path, target: Path) -> AllocDir:
 def test_a_link_that_a_task_made_does_not_open_or_close_what_it_leads_to(tmp_path: Path) -> None:
     outside = tmp_path / "outside"
     outside.mkdir(mode=0o755)
-    folders = linked_secrets(tmp_path, outside)
+    directories = linked_secrets(tmp_path, outside)
     with pytest.raises(OSError, match="secrets"):
-        folders.build_task("main", ME)
+        directories.build_task("main", ME)
     assert outside.stat().st_mode & 0o777 == 0o755
 
 

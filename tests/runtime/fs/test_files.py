@@ -15,7 +15,7 @@ from orch.runtime.supervisor.rotate import RotatingFile
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     root = tmp_path / "alloc"
     for name in ("main/local", "main/secrets", "alloc/logs"):
         (root / name).mkdir(parents=True)
@@ -27,8 +27,8 @@ def folder(tmp_path: Path) -> Path:
     return root
 
 
-def test_files_are_listed_described_and_read_in_parts(folder: Path) -> None:
-    files = AllocFiles(folder)
+def test_files_are_listed_described_and_read_in_parts(directory: Path) -> None:
+    files = AllocFiles(directory)
     listed = {info.name: info.file_mode[0] for info in files.list("/main/local")}
     assert listed == {"f": "-", "in": "L", "out": "L", "pipe": "p"}
     assert files.stat("/main/local/f").content_type == "text/plain; charset=utf-8"
@@ -36,7 +36,7 @@ def test_files_are_listed_described_and_read_in_parts(folder: Path) -> None:
     assert b"".join(files.read("/main/local/in")) == b"0123456789"
 
 
-REFUSED = {
+REJECTED = {
     "../../x": "the path leads outside the allocation directory",
     "/main/local/out": "the path leads outside the allocation directory",
     "/main/secrets/s": "which the API does not serve",
@@ -46,17 +46,17 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize("path", REFUSED)
-def test_what_must_not_be_read_is_refused(folder: Path, path: str) -> None:
-    with pytest.raises(OrchError, match=REFUSED[path]):
-        list(AllocFiles(folder).read(path))
+@pytest.mark.parametrize("path", REJECTED)
+def test_what_must_not_be_read_is_refused(directory: Path, path: str) -> None:
+    with pytest.raises(OrchError, match=REJECTED[path]):
+        list(AllocFiles(directory).read(path))
 
 
-def test_a_missing_file_is_named(folder: Path) -> None:
+def test_a_missing_file_is_named(directory: Path) -> None:
     with pytest.raises(NotFound, match=r"stat .*/alloc/nope: no such file or directory"):
-        AllocFiles(folder).stat("/nope")
+        AllocFiles(directory).stat("/nope")
     with pytest.raises(UserError, match="cannot be negative, but is -1"):
-        list(AllocFiles(folder).read("/main/local/f", -1))
+        list(AllocFiles(directory).read("/main/local/f", -1))
 
 
 def test_modes_read_as_go_writes_them() -> None:
@@ -68,9 +68,9 @@ def test_modes_read_as_go_writes_them() -> None:
     ]
 
 
-def test_a_followed_file_tells_of_growth_truncation_and_removal(folder: Path) -> None:
-    path = folder / "main/local/f"
-    pieces = follow_file(AllocFiles(folder), "/main/local/f", offset=4, origin="end")
+def test_a_followed_file_tells_of_growth_truncation_and_removal(directory: Path) -> None:
+    path = directory / "main/local/f"
+    pieces = follow_file(AllocFiles(directory), "/main/local/f", offset=4, origin="end")
     assert next(pieces).data == b"6789"
     with path.open("a") as file:
         file.write("x")
@@ -82,8 +82,8 @@ def test_a_followed_file_tells_of_growth_truncation_and_removal(folder: Path) ->
     assert [piece.event for piece in pieces if piece.event] == ["file deleted"]
 
 
-def test_followed_logs_have_no_gap_while_files_rotate(folder: Path) -> None:
-    log = RotatingFile(str(folder / "alloc/logs"), "main.stdout", max_files=50, max_bytes=2000)
+def test_followed_logs_have_no_gap_while_files_rotate(directory: Path) -> None:
+    log = RotatingFile(str(directory / "alloc/logs"), "main.stdout", max_files=50, max_bytes=2000)
     over = threading.Event()
 
     def write() -> None:
@@ -93,20 +93,20 @@ def test_followed_logs_have_no_gap_while_files_rotate(folder: Path) -> None:
 
     writer = threading.Thread(target=write)
     writer.start()
-    pieces = follow_logs(AllocFiles(folder), "main.stdout", is_over=over.is_set)
+    pieces = follow_logs(AllocFiles(directory), "main.stdout", is_over=over.is_set)
     data = b"".join(frame.data for frame in to_frames(pieces))
     writer.join()
     assert data.decode().split() == [str(number) for number in range(5000)]
 
 
-def test_what_a_task_puts_beside_its_logs_is_not_read(folder: Path, tmp_path: Path) -> None:
-    logs = folder / "alloc/logs"
+def test_what_a_task_puts_beside_its_logs_is_not_read(directory: Path, tmp_path: Path) -> None:
+    logs = directory / "alloc/logs"
     (logs / "a[1].stdout.0").write_text("mine\n")
     os.mkfifo(logs / "a[1].stdout.1")  # opened like a file, it would hold its reader for ever
     (logs / "a[1].stdout.2").symlink_to("/etc/hostname")
 
     def read() -> bytes:
-        return b"".join(piece.data for piece in follow_logs(AllocFiles(folder), "a[1].stdout", follow=False))
+        return b"".join(piece.data for piece in follow_logs(AllocFiles(directory), "a[1].stdout", follow=False))
 
     assert read() == b"mine\n"
 
@@ -119,8 +119,8 @@ def test_what_a_task_puts_beside_its_logs_is_not_read(folder: Path, tmp_path: Pa
         read()
 
 
-def test_a_log_passes_over_a_pipe_in_its_place(folder: Path) -> None:
-    logs = folder / "alloc/logs"
+def test_a_log_passes_over_a_pipe_in_its_place(directory: Path) -> None:
+    logs = directory / "alloc/logs"
     os.mkfifo(logs / "main.stdout.7")  # to open it would hold the supervisor, and with it the task's next start
     log = RotatingFile(str(logs), "main.stdout", max_files=3, max_bytes=2000)
     log.write(b"on\n")
@@ -128,13 +128,13 @@ def test_a_log_passes_over_a_pipe_in_its_place(folder: Path) -> None:
     assert (logs / "main.stdout.8").read_text() == "on\n"
 
 
-def test_log_offsets_count_over_all_files(folder: Path) -> None:
+def test_log_offsets_count_over_all_files(directory: Path) -> None:
     for number, text in enumerate(("one\n", "two\n", "three\n")):
-        (folder / f"alloc/logs/main.stdout.{number + 3}").write_text(text)
+        (directory / f"alloc/logs/main.stdout.{number + 3}").write_text(text)
 
     def read(offset: int, origin: str) -> bytes:
         found = follow_logs(
-            AllocFiles(folder),
+            AllocFiles(directory),
             "main.stdout",
             offset=offset,
             origin="end" if origin == "end" else "start",

@@ -12,9 +12,9 @@ from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.storage.node_db import NodeDatabase
 
 
-def opened(folder: Path) -> tuple[HostVolumes, NodeDatabase]:
-    store = NodeDatabase(folder / "node.db")
-    return HostVolumes(folder / "volumes", store, str(folder / "plugins")), store
+def opened(directory: Path) -> tuple[HostVolumes, NodeDatabase]:
+    store = NodeDatabase(directory / "node.db")
+    return HostVolumes(directory / "volumes", store, str(directory / "plugins")), store
 
 
 def test_a_volume_is_a_folder_with_the_wanted_mode_and_survives_a_restart(tmp_path: Path) -> None:
@@ -78,8 +78,8 @@ def test_a_program_can_make_volumes(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
     versions = {"plugins.host_volume.mkdir.version": "1.0.0", "plugins.host_volume.small.version": "0.3.1"}
     assert volumes.attributes() == versions
-    wish = HostVolumeRequest(id="v1", name="data", plugin="small", capacity_min=10, parameters={"fs": "xfs"})
-    path = Path(volumes.create(wish))
+    request = HostVolumeRequest(id="v1", name="data", plugin="small", capacity_min=10, parameters={"fs": "xfs"})
+    path = Path(volumes.create(request))
     assert path.joinpath("parameters").read_text() == '{"fs": "xfs"}\n'
     with pytest.raises(OrchError, match='plugin "small" failed to create: only 1000 bytes are left'):
         volumes.create(HostVolumeRequest(id="v2", name="more", plugin="small", capacity_min=2000))
@@ -107,10 +107,10 @@ def test_a_plugin_that_is_killed_at_work_leaves_nothing_for_good(tmp_path: Path)
     (plugins / "frail").write_text(SUICIDAL)
     (plugins / "frail").chmod(0o755)
     half_made, calm = tmp_path / "volumes" / "x-v1", plugins / "calm"
-    wish = HostVolumeRequest(id="v1", name="data", plugin="frail")
+    request = HostVolumeRequest(id="v1", name="data", plugin="frail")
     volumes, store = opened(tmp_path)
     with pytest.raises(OrchError, match='plugin "frail" failed to create: exit code -9'):
-        volumes.create(wish)
+        volumes.create(request)
     assert volumes.by_name() == {}
     store.close()
 
@@ -120,7 +120,7 @@ def test_a_plugin_that_is_killed_at_work_leaves_nothing_for_good(tmp_path: Path)
     volumes.delete("v1")
     assert not half_made.exists()
 
-    volumes.create(wish)
+    volumes.create(request)
     calm.unlink()
     with pytest.raises(OrchError, match='plugin "frail" failed to delete: exit code -9'):
         volumes.delete("v1")

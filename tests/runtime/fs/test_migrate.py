@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from orch.runtime.fs.alloc_dir import AllocDir
-from orch.runtime.fs.migrate import fetch_disk, moving_folders
+from orch.runtime.fs.migrate import fetch_disk, migrated_directories
 from tests.support.node import FakeServers, TestNode, job
 
 
@@ -19,8 +19,8 @@ def packed(root: Path, *tasks: str) -> bytes:
     """The disk below `root` as its host sends it."""
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w|") as archive:
-        for folder in moving_folders(tasks):
-            archive.add(root / folder, folder)
+        for directory in migrated_directories(tasks):
+            archive.add(root / directory, directory)
     return output.getvalue()
 
 
@@ -36,12 +36,12 @@ def hostile(*members: tuple[str, str, str]) -> bytes:
     return output.getvalue()
 
 
-def fetch(folder: Path, data: bytes) -> str:
+def fetch(directory: Path, data: bytes) -> str:
     servers = FakeServers()
     servers.archives["old"] = data
-    folders = AllocDir(folder)
-    folders.build()
-    return fetch_disk("old", folders, ("main",), servers, threading.Event())
+    directories = AllocDir(directory)
+    directories.build()
+    return fetch_disk("old", directories, ("main",), servers, threading.Event())
 
 
 @pytest.fixture

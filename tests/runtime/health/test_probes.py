@@ -52,13 +52,13 @@ def web_server() -> Iterator[Address]:
 def health_server() -> Iterator[Address]:
     """A gRPC server that is fine as a whole, while its service `db` is not."""
 
-    def answer(question: bytes, _: Any) -> bytes:
-        return b"\x08\x02" if question == b"\x0a\x02db" else b"\x08\x01"
+    def respond(request: bytes, _: Any) -> bytes:
+        return b"\x08\x02" if request == b"\x0a\x02db" else b"\x08\x01"
 
     class Calls(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has no types
         def service(self, details: Any) -> Any:
             if details.method == "/grpc.health.v1.Health/Check":
-                return grpc.unary_unary_rpc_method_handler(answer)
+                return grpc.unary_unary_rpc_method_handler(respond)
             return None
 
     server = grpc.server(futures.ThreadPoolExecutor(1), handlers=[Calls()])

@@ -47,9 +47,9 @@ def networks(tmp_path: Path) -> CniNetworks:
     return CniNetworks(tmp_path / "state", config_dir=f"{tmp_path}/config", plugin_dirs=f"/none:{tmp_path}/bin")
 
 
-def calls(folder: Path) -> list[str]:
+def calls(directory: Path) -> list[str]:
     """What was asked of the plugins, in order, since the last look."""
-    path = folder / "calls"
+    path = directory / "calls"
     lines = path.read_text().splitlines() if path.exists() else []
     path.unlink(missing_ok=True)
     return lines

@@ -26,8 +26,8 @@ FOREIGN_PID = 0
 class Daemon:
     """Answers as told. It holds the stream of a container's output open until `hang_up`."""
 
-    def __init__(self, folder: Path) -> None:
-        self.path = str(folder / "d.sock")
+    def __init__(self, directory: Path) -> None:
+        self.path = str(directory / "d.sock")
         self.is_running = True
         self.pid = FOREIGN_PID
         self.asked: list[str] = []
@@ -86,13 +86,19 @@ def daemon(tmp_path: Path) -> Iterator[Daemon]:
     made.close()
 
 
-def begin(daemon: Daemon, folder: Path) -> tuple[threading.Thread, Path]:
+def begin(daemon: Daemon, directory: Path) -> tuple[threading.Thread, Path]:
     """Follow a container of the daemon; the thread, and the file that tells how it ended."""
-    logs = {"folder": str(folder), "name": "main", "max_files": 1, "max_bytes": 1000}
-    spec = {"folder": str(folder), "daemon": f"unix://{daemon.path}", "container": CONTAINER, "tty": True, "logs": logs}
+    logs = {"folder": str(directory), "name": "main", "max_files": 1, "max_bytes": 1000}
+    spec = {
+        "folder": str(directory),
+        "daemon": f"unix://{daemon.path}",
+        "container": CONTAINER,
+        "tty": True,
+        "logs": logs,
+    }
     thread = threading.Thread(target=Follower({**spec, "state": {}}, socket.socketpair()[0]).run, daemon=True)
     thread.start()
-    return thread, folder / "exit.json"
+    return thread, directory / "exit.json"
 
 
 @pytest.mark.parametrize(("kept", "newest"), [(b"hello\nbye\n", b""), (b"e\n", b"bye\n")], ids=["all", "little"])
@@ -129,7 +135,7 @@ def test_patience_with_a_daemon_begins_when_it_goes(
     monkeypatch.setattr(follow, "time", clock)
     thread, end = begin(daemon, tmp_path)
     wait_until(lambda: "logs" in daemon.asked, "somebody who reads the output")
-    now[0] += 10 * follow.DAEMON_PATIENCE  # the container has run for long
+    now[0] += 10 * follow.DAEMON_TIMEOUT  # the container has run for long
     daemon.close()
     wait_until(lambda: failures, "somebody who misses the daemon")
     daemon.is_running = False

@@ -15,10 +15,14 @@ from tests.support.node import FakeServers
 def environment(root: Path, **variables: str) -> TaskEnvironment:
     """The environment of the task `main` of the allocation at `root`."""
     (root / "main/local").mkdir(parents=True, exist_ok=True)
-    folders = TaskDirs(str(root / "alloc"), str(root / "main/local"), str(root / "main/secrets"), str(root / "main"))
+    directories = TaskDirs(
+        str(root / "alloc"), str(root / "main/local"), str(root / "main/secrets"), str(root / "main")
+    )
     alloc = Allocation(id="a1", name="j.g[0]", job_id="j", task_group="g")
     job, group = Job(id="j"), TaskGroup(name="g")
-    return build(Workload(Node(), alloc, job, group, None, "global", inside=folders, outside=folders, host=variables))
+    return build(
+        Workload(Node(), alloc, job, group, None, "global", inside=directories, outside=directories, host=variables)
+    )
 
 
 def sources(root: Path, servers: FakeServers, **variables: str) -> Sources:

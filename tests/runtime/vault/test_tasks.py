@@ -123,8 +123,8 @@ def place(vault: RealVault, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     options = {f"vault.{name}address": vault.address for name in ("", "east.")}
     options |= {"vault.refresh": "1s", "vault.east.refresh": "1s"}
 
-    async def run(folder: Path) -> None:
-        async with local_cluster(folder, http=True, options=options) as cluster:
+    async def run(directory: Path) -> None:
+        async with local_cluster(directory, http=True, options=options) as cluster:
             found.append(cluster)
             ready.set()
             await stop.wait()

@@ -189,10 +189,10 @@ def operator_reads_files_but_not_secrets(run: Run) -> None:
     assert run.request("GET", f"client/fs/cat/{alloc}?path=main/local/r") == b"report\n"
     for path, error in (("main/secrets/k", "does not serve"), ("../../client-id", "leads outside")):
         try:
-            answer = run.request("GET", f"client/fs/cat/{alloc}?path={path}").decode()
+            response = run.request("GET", f"client/fs/cat/{alloc}?path={path}").decode()
         except ApiError as denied:
-            answer = str(denied)
-        assert error in answer
+            response = str(denied)
+        assert error in response
 
 
 @scenario

@@ -15,7 +15,7 @@ from orch.model.evaluation import Evaluation, Plan, PlanResult, PreemptionConfig
 from orch.model.job import Job
 from orch.model.resources import AllocatedResources, CPUShare, TaskResources
 from orch.scheduling.evaluate import Evaluator
-from orch.scheduling.explanation.explain import Explanation, explain, node_obstacles
+from orch.scheduling.explanation.explain import Explanation, explain, node_filter_reasons
 from orch.scheduling.view import ClusterView
 from tests.scheduling.test_evaluate import NODE, accept, run
 from tests.scheduling.worlds import read_nodes, view_of
@@ -112,10 +112,10 @@ def test_nodes_with_the_same_obstacles_are_one_line() -> None:
 
 def test_one_node_in_full() -> None:
     view, bundle = _world([{"Status": "down"}], Resources={"CPU": 1500}, Constraints=LINUX)
-    assert node_obstacles(view, bundle, "web", "n0") == (
+    assert node_filter_reasons(view, bundle, "web", "n0") == (
         "node is down", "constraint ${attr.kernel.name} = linux (here: nothing)", "500 MHz cpu short",
     )  # fmt: skip
-    assert node_obstacles(view, bundle, "web", "n9") is None
+    assert node_filter_reasons(view, bundle, "web", "n9") is None
 
 
 def test_a_group_that_fits_needs_no_remedy() -> None:
@@ -269,8 +269,8 @@ def test_remedies_keep_their_word(seed: int) -> None:
 
     missing, found = failed(size, count)
     assert found is not None and bool(found.remedies) == bool(missing)
-    for remedy in found.remedies:
-        smaller, fewer = re.match(r"ask for (\d+)", remedy.text), re.match(r"run (\d+)", remedy.text)
+    for suggestion in found.remedies:
+        smaller, fewer = re.match(r"ask for (\d+)", suggestion.text), re.match(r"run (\d+)", suggestion.text)
         if smaller:
             assert failed(int(smaller[1]), count)[0] == 0
             assert failed(int(smaller[1]) + 1, count)[0] > 0, "more would have done"

@@ -159,10 +159,10 @@ class EveryRow:
             self.answers = [self.grant_on(row, self.draw) if is_in else None for row, is_in in enumerate(mask)]
 
     def lacking(self) -> Bools:
-        return np.array([isinstance(answer, Exhausted) for answer in self.answers])
+        return np.array([isinstance(result, Exhausted) for result in self.answers])
 
     def fit(self, size: Any) -> Any:
-        cpu = [answer.usage.cpu if isinstance(answer, Grant) else 0 for answer in self.answers]
+        cpu = [result.usage.cpu if isinstance(result, Grant) else 0 for result in self.answers]
         return fit_with_cpu(self.overlay, size, np.array(cpu))
 
     def forget(self, rows: Any) -> None:

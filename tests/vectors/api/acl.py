@@ -67,10 +67,10 @@ def test_the_first_token_is_made_as_recorded() -> None:
 
 def _problems(player: Any, actor: Any, scenario: Mapping[str, Any]) -> Iterator[str]:
     for number, step in enumerate(scenario["steps"]):
-        answer = actor.play(step)
-        if answer is None or "expect" not in step or step.get("path") == WATCHING:
+        response = actor.play(step)
+        if response is None or "expect" not in step or step.get("path") == WATCHING:
             continue
-        for problem in player.judge(step, answer):
+        for problem in player.judge(step, response):
             if not any(entry.covers(scenario["id"], number, problem) for entry in DIFFERS):
                 yield f"{scenario['id']} step {number} ({step.get('what')}): {problem[:300]}"
 
@@ -158,11 +158,11 @@ def _ask(address: str, method: str, path: str, token: str) -> tuple[int, str]:
     text = b""
     try:
         connection.request(method, path, None if method == "GET" else body, {"X-Nomad-Token": token} if token else {})
-        answer = connection.getresponse()
+        response = connection.getresponse()
         with contextlib.suppress(TimeoutError):
-            while part := answer.read1(65536):
+            while part := response.read1(65536):
                 text += part
-        return answer.status, text.decode(errors="replace")
+        return response.status, text.decode(errors="replace")
     finally:
         connection.close()
 
@@ -177,17 +177,17 @@ def test_streams_and_waiting_readers_end_with_their_token(cluster: tuple[str, st
     mine = owner.post("/v1/acl/token", {"Type": "client", "Policies": ["listener"]}).data
     host = address.removeprefix("http://")
     index = Client(address, mine["SecretID"]).get("/v1/jobs").meta.index
-    answers = []
+    responses = []
     for path in ("/v1/event/stream", f"/v1/jobs?index={max(index, 1)}&wait=60s"):
         connection = http.client.HTTPConnection(host, timeout=30)
         connection.request("GET", path, headers={"X-Nomad-Token": mine["SecretID"]})
-        answers.append(connection)
-    listening = answers[0].getresponse()
+        responses.append(connection)
+    listening = responses[0].getresponse()
     assert listening.status == 200
     owner.delete(f"/v1/acl/token/{mine['AccessorID']}")
-    assert answers[1].getresponse().status == 403
+    assert responses[1].getresponse().status == 403
     with contextlib.suppress(http.client.IncompleteRead, ConnectionError):
         while listening.read1(65536):  # raises TimeoutError if the server goes on
             pass
-    for connection in answers:
+    for connection in responses:
         connection.close()

@@ -33,7 +33,7 @@ def test_scenarios_over_tls_are_answered_as_recorded(tmp_path: Path) -> None:
 
 def _problems(player: Any, actor: Any, scenario: dict[str, Any]) -> Iterator[str]:
     for number, step in enumerate(scenario["steps"]):
-        answer = actor.play(step)
-        for problem in player.judge(step, answer) if answer is not None and "expect" in step else ():
+        response = actor.play(step)
+        for problem in player.judge(step, response) if response is not None and "expect" in step else ():
             if not any(entry.covers(scenario["id"], number, problem) for entry in EVERYWHERE):
                 yield f"{scenario['id']} step {number} ({step.get('what')}): {problem[:300]}"

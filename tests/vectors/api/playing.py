@@ -89,12 +89,12 @@ FIRST_SCHEDULERS: Final = {
 @contextmanager
 def plain_cluster(*profile: str) -> Iterator[str]:
     """The address of a cluster as the recorded scenarios ask for it. `profile`: as `tests.support.agent` knows them."""
-    with tempfile.TemporaryDirectory(prefix="orch-api-") as folder:
+    with tempfile.TemporaryDirectory(prefix="orch-api-") as directory:
         port = free_port()
-        log = Path(folder, "log")
+        log = Path(directory, "log")
         with log.open("wb") as output:
             process = subprocess.Popen(
-                [sys.executable, "-m", "tests.support.agent", f"{folder}/data", str(port), *profile],
+                [sys.executable, "-m", "tests.support.agent", f"{directory}/data", str(port), *profile],
                 stdout=output,
                 stderr=output,
                 cwd=Path(__file__).parents[3],
@@ -149,10 +149,10 @@ def play(player: Any, address: str, scenario: dict[str, Any]) -> Result:
     player.Player(agent, {}).play(FIRST_SCHEDULERS)
     actor = player.Player(agent, dict(scenario.get("vars", {})))
     for number, step in enumerate(scenario["steps"]):
-        answer = actor.play(step)
-        if answer is None or "expect" not in step:
+        response = actor.play(step)
+        if response is None or "expect" not in step:
             continue
-        problems = [*player.judge(step, answer), *_lost_positions(step["expect"], answer)]
+        problems = [*player.judge(step, response), *_lost_positions(step["expect"], response)]
         result.agreed += not problems
         what = step.get("what") or step.get("path") or ""
         result.problems.extend((number, what, problem) for problem in problems)
@@ -160,8 +160,8 @@ def play(player: Any, address: str, scenario: dict[str, Any]) -> Result:
     return result
 
 
-def _lost_positions(expected: dict[str, Any], answer: dict[str, Any]) -> Iterator[str]:
+def _lost_positions(expected: dict[str, Any], response: dict[str, Any]) -> Iterator[str]:
     """A reworded error must still have the recorded positions in the job file."""
     for position in POSITION.findall(expected.get("text", "")):
-        if position not in POSITION.findall(answer.get("text", "")):
-            yield f"$.positions: {answer.get('text')!r} lacks {position}"
+        if position not in POSITION.findall(response.get("text", "")):
+            yield f"$.positions: {response.get('text')!r} lacks {position}"

@@ -44,8 +44,8 @@ def _workload(claims: Mapping[str, str] | None) -> Workload | None:
     return Workload(claims["Namespace"], claims["Job"], claims["Group"], claims["Task"]) if claims else None
 
 
-def _any_of(rights: ACL, namespace: str, *capabilities: str) -> bool:
-    return rights.allows(namespace, *capabilities)
+def _any_of(acl: ACL, namespace: str, *capabilities: str) -> bool:
+    return acl.allows(namespace, *capabilities)
 
 
 QUESTIONS: Final[Mapping[str, Callable[..., bool]]] = {
@@ -79,14 +79,14 @@ def _check_rights(case: Case) -> str | None:
     for (method, *arguments), wanted in zip(given["checks"], case["expect"]["allowed"], strict=True):
         if method == "AllowVariableOperation":
             claims = arguments[3] if len(arguments) > 3 else None
-            rights = ACL(policies, workload=_workload(claims)) if claims and plain is not MANAGEMENT else plain
-            answer = rights.allows_variable(*arguments[:3])
+            acl = ACL(policies, workload=_workload(claims)) if claims and plain is not MANAGEMENT else plain
+            response = acl.allows_variable(*arguments[:3])
         elif method in QUESTIONS:
-            answer = QUESTIONS[method](plain, *arguments)
+            response = QUESTIONS[method](plain, *arguments)
         else:
             continue
-        if answer != wanted:
-            return f"{method} {arguments} is {answer} with {given.get('policies')}"
+        if response != wanted:
+            return f"{method} {arguments} is {response} with {given.get('policies')}"
     return None
 
 

@@ -163,17 +163,17 @@ class Script:
     def state(self) -> dict[str, Any]:
         """What is where, in the words of the recording."""
         self.broker.validate()
-        census = self.broker.census()
-        counts = census.counts()
+        counters = self.broker.census()
+        counts = counters.counts()
         tracked = self.blocked.tracked()
         return {
             "broker.counts": {name: getattr(counts, name) for name in counts.__slots__},
-            "broker.by_scheduler": {name: list(pair) for name, pair in census.by_queue().items()},
-            "broker.ready": sorted(f"{name}:{item.id}" for name, queue in census.ready.items() for item in queue),
-            "broker.unacked": sorted(delivery.evaluation.id for delivery in census.unacked),
-            "broker.pending": sorted(item.id for item in census.pending),
-            "broker.waiting": sorted(item.id for item in census.waiting),
-            "broker.requeue_after_ack": sorted(item.id for item in census.requeue_after_ack),
+            "broker.by_scheduler": {name: list(pair) for name, pair in counters.by_queue().items()},
+            "broker.ready": sorted(f"{name}:{item.id}" for name, queue in counters.ready.items() for item in queue),
+            "broker.unacked": sorted(delivery.evaluation.id for delivery in counters.unacked),
+            "broker.pending": sorted(item.id for item in counters.pending),
+            "broker.waiting": sorted(item.id for item in counters.waiting),
+            "broker.requeue_after_ack": sorted(item.id for item in counters.requeue_after_ack),
             "blocked.captured": sorted(item.id for item in tracked if not item.escaped_computed_class),
             "blocked.escaped": sorted(item.id for item in tracked if item.escaped_computed_class),
             "blocked.jobs": {f"{item.namespace}/{item.job_id}": item.id for item in tracked},
@@ -183,11 +183,11 @@ class Script:
 def check_broker(case: Case) -> str | None:
     script = Script(case["in"])
     expected: dict[str, Any] = {}
-    for number, (step, answer) in enumerate(zip(case["in"]["script"], case["expect"], strict=True), 1):
-        result = as_recorded(case["id"], answer["result"], script.play(step), is_error=False)
-        if result != answer["result"]:
-            return f"step {number} {step}: {result!r}, recorded {answer['result']!r}"
-        expected |= {part: value for part, value in answer.get("changed", {}).items() if part != MISCOUNTED}
+    for number, (step, response) in enumerate(zip(case["in"]["script"], case["expect"], strict=True), 1):
+        result = as_recorded(case["id"], response["result"], script.play(step), is_error=False)
+        if result != response["result"]:
+            return f"step {number} {step}: {result!r}, recorded {response['result']!r}"
+        expected |= {part: value for part, value in response.get("changed", {}).items() if part != MISCOUNTED}
         if "blocked.jobs" in expected:  # the recorded program leaves entries behind whose evaluation is gone
             kept = {*expected.get("blocked.captured", ()), *expected.get("blocked.escaped", ())}
             jobs = expected["blocked.jobs"]
@@ -204,7 +204,7 @@ def check_broker(case: Case) -> str | None:
 
 def check_plans(case: Case) -> str | None:
     queue: PlanQueue[str] = PlanQueue()
-    answers: dict[str, Any] = {}
+    responses: dict[str, Any] = {}
     for number, (step, expected) in enumerate(zip(case["in"]["script"], case["expect"], strict=True), 1):
         result: Any = None
         try:
@@ -212,15 +212,15 @@ def check_plans(case: Case) -> str | None:
                 case "enable" if step["enabled"]:
                     queue.enable()
                 case "enable":
-                    answers |= {name: {"error": FLUSHED} for name in queue.disable()}
+                    responses |= {name: {"error": FLUSHED} for name in queue.disable()}
                 case "enqueue":
                     queue.enqueue(Plan(priority=step["priority"]), step["plan"])
                 case "dequeue":
                     taken = queue.dequeue()
                     result = taken[1] if taken else None
-                    answers |= {result: {"answered": True}} if result else {}
+                    responses |= {result: {"answered": True}} if result else {}
                 case "result":
-                    result = answers[step["plan"]]
+                    result = responses[step["plan"]]
         except OrchError as error:
             result = str(error) if step["op"] == "enqueue" else {"error": str(error)}
         result = as_recorded(case["id"], expected["result"], result, is_error=step["op"] == "enqueue")

@@ -30,9 +30,9 @@ def test_launch_times_and_errors_are_the_recorded_ones() -> None:
 def check(case: Case) -> str | None:
     kind = case["id"].partition("-")[0]
     if kind == "validate":
-        answer = error_count(PeriodicConfig.model_validate(case["in"]["Periodic"]))
+        response = error_count(PeriodicConfig.model_validate(case["in"]["Periodic"]))
         expected = recorded_count(case["expect"]["error"])
-        return None if answer == expected else f"{answer!r}, recorded {expected!r}"
+        return None if response == expected else f"{response!r}, recorded {expected!r}"
     if kind == "valid":
         return check_text(case)
     return check_launches(case)
@@ -58,12 +58,12 @@ def check_text(case: Case) -> str | None:
         launch = next_of(spec, case["in"]["from"], UTC)
     except BadCron as bad:
         error = str(bad)
-    answer = {
+    response = {
         "next": launch,
         "next_error": as_recorded(case["id"], expected["next_error"], error),
         "validate_error": error_count(config),
     }
-    return None if answer == expected else f"{answer}, recorded {expected}"
+    return None if response == expected else f"{response}, recorded {expected}"
 
 
 def check_launches(case: Case) -> str | None:

@@ -46,9 +46,9 @@ def check_job(case: Case) -> str | None:
     job = Job.model_validate({"ID": "app", "Type": given["JobType"], "TaskGroups": groups})
     allocs = [from_json(alloc, Allocation) for alloc in given["Allocs"]]
     step = plan_step(job, allocs, draining=given["DrainingNodes"])
-    answer = {"done": step.is_done, "drain": sorted(alloc.id for alloc in step.moving)}
+    response = {"done": step.is_done, "drain": sorted(alloc.id for alloc in step.moving)}
     wanted = {"done": expected["done"], "drain": sorted(expected["drain"])}
-    return None if answer == wanted else f"{answer}, recorded {wanted}"
+    return None if response == wanted else f"{response}, recorded {wanted}"
 
 
 def check_batches(case: Case) -> str | None:
@@ -64,11 +64,11 @@ def check_deadline(case: Case) -> str | None:
     """When a drain is forced: at once, never, or at its time."""
     drain = from_json(case["in"]["DrainStrategy"], DrainStrategy)
     expected = case["expect"]
-    answer: dict[str, Any] = {
+    response: dict[str, Any] = {
         "infinite": drain.deadline == 0,
         "deadline": drain.force_deadline if drain.deadline > 0 else None,
     }
-    return None if answer == expected else f"{answer}, recorded {expected}"
+    return None if response == expected else f"{response}, recorded {expected}"
 
 
 def check_story(case: Case) -> str | None:

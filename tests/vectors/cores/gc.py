@@ -92,12 +92,12 @@ def deleted(commands: tuple[Command, ...]) -> dict[str, list[str]]:
 
 def check(case: Case) -> str | None:
     given, expected = case["in"], case["expect"]
-    error, answer = None, {}
+    error, response = None, {}
     try:
         commands = collect(given["collector"], build_state(given), keep=Thresholds(), now=NOW, ids=lambda: "id")
-        answer = deleted(commands)
-    except UserError as refused:
-        error = as_recorded(case["id"], expected["error"], str(refused))
+        response = deleted(commands)
+    except UserError as rejected:
+        error = as_recorded(case["id"], expected["error"], str(rejected))
     wanted = {name: sorted(ids) for name, ids in expected["deleted"].items() if name in ("Evals", "Jobs", "Nodes")}
-    agrees = (answer, error) == (wanted, expected["error"])
-    return None if agrees else f"{answer} {error}, recorded {expected}"
+    agrees = (response, error) == (wanted, expected["error"])
+    return None if agrees else f"{response} {error}, recorded {expected}"

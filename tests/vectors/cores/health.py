@@ -45,8 +45,8 @@ def check(case: Case) -> str | None:
 def call(story: Story, step: Case) -> str | None:
     try:
         command = read_call(story, step)
-    except UserError as refused:
-        return str(refused)
+    except UserError as rejected:
+        return str(rejected)
     error = story.propose(command)
     story.settle()
     return error
@@ -74,9 +74,9 @@ def check_deployments(story: Story, expected: Case, where: str) -> str | None:
         found = story.store.snapshot().deployment(deployment_id)
         if found is None:
             return f"{where}: deployment {deployment_id} is gone"
-        answer = {"Status": found.status, "StatusDescription": found.status_description}
-        if any(recorded[name] != value for name, value in answer.items()):
-            return f"{where}: deployment is {answer}, recorded {recorded}"
+        response = {"Status": found.status, "StatusDescription": found.status_description}
+        if any(recorded[name] != value for name, value in response.items()):
+            return f"{where}: deployment is {response}, recorded {recorded}"
         for name, group in recorded["TaskGroups"].items():
             fields = to_json(found.task_groups[name])
             if any(fields.get(field) != value for field, value in group.items()):

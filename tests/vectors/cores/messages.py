@@ -30,5 +30,5 @@ def apply_message(store: StateStore, message: dict[str, Any]) -> tuple[Event, ..
     """Apply a recorded message; a refused one answers with what changed nevertheless."""
     try:
         return store.apply(message["index"], read_message(message))
-    except UserError as refused:
-        return refused.events
+    except UserError as rejected:
+        return rejected.events

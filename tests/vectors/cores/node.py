@@ -82,19 +82,19 @@ def _text(content: Any) -> str:
     return content
 
 
-def _check_rotation(case: Case, folder: Path) -> str | None:
+def _check_rotation(case: Case, directory: Path) -> str | None:
     given = case["in"]
-    folder.mkdir()
+    directory.mkdir()
     for name, size in given["existing"].items():
         if size < 0:
-            (folder / name).mkdir()
+            (directory / name).mkdir()
         else:
-            (folder / name).write_text("x" * size)
-    log = RotatingFile(str(folder), given["base"], max_files=given["max_files"], max_bytes=given["max_size"])
+            (directory / name).write_text("x" * size)
+    log = RotatingFile(str(directory), given["base"], max_files=given["max_files"], max_bytes=given["max_size"])
     for data in given["writes"]:
         log.write(_text(data).encode())
     log.close()
-    have = {path.name: None if path.is_dir() else path.read_text() for path in folder.iterdir()}
+    have = {path.name: None if path.is_dir() else path.read_text() for path in directory.iterdir()}
     want = {file["name"]: None if file.get("dir") else _text(file["content"]) for file in case["expect"]["files"]}
     return None if have == want else f"files {have}, want {want}"
 

@@ -121,19 +121,19 @@ def check_calls(case: Case) -> str | None:
         try:
             commands = call(cluster, step, known_id)
             cluster.apply(*commands)
-        except UserError as refused:
-            error = as_recorded(case["id"], expected.get("error"), str(refused))
+        except UserError as rejected:
+            error = as_recorded(case["id"], expected.get("error"), str(rejected))
         after = cluster.store.snapshot().node(known_id)
         made = [evaluation for command in commands if isinstance(command, EvalUpdate) for evaluation in command.evals]
-        answer = {
+        response = {
             "error": error,
             "evals": sorted((eval_row(evaluation) for evaluation in made), key=lambda row: row["JobID"]),
             "node": None if after is None else node_row(after),
             "new_events": new_events(before, after),
         }
         for part, value in expected.items():
-            if answer[part] != value:
-                return f"call {number} {step['method']}: {part} is {answer[part]}, recorded {value}"
+            if response[part] != value:
+                return f"call {number} {step['method']}: {part} is {response[part]}, recorded {value}"
         if step["method"] == "Node.Register" and "(state:" in case["what"] and before is None:
             fill(cluster, known_id)
     return None

@@ -28,15 +28,15 @@ def check(case: Case) -> str | None:
     now = case["in"]["now"]
     queues = LeaderQueues(ids=lambda: f"id{next(numbers)}", rng=Random(1))
     expected: dict[str, Any] = {}
-    for number, (message, answer) in enumerate(zip(case["in"]["messages"], case["expect"], strict=True), 1):
+    for number, (message, response) in enumerate(zip(case["in"]["messages"], case["expect"], strict=True), 1):
         events = apply_message(store, message)
         queues.observe(events, store.snapshot(), now=now)
-        expected |= answer.get("side", {})
-        census = queues.broker.census()
+        expected |= response.get("side", {})
+        counters = queues.broker.census()
         held = {
-            "broker_ready": sorted(f"{name}:{item.id}" for name, queue in census.ready.items() for item in queue),
-            "broker_pending": sorted(item.id for item in census.pending),
-            "broker_waiting": sorted(item.id for item in census.waiting),
+            "broker_ready": sorted(f"{name}:{item.id}" for name, queue in counters.ready.items() for item in queue),
+            "broker_pending": sorted(item.id for item in counters.pending),
+            "broker_waiting": sorted(item.id for item in counters.waiting),
             "blocked_captured": sorted(item.id for item in queues.blocked_evals()),
         }
         for part, ids in held.items():

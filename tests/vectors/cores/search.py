@@ -80,8 +80,8 @@ def check_lookup(view: Snapshot, case: Case) -> str | None:
     try:
         found = find_by_prefix(view, given["table"], given["prefix"], given.get("namespace", "*"))
         ids = [record.id for record in found]
-    except UserError as refused:
-        error = as_recorded(case["id"], wanted["error"], str(refused))
+    except UserError as rejected:
+        error = as_recorded(case["id"], wanted["error"], str(rejected))
     return None if (ids, error) == (wanted["ids"], wanted["error"]) else f"{ids} {error}, wanted {wanted}"
 
 
@@ -102,8 +102,8 @@ def check_search(view: Snapshot, case: Case) -> str | None:
             found = at_once(search_prefix(view, given["Prefix"], contexts, given["Namespace"]))
             actual["matches"] = {context: list(names) for context, names in found.matches.items() if names}
             actual["truncated"] = sorted(found.truncated)
-    except UserError as refused:
-        actual["error"] = as_recorded(case["id"], wanted["error"], str(refused))
+    except UserError as rejected:
+        actual["error"] = as_recorded(case["id"], wanted["error"], str(rejected))
     return None if actual == wanted else f"\n  is     {actual}\n  wanted {wanted}"
 
 

@@ -221,14 +221,14 @@ def restore_queued(evaluation: Row, view: Snapshot) -> Row:
     return {"QueuedAllocations": {} if summary is None else dict.fromkeys(summary.summary, 0), **evaluation}
 
 
-def restore_wishes(wishes: Row, view: Snapshot, changed: Row) -> Row:
+def restore_wishes(changes: Row, view: Snapshot, changed: Row) -> Row:
     """Wishes that were taken back were said to be false."""
     restored = {}
-    for alloc_id in {**wishes, **changed}:
+    for alloc_id in {**changes, **changed}:
         alloc = view.alloc(alloc_id)
         before = {} if alloc is None else to_json(alloc.desired_transition)
         after = changed.get(alloc_id, {}).get("DesiredTransition", before) or {}
-        restored[alloc_id] = {**dict.fromkeys(before.keys() - after.keys(), False), **wishes.get(alloc_id, {})}
+        restored[alloc_id] = {**dict.fromkeys(before.keys() - after.keys(), False), **changes.get(alloc_id, {})}
     return restored
 
 
@@ -247,9 +247,9 @@ def with_our_clock(expected: Row, command: Command, now: int) -> Row:
     return changed
 
 
-def is_refusal(answer: Any) -> bool:
+def is_rejection(response: Any) -> bool:
     """Whether a compare-and-set found something else than it expected."""
-    return answer is False or (isinstance(answer, dict) and "Conflict" in answer)
+    return response is False or (isinstance(response, dict) and "Conflict" in response)
 
 
 def event_row(event: Event) -> str:
@@ -262,15 +262,15 @@ def check(case: Case) -> str | None:
     for position, (message, expected) in enumerate(zip(case["in"]["messages"], case["expect"], strict=True)):
         command = read_command(message, store.snapshot(), expected.get("changed", {}))
         error = None
-        answer: Any = None
+        response: Any = None
         marks = {name: store.snapshot().table_index(name) for name in store.snapshot().table_names()}
         try:
             events = store.apply(message["index"], command)
-        except UserError as refused:
-            events = refused.events  # type: ignore[assignment]  # the base of all errors does not know events
-            error = str(refused)
-            if isinstance(refused, Conflict) and refused.current is not None:
-                error, answer = None, refused.current
+        except UserError as rejected:
+            events = rejected.events  # type: ignore[assignment]  # the base of all errors does not know events
+            error = str(rejected)
+            if isinstance(rejected, Conflict) and rejected.current is not None:
+                error, response = None, rejected.current
         store.validate()
         view = store.snapshot()
         after = picture(view)
@@ -293,8 +293,8 @@ def check(case: Case) -> str | None:
         for part, value in wanted.items():
             if actual[part] != value:
                 return f"message {position} {message['name']}: {part}\n  is     {actual[part]}\n  wanted {value}"
-        if (answer is not None) != (is_refusal(expected.get("answer"))):
-            return f"message {position} {message['name']}: answer {answer}, wanted {expected.get('answer')}"
+        if (response is not None) != (is_rejection(expected.get("answer"))):
+            return f"message {position} {message['name']}: answer {response}, wanted {expected.get('answer')}"
         before = after
     return None
 

@@ -63,8 +63,8 @@ class Story:
         error = None
         try:
             events = self.store.apply(self.store.index + 1, command)
-        except UserError as refused:
-            error, events = str(refused), refused.events
+        except UserError as rejected:
+            error, events = str(rejected), rejected.events
         row = {
             "at": self.now - self.start,
             "name": type(command).__name__.removesuffix("Request"),

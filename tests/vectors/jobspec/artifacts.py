@@ -16,14 +16,14 @@ from tests.vectors.jobspec.shared import compare
 from tests.vectors.jobspec.wording import compare_messages
 from tests.vectors.support import Case, check_cases, documents
 
-FOLDER: Final = "/alloc/base"
+DIRECTORY: Final = "/alloc/base"
 DIFFERS: Final[dict[str, str]] = {}
 
 
 def environment(variables: dict[str, str]) -> TaskEnvironment:
     """The one of the recording."""
-    folders = TaskDirs(alloc="/d/A/alloc", local="/d/A/t/local", task="/d/A/t")
-    return TaskEnvironment(variables, variables, {}, {}, {}, folders)
+    directories = TaskDirs(alloc="/d/A/alloc", local="/d/A/t/local", task="/d/A/t")
+    return TaskEnvironment(variables, variables, {}, {}, {}, directories)
 
 
 def answer(artifact: Artifact, env: TaskEnvironment) -> dict[str, Any]:
@@ -37,7 +37,7 @@ def answer(artifact: Artifact, env: TaskEnvironment) -> dict[str, Any]:
         found["headers"] = {name: list(values) for name, values in headers.items()}
     try:
         found["url"] = source.source_url(artifact, env.replace)
-        found["detected"] = source.detect(found["url"], FOLDER)
+        found["detected"] = source.detect(found["url"], DIRECTORY)
         found["detected_source"], found["detected_subdir"] = source.split_subdir(found["detected"])
     except ArtifactError as error:
         found["detect_error" if "url" in found else "url_error"] = str(error)

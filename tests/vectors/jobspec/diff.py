@@ -106,4 +106,4 @@ def notes(diff: JobDiff) -> dict[str, list[str]]:
             found[f"TaskGroups[{group.name}].Fields[{field.name}]"] = list(field.annotations)
         for task in group.tasks:
             found[f"TaskGroups[{group.name}].Tasks[{task.name}]"] = list(task.annotations)
-    return {place: texts for place, texts in found.items() if texts}
+    return {place: strings for place, strings in found.items() if strings}

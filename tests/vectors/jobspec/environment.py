@@ -63,7 +63,7 @@ def workload(given: dict[str, Any]) -> Workload:
 def answer(load: Workload, given: dict[str, Any]) -> dict[str, Any]:
     """Everything that can be asked of an environment."""
     env = task_env.build(load)
-    tree, misfits = env.tree()
+    tree, errors = env.tree()
     inside, outside = env.variables, env.host_variables
     return {
         "env": inside,
@@ -87,7 +87,7 @@ def answer(load: Workload, given: dict[str, Any]) -> dict[str, Any]:
         else [],
         "group_networks": [interpolate.fill_network(one, env.replace).to_json() for one in load.group.networks],
         "all_values": tree,
-        "all_values_errors": misfits,
+        "all_values_errors": errors,
     }
 
 

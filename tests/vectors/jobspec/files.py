@@ -105,13 +105,13 @@ def test_bad_files_are_refused_as_recorded() -> None:
 def test_variables_reach_the_job_as_recorded() -> None:
     def check(case: Case) -> str | None:
         given, expected = case["in"], case["expect"]
-        texts = given.get("files", {})
-        chosen = [(name, texts[name].encode()) for name in given.get("var_files", ()) if name in texts]
+        strings = given.get("files", {})
+        chosen = [(name, strings[name].encode()) for name in given.get("var_files", ()) if name in strings]
         if "variables_text" in given:
             chosen.append((API_VARIABLES, given["variables_text"].encode()))
         environment = dict(one.split("=", 1) for one in given.get("env", ()) if "=" in one)
         inputs = Inputs(tuple(given.get("var_flags", ())), tuple(chosen), environment, given.get("strict", True))
-        host = Host(files=Files(texts)) if given.get("allow_fs") else None
+        host = Host(files=Files(strings)) if given.get("allow_fs") else None
         parsed = parse_file(given["source"].encode(), inputs=inputs, host=host)
         errors = [one for one in expected.get("diagnostics", ()) if one["severity"] == "error"]
         if bool(errors) == parsed.is_valid:

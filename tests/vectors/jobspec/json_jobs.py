@@ -28,24 +28,28 @@ def check(case: Case) -> str | None:
     given, expected = case["in"], case["expect"]
     request = given["json"] if "json" in given else read_body(given["body"])
     body = {key.lower(): value for key, value in (request or {}).items()}
-    job, answer = body.get("job"), expected.get("validate")
+    job, response = body.get("job"), expected.get("validate")
     if job is None:  # no job at all: the HTTP layer's own answer
-        return None if answer["status"] == 400 else "a request without a job is expected to be answered"
+        return None if response["status"] == 400 else "a request without a job is expected to be answered"
     if isinstance(job, dict) and body.get("namespace"):
         job = {**job, "Namespace": body["namespace"]}
     prepared = prepare(job, server())
     if "server_crashes" in expected:
         return "a job that crashes Nomad was accepted" if prepared.is_accepted else None
-    if answer["status"] == 500:  # the namespaces of request and job differ; registering gets further
+    if response["status"] == 500:  # the namespaces of request and job differ; registering gets further
         return compare_messages(case["id"], {"text": expected["register"]["text"]}, {"text": prepared.error})
-    if answer["status"] == 400 and "cannot unmarshal string" in answer["text"] and "time.Duration" in answer["text"]:
+    if (
+        response["status"] == 400
+        and "cannot unmarshal string" in response["text"]
+        and "time.Duration" in response["text"]
+    ):
         # orch reads durations as text ("90s") wherever Nomad's API wants nanoseconds
         return "a duration given as text is refused" if prepared.unreadable else None
-    if prepared.unreadable or answer["status"] == 400:
-        both = prepared.unreadable and answer["status"] == 400
-        return None if both else f"expected {answer}, got {prepared.error!r}"
+    if prepared.unreadable or response["status"] == 400:
+        both = prepared.unreadable and response["status"] == 400
+        return None if both else f"expected {response}, got {prepared.error!r}"
     said = {"Error": prepared.error, "ValidationErrors": list(map(str, prepared.faults)), "Warnings": prepared.warnings}
-    wanted = {key: answer.get(key, "" if key != "ValidationErrors" else []) for key in said}
+    wanted = {key: response.get(key, "" if key != "ValidationErrors" else []) for key in said}
     return compare_messages(case["id"], wanted, said) or (
         compare_stored(expected["stored"], prepared.job.to_json()) if "stored" in expected else None
     )

@@ -31,8 +31,8 @@ class Files:
 
     base, working, home = ".", "/srv/jobs", "/home/user"
 
-    def __init__(self, texts: dict[str, str]) -> None:
-        self.texts = texts
+    def __init__(self, strings: dict[str, str]) -> None:
+        self.texts = strings
 
     def read(self, path: str) -> bytes | None:
         text = self.texts.get(path)
@@ -133,8 +133,8 @@ def test_functions_agree() -> None:
 
 def outside(given: dict[str, Any]) -> Inputs:
     """The variable values that a case gives from outside the job file."""
-    texts = given.get("files", {})
-    files = [(name, texts[name].encode()) for name in given.get("var_files", [])]
+    strings = given.get("files", {})
+    files = [(name, strings[name].encode()) for name in given.get("var_files", [])]
     if given.get("variables_text"):
         files.append(("input.hcl", given["variables_text"].encode()))
     environment = dict(one.split("=", 1) for one in given.get("env", []) if "=" in one)
@@ -194,10 +194,12 @@ def test_syntax_errors_agree() -> None:
 
 def test_other_job_files_parse() -> None:
     """Whatever fails later, or not at all, has no error of syntax."""
-    texts = {path.name: path.read_bytes() for path in files("jobspec", "hcl/*.hcl")}
-    refused = {path.stem for path in files("jobspec", "hcl/*.json") if "error" in load(path)}
+    strings = {path.name: path.read_bytes() for path in files("jobspec", "hcl/*.hcl")}
+    rejected = {path.stem for path in files("jobspec", "hcl/*.json") if "error" in load(path)}
     for case in cases("jobspec", "hcl_errors*.json"):
         if case["expect"].get("phase") not in ("syntax", "var_file_syntax"):
-            texts[case["id"]] = case["in"]["source"].encode()
-    wrong = {name: parse_hcl(text, name)[1] for name, text in texts.items() if name.removesuffix(".hcl") not in refused}
+            strings[case["id"]] = case["in"]["source"].encode()
+    wrong = {
+        name: parse_hcl(text, name)[1] for name, text in strings.items() if name.removesuffix(".hcl") not in rejected
+    }
     assert not {name: problems for name, problems in wrong.items() if problems}

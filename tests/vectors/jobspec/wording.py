@@ -22,20 +22,22 @@ def reworded() -> Mapping[str, set[str]]:
     return messages_by_case(Path(__file__).with_name("reworded.txt"))
 
 
-def _lines(texts: Any) -> list[str]:
-    if isinstance(texts, str):
-        return [line for one in texts.split("\n") if (line := one.strip().removeprefix("* ")) not in ("", '"')]
-    return [line for one in (texts.values() if isinstance(texts, dict) else texts) for line in _lines(one)]
+def _lines(strings: Any) -> list[str]:
+    if isinstance(strings, str):
+        return [line for one in strings.split("\n") if (line := one.strip().removeprefix("* ")) not in ("", '"')]
+    return [line for one in (strings.values() if isinstance(strings, dict) else strings) for line in _lines(one)]
 
 
-def outline(texts: Mapping[str, Any]) -> dict[str, list[str]]:
+def outline(strings: Mapping[str, Any]) -> dict[str, list[str]]:
     """The counts of the headings, and a dash for each message."""
-    return {key: [m[0] if (m := HEADING.search(line)) else "-" for line in _lines(text)] for key, text in texts.items()}
+    return {
+        key: [m[0] if (m := HEADING.search(line)) else "-" for line in _lines(text)] for key, text in strings.items()
+    }
 
 
-def messages(texts: Mapping[str, Any]) -> set[str]:
+def messages(strings: Mapping[str, Any]) -> set[str]:
     """The messages without their headings, in ASCII."""
-    return {line.encode("unicode_escape").decode() for line in _lines(dict(texts)) if not HEADING.search(line)}
+    return {line.encode("unicode_escape").decode() for line in _lines(dict(strings)) if not HEADING.search(line)}
 
 
 def compare_messages(case_id: str, expected: Mapping[str, Any], actual: Mapping[str, Any]) -> str | None:

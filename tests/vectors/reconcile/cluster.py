@@ -47,9 +47,9 @@ def _check(case: Case) -> str | None:
 
 def _compare(case: Case) -> str | None:
     view = read_view(case["in"])
-    answer = _answer(view, reconcile_cluster(view), case["in"])
+    response = _answer(view, reconcile_cluster(view), case["in"])
     allowed = case.get("expect_any_of") or [case["expect"]]
-    differences = [_difference(answer, expect, case.get("do_not_compare", ())) for expect in allowed]
+    differences = [_difference(response, expect, case.get("do_not_compare", ())) for expect in allowed]
     return None if None in differences else differences[0]
 
 
@@ -175,11 +175,11 @@ SETS: Final = frozenset(
 """Keys whose order means nothing."""
 
 
-def _difference(answer: Raw, expect: Raw, skipped: Iterable[str]) -> str | None:
-    assert expect.keys() <= answer.keys(), f"the expected answer has keys unknown here: {expect.keys()}"
+def _difference(response: Raw, expect: Raw, skipped: Iterable[str]) -> str | None:
+    assert expect.keys() <= response.keys(), f"the expected answer has keys unknown here: {expect.keys()}"
     wrong = []
-    for key in answer.keys() - set(skipped):
-        ours, theirs = _comparable(key, answer[key], expect.get(key))
+    for key in response.keys() - set(skipped):
+        ours, theirs = _comparable(key, response[key], expect.get(key))
         if ours != theirs:
             wrong.append(f"{key}: {ours}, expected {theirs}")
     return "; ".join(sorted(wrong)) or None

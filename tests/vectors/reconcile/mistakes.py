@@ -39,38 +39,46 @@ def nomads_mistakes() -> Iterator[None]:
 
 
 def place_failures_twice(
-    missing: Sequence[Placement], stock: ClassifiedAllocs, view: GroupView, rollout: Rollout, *, into: Changes
+    missing: Sequence[Placement], classified: ClassifiedAllocs, view: GroupView, rollout: Rollout, *, into: Changes
 ) -> None:
     """The places of the lost are taken from the front, where the failures stand (R-254)."""
-    into.place(missing[: len(stock.lost)])
-    place_urgent([place for place in missing if not place.is_lost], stock, view, rollout, into=into)
+    into.place(missing[: len(classified.lost)])
+    place_urgent([place for place in missing if not place.is_lost], classified, view, rollout, into=into)
 
 
 def stop_highest_names(
-    stock: ClassifiedAllocs, canaries: AllocSet, group: TaskGroup, view: GroupView, *, is_canarying: bool, into: Changes
+    classified: ClassifiedAllocs,
+    canaries: AllocSet,
+    group: TaskGroup,
+    view: GroupView,
+    *,
+    is_canarying: bool,
+    into: Changes,
 ) -> Kept:
     """Whoever has one of the highest names goes, also where another name is there twice (R-234, R-238).
 
     The index forgets the names one by one, so that some stay marked as double (R-235). Where each name is there once,
     and all that have one can be stopped, there is no difference.
     """
-    holders = stock.untainted | stock.migrating | stock.due | stock.lost
+    holders = classified.untainted | classified.migrating | classified.due | classified.lost
     names = NameIndex.of(view.job_id, group.name, group.count, holders)
-    can_stop = holders.where(lambda alloc: not alloc.is_server_terminal) - stock.due - stock.lost
+    can_stop = holders.where(lambda alloc: not alloc.is_server_terminal) - classified.due - classified.lost
     if len(can_stop) == len(holders) == len(names.used):
-        return stop_surplus(stock, canaries, group, view, is_canarying=is_canarying, into=into)
-    into.stop(stock.lost, because=descriptions.NODE_DOWN, client_status=LOST, followups=stock.followup_of)
-    standing = stock.untainted - canaries if is_canarying else stock.untainted
-    surplus = len(standing.where(lambda alloc: alloc.client_status != UNKNOWN)) + len(stock.migrating) - group.count
+        return stop_surplus(classified, canaries, group, view, is_canarying=is_canarying, into=into)
+    into.stop(classified.lost, because=descriptions.NODE_DOWN, client_status=LOST, followups=classified.followup_of)
+    standing = classified.untainted - canaries if is_canarying else classified.untainted
+    surplus = (
+        len(standing.where(lambda alloc: alloc.client_status != UNKNOWN)) + len(classified.migrating) - group.count
+    )
     if surplus <= 0:
-        return Kept(untainted=stock.untainted, migrating=stock.migrating, names=names)
+        return Kept(untainted=classified.untainted, migrating=classified.migrating, names=names)
 
     stoppable = first_to_go(standing.where(lambda alloc: not alloc.is_server_terminal))
     promoted = frozenset([canary.name for canary in canaries if not is_canarying])
     replaced = AllocSet([alloc for alloc in stoppable - canaries if alloc.name in promoted][:surplus])
     surplus -= len(replaced)
-    leaving = sorted({index_of(alloc) for alloc in stock.migrating}, reverse=True)[:surplus]
-    moving = AllocSet([alloc for alloc in first_to_go(stock.migrating) if index_of(alloc) in leaving][:surplus])
+    leaving = sorted({index_of(alloc) for alloc in classified.migrating}, reverse=True)[:surplus]
+    moving = AllocSet([alloc for alloc in first_to_go(classified.migrating) if index_of(alloc) in leaving][:surplus])
     surplus -= len(moving)
     for alloc in moving:
         names = names.free(index_of(alloc))
@@ -79,7 +87,7 @@ def stop_highest_names(
     stopped = replaced | moving | (others.where(lambda alloc: index_of(alloc) in highest) | others)[:surplus]
     into.stop(stopped, because=descriptions.NOT_NEEDED)
     return Kept(
-        untainted=stock.untainted - stopped,
-        migrating=stock.migrating - stopped,
+        untainted=classified.untainted - stopped,
+        migrating=classified.migrating - stopped,
         names=replace(names, used=names.used.difference(highest)),
     )

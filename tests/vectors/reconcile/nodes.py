@@ -35,8 +35,8 @@ def test_system_and_sysbatch_jobs() -> None:
 
 def _check(case: Case) -> str | None:
     view = read_view(case["in"])
-    answer = _answer(view, reconcile_nodes(view))
-    differences = [_difference(answer, expect) for expect in case.get("expect_any_of") or [case["expect"]]]
+    response = _answer(view, reconcile_nodes(view))
+    differences = [_difference(response, expect) for expect in case.get("expect_any_of") or [case["expect"]]]
     return None if None in differences else differences[0]
 
 
@@ -96,11 +96,11 @@ def _deployment(before: Deployment | None, after: Deployment | None) -> Raw | No
     return {"ID": after.id, "Status": "unchanged"} if after == before else to_json(after)
 
 
-def _difference(answer: Raw, expect: Raw) -> str | None:
-    assert expect.keys() <= answer.keys(), f"the expected answer has keys unknown here: {expect.keys()}"
+def _difference(response: Raw, expect: Raw) -> str | None:
+    assert expect.keys() <= response.keys(), f"the expected answer has keys unknown here: {expect.keys()}"
     wrong = []
-    for key in answer:
-        ours, theirs = without_zeros(answer[key]), without_zeros(expect.get(key))
+    for key in response:
+        ours, theirs = without_zeros(response[key]), without_zeros(expect.get(key))
         if key not in ("DeploymentCurrent", "DeploymentOld", "DeploymentUpdates", "DesiredTGUpdates"):
             ours, theirs = as_set(ours), as_set(theirs)
         if ours != theirs:

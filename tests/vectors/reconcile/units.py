@@ -23,8 +23,8 @@ from tests.vectors.support import Case, cases, check_cases, documents
 NOW: Final = 1_767_225_600_000_000_000
 
 
-def _differences(answer: dict[str, Any], expect: dict[str, Any]) -> str | None:
-    wrong = {key: (answer.get(key), expect[key]) for key in expect if answer.get(key) != expect[key]}
+def _differences(response: dict[str, Any], expect: dict[str, Any]) -> str | None:
+    wrong = {key: (response.get(key), expect[key]) for key in expect if response.get(key) != expect[key]}
     return f"(ours, expected): {wrong}" if wrong else None
 
 
@@ -90,7 +90,7 @@ def test_facts_about_one_allocation() -> None:
 def _facts(case: Case) -> str | None:
     alloc, view = group_view(case["in"])
     group, now = view.group_of(alloc), view.now
-    answer = {
+    response = {
         "client_terminal": alloc.is_client_terminal,
         "server_terminal": alloc.is_server_terminal,
         "terminal": alloc.is_terminal,
@@ -101,11 +101,11 @@ def _facts(case: Case) -> str | None:
         "last_unknown": facts.last_unknown(alloc) or None,
         "needs_to_reconnect": facts.needs_to_reconnect(alloc),
         "ran_successfully": facts.ran_successfully(alloc),
-        "replace_on_disconnect": facts.is_replaced_when_silent(group),
+        "replace_on_disconnect": facts.is_replaced_on_disconnect(group),
         "should_client_stop": facts.client_stop_time(alloc, group, now) != facts.NEVER,
         "wait_client_stop": facts.client_stop_time(alloc, group, now) or None,
     }
-    return _differences(answer, case["expect"])
+    return _differences(response, case["expect"])
 
 
 def test_reschedule_now_later_or_not() -> None:
@@ -117,10 +117,10 @@ def _reschedulable(case: Case) -> str | None:
     told = reschedule.tell_reschedulable(
         AllocSet([alloc]), view, is_disconnecting=case["in"].get("is_disconnecting", False)
     )
-    answer = {"untainted": bool(told.stay), "now": bool(told.now), "later": bool(told.later)}
+    response = {"untainted": bool(told.stay), "now": bool(told.now), "later": bool(told.later)}
     if told.later:
-        answer["at"] = told.later[0].at
-    return _differences(answer, case["expect"])
+        response["at"] = told.later[0].at
+    return _differences(response, case["expect"])
 
 
 def test_reschedule_times_and_attempts() -> None:
@@ -135,7 +135,7 @@ def _times(case: Case) -> str | None:
     failed_at = facts.last_event_time(alloc)
     next_time = reschedule.next_time(alloc, policy, is_batch=view.is_of_batch_job(alloc))
     by_now = reschedule.time_after(alloc, policy, view.now)
-    answer = {
+    response = {
         "next_delay": reschedule.next_delay(alloc, policy),
         "eligible": next_time is not None,
         "next_time": next_time,
@@ -151,7 +151,7 @@ def _times(case: Case) -> str | None:
     for time, eligible in (("next_time", "eligible"), ("by_now_time", "by_now_eligible")):
         if not expect[eligible]:
             del expect[time]  # without eligibility the time means nothing
-    return _differences(answer, expect)
+    return _differences(response, expect)
 
 
 def test_what_a_replacement_remembers() -> None:
@@ -163,12 +163,12 @@ def _tracker(case: Case) -> str | None:
     group = view.group_of(alloc)
     assert group is not None
     marked = reschedule.marked(alloc, "ok").reschedule_tracker
-    answer = {
+    response = {
         "tracker": reschedule.tracker_of_replacement(alloc, group.reschedule_policy, view.now),
         "prev_last_reschedule": marked.last_reschedule if marked else "",
     }
     expect = case["expect"] | {"tracker": from_json(case["expect"]["tracker"], RescheduleTracker)}
-    return _differences(answer, expect)
+    return _differences(response, expect)
 
 
 def test_original_or_replacement() -> None:
@@ -259,9 +259,9 @@ def test_which_changes_are_destructive() -> None:
 def _destructive(base_job: dict[str, Any], case: Case) -> str | None:
     new, old = (Job.model_validate(job) for job in changed_jobs(base_job, case["in"]))
     group = case["in"]["group"]
-    answer = {
+    response = {
         "destructive": tasks_updated(new, old, group),
         "destructive_if_swapped": tasks_updated(old, new, group),
     }
-    expect = {key: case["expect"][key] for key in answer}
-    return _differences(answer, expect)
+    expect = {key: case["expect"][key] for key in response}
+    return _differences(response, expect)

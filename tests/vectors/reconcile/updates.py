@@ -65,9 +65,9 @@ def _check(base_job: dict[str, Any], case: Case) -> str | None:
     decide = update_decider(bundle, PlanDraft(Overlay(view, new), 0), versions_by_key((new, old)), "seed")
     group: TaskGroup = new.task_groups[0]
     decisions = decide(group, AllocSet([alloc]))
-    answer = "destructive" if decisions.destructive else "inplace" if decisions.in_place else "ignore"
-    if answer != case["expect"]["decision"]:
-        return f"{answer}, expected {case['expect']['decision']}"
+    response = "destructive" if decisions.destructive else "inplace" if decisions.in_place else "ignore"
+    if response != case["expect"]["decision"]:
+        return f"{response}, expected {case['expect']['decision']}"
     if any(updated.eval_id != "e" or updated.allocated_resources is None for updated in decisions.in_place):
         return "the copy must name its evaluation and hold resources"
     return None

@@ -53,14 +53,14 @@ def check(case: Case) -> str | None:
             return None if str(error) in expected["error"] else f"refused with {error}"
         return "accepted, recorded an error"
     for node_id in {*plan.node_update, *plan.node_allocation}:
-        verdict = check_node(state, plan, node_id)
+        checked = check_node(state, plan, node_id)
         recorded = expected["per_node"][names.get(node_id, node_id)]
-        if (verdict.fits, verdict.reason) != (recorded["fits"], recorded["reason"]):
-            return f"{verdict}, recorded {recorded}"
+        if (checked.fits, checked.reason) != (recorded["fits"], recorded["reason"]):
+            return f"{checked}, recorded {recorded}"
     result = verify_plan(state, plan)
     placed = sum(map(len, result.node_allocation.values()))
     wanted = sum(map(len, plan.node_allocation.values()))
-    answer: dict[str, Any] = {
+    outcome: dict[str, Any] = {
         "RejectedNodes": sorted(names.get(node_id, node_id) for node_id in result.rejected_nodes),
         "RefreshIndex": result.refresh_index,
         "deployment_updates": len(result.deployment_updates),
@@ -71,11 +71,11 @@ def check(case: Case) -> str | None:
     }
     for field in ("NodeUpdate", "NodeAllocation", "NodePreemptions"):
         by_node = getattr(result, {"NodeUpdate": "node_update"}.get(field, "node_" + field[4:].lower()))
-        answer[field] = {
+        outcome[field] = {
             names.get(node_id, node_id): [alloc.id for alloc in allocs] for node_id, allocs in by_node.items()
         }
     if "deployment_placed_canaries" in expected and result.deployment is not None:
         groups = result.deployment.task_groups.items()
-        answer["deployment_placed_canaries"] = {name: list(group.placed_canaries) for name, group in groups}
-    different = {key: value for key, value in answer.items() if value != expected[key]}
+        outcome["deployment_placed_canaries"] = {name: list(group.placed_canaries) for name, group in groups}
+    different = {key: value for key, value in outcome.items() if value != expected[key]}
     return f"{different}, recorded { {key: expected[key] for key in different} }" if different else None

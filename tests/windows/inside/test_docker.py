@@ -12,8 +12,8 @@ from orch.drivers.container import ContainerDriver
 from orch.interfaces import Driver
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
-from tests.drivers.conftest import other_supervisors, run_folder, supervisors  # noqa: F401  # fixtures
-from tests.drivers.contract import PATIENCE, DriverContract, Running, Start
+from tests.drivers.conftest import other_supervisors, run_directory, supervisors  # noqa: F401  # fixtures
+from tests.drivers.contract import TIMEOUT, DriverContract, Running, Start
 from tests.support.docker import IMAGE
 from tests.windows.relay import serve_pipe
 
@@ -46,7 +46,7 @@ class TestDocker(DriverContract):
 
     def test_directories_of_the_task_are_mounted(self, driver: Driver, tmp_path: Any) -> None:
         running = Running(driver, tmp_path, {**self.config("echo x > /data/made"), "volumes": ["local:/data"]})
-        assert driver.wait_task(running.handle, PATIENCE) is not None
+        assert driver.wait_task(running.handle, TIMEOUT) is not None
         driver.destroy_task(running.handle)
         assert next(tmp_path.glob("*/main/local/made")).read_bytes() == b"x\n"
 

@@ -22,7 +22,7 @@ from orch.platform import processes
 from orch.runtime.executor import Supervisors
 from orch.runtime.run_directory import read_state
 from tests.drivers.contract import Running, Start
-from tests.support.wait import PATIENCE, wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 PRELUDE = "import os, signal, subprocess, sys, time; sys.stdout.reconfigure(newline='', line_buffering=True)\n"
 IDLE = "\nprint('up')\nfor _ in range(6000): time.sleep(0.05)"
@@ -42,24 +42,24 @@ def config(script: str) -> dict[str, Any]:
 
 
 def exit_of(running: Running, driver: Driver | None = None) -> ExitResult:
-    result = (driver or running.driver).wait_task(running.handle, PATIENCE)
+    result = (driver or running.driver).wait_task(running.handle, TIMEOUT)
     assert result is not None
     return result
 
 
 @pytest.fixture(scope="module")
-def run_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def run_directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("run")
 
 
 @pytest.fixture(scope="module")
-def driver(run_folder: Path) -> Iterator[Driver]:
-    supervisors = Supervisors(run_folder)
+def driver(run_directory: Path) -> Iterator[Driver]:
+    supervisors = Supervisors(run_directory)
     yield RawExecDriver(supervisors)
     assert supervisors.known() == ()
     supervisors.quit_zygote()
     supervisors.close()
-    assert not (run_folder / "zygote.log").exists(), (run_folder / "zygote.log").read_text()
+    assert not (run_directory / "zygote.log").exists(), (run_directory / "zygote.log").read_text()
 
 
 @pytest.fixture
@@ -119,7 +119,7 @@ def test_a_batch_file_runs_but_gets_no_argument_that_is_code(start: Start, tmp_p
 def test_stop_is_ctrl_c_for_this_task_alone(start: Start, sent: str) -> None:
     script = "signal.signal(signal.SIGINT, lambda *_: (print('bye'), sys.exit(4)))" + IDLE
     running, neighbour = start(script), start(script)
-    running.driver.stop_task(running.handle, sent, PATIENCE)
+    running.driver.stop_task(running.handle, sent, TIMEOUT)
     assert (exit_of(running).exit_code, running.output()) == (4, "up\nbye\n")
     assert (neighbour.driver.inspect(neighbour.handle).state, neighbour.output()) == ("running", "up\n")
 
@@ -153,14 +153,14 @@ def deliver_ctrl_break(pid: int) -> None:
     kernel = ctypes.WinDLL("kernel32")
     process = _winapi.OpenProcess(_winapi.PROCESS_ALL_ACCESS, False, pid)
     thread = kernel.CreateRemoteThread(process, None, None, kernel.CtrlRoutine, signal.CTRL_BREAK_EVENT, 0, None)
-    assert _winapi.WaitForSingleObject(thread, int(PATIENCE * 1000)) == _winapi.WAIT_OBJECT_0
+    assert _winapi.WaitForSingleObject(thread, int(TIMEOUT * 1000)) == _winapi.WAIT_OBJECT_0
     for handle in (thread, process):
         _winapi.CloseHandle(handle)
 
 
-def test_the_supervisor_survives_the_ctrl_break_of_its_task(start: Start, run_folder: Path) -> None:
+def test_the_supervisor_survives_the_ctrl_break_of_its_task(start: Start, run_directory: Path) -> None:
     running = start("signal.signal(signal.SIGBREAK, lambda *_: (print('bye'), sys.exit(5)))" + IDLE)
-    state = read_state(run_folder / "tasks" / running.handle.id)
+    state = read_state(run_directory / "tasks" / running.handle.id)
     for pid in (state["supervisor"], state["pid"]):
         deliver_ctrl_break(pid)
     assert (exit_of(running).exit_code, running.output()) == (5, "up\nbye\n")
@@ -168,12 +168,12 @@ def test_the_supervisor_survives_the_ctrl_break_of_its_task(start: Start, run_fo
 
 def test_exec_runs_beside_the_task(start: Start) -> None:
     running = start(IDLE)
-    result = running.driver.exec(running.handle, python("print(os.environ['COLOUR']); sys.exit('e')"), PATIENCE)
+    result = running.driver.exec(running.handle, python("print(os.environ['COLOUR']); sys.exit('e')"), TIMEOUT)
     assert (result.exit_code, result.stdout, result.stderr) == (1, b"green\n", b"e\r\n")
     with pytest.raises(DriverError, match="longer than"):
         running.driver.exec(running.handle, python(IDLE), 0.3)
     with pytest.raises(DriverError, match="cannot run nothing"):
-        running.driver.exec(running.handle, ["nothing"], PATIENCE)
+        running.driver.exec(running.handle, ["nothing"], TIMEOUT)
 
 
 def test_exec_with_a_terminal(start: Start) -> None:
@@ -239,7 +239,7 @@ def test_a_task_survives_its_agent_and_the_next_agent_adopts_it(tmp_path: Path) 
     assert other.recover_task(handle)
     assert other.inspect(handle).state == "running"
     session = other.exec_session(handle, python("open('local/stop', 'w')"), False)
-    result = other.wait_task(handle, PATIENCE)
+    result = other.wait_task(handle, TIMEOUT)
     session.close()
     assert result is not None and result.exit_code == 6
     numbers = [int(line) for line in (logs / "main.stdout.0").read_text().split()]
@@ -249,9 +249,9 @@ def test_a_task_survives_its_agent_and_the_next_agent_adopts_it(tmp_path: Path) 
     supervisors.close()
 
 
-def test_a_task_dies_with_its_supervisor_and_the_loss_is_reported(start: Start, run_folder: Path) -> None:
+def test_a_task_dies_with_its_supervisor_and_the_loss_is_reported(start: Start, run_directory: Path) -> None:
     running = start(IDLE)
-    state = read_state(run_folder / "tasks" / running.handle.id)
+    state = read_state(run_directory / "tasks" / running.handle.id)
     processes.kill([state["supervisor"]])
     assert "exit code is lost" in exit_of(running).error
     wait_until(lambda: not processes.start_time(state["pid"]), "the task's exit")

@@ -76,12 +76,12 @@ def _file_exists(files: Files, path: str) -> Value:
 
 def _fileset(files: Files, path: str, pattern: str) -> Value:
     """Files below a directory that match a glob: `*` within a name, `**` across directories, `{a,b}` for either."""
-    folder = _join(files.base, path)
-    whole = normpath(join(folder, pattern))
+    directory = _join(files.base, path)
+    whole = normpath(join(directory, pattern))
     matches = _glob(whole)
     root = whole[: re.search(r"[*?\[{]|$", whole).start()].rpartition("/")[0]  # type: ignore[union-attr]  # `$` matches
     found = [place for one in files.walk(root or ".") if matches.fullmatch(place := normpath(join(root, one)))]
-    return Value(set_of(STRING), set_items(string(relpath(place, folder)) for place in found))
+    return Value(set_of(STRING), set_items(string(relpath(place, directory)) for place in found))
 
 
 _GLOB = re.compile(

@@ -241,16 +241,16 @@ def _formatlist(host: Host, form: Value, *values: Value) -> Value:
             raise FunctionError(
                 f"the lists differ in length: argument {position} has {size} elements, and {other}", position
             )
-    texts: list[Value] = []
+    strings: list[Value] = []
     for index in range(1 if length < 0 else length):
         row = tuple(one.raw[index] if one.type.kind in SEQUENCES and not one.is_null else one for one in values)
         try:
-            texts.append(string(format_values(form.raw, row)))
+            strings.append(string(format_values(form.raw, row)))
         except FunctionError as error:
             if not values:
                 raise
             raise FunctionError(f"element {index}: {error}") from None
-    return list_like(texts, STRING)
+    return list_like(strings, STRING)
 
 
 _VALUES: Final = Parameter("args", DYNAMIC, True)

@@ -65,18 +65,18 @@ def _substr(host: Host, text: Value, offset: Value, length: Value) -> Value:
 def _join(host: Host, separator: Value, *lists: Value) -> Value:
     if not lists:
         raise FunctionError("pass one or more lists")
-    texts: list[str] = []
+    strings: list[str] = []
     for position, one in enumerate(lists, 1):
         for index, item in enumerate(one.raw):
             if item.is_null:
                 which = f" of list {position}" if len(lists) > 1 else ""
                 raise FunctionError(f"element {index}{which} is null: remove nulls with compact()", position)
-            texts.append(item.raw)
-    refuse_long(sum(map(len, texts)) + len(separator.raw) * len(texts))
-    return string(separator.raw.join(texts))
+            strings.append(item.raw)
+    reject_long(sum(map(len, strings)) + len(separator.raw) * len(strings))
+    return string(separator.raw.join(strings))
 
 
-def refuse_long(length: int) -> None:
+def reject_long(length: int) -> None:
     """Fail instead of building a string that exceeds the length limit."""
     if length > MAX_TEXT:
         raise FunctionError(f"the result would have {length} characters; {MAX_TEXT} are allowed")
@@ -98,12 +98,12 @@ def _indent(host: Host, spaces: Value, text: Value) -> Value:
     width = whole(spaces)
     if width < 0:
         raise FunctionError("the number of spaces must not be negative")
-    refuse_long(len(text.raw) + text.raw.count("\n") * width)
+    reject_long(len(text.raw) + text.raw.count("\n") * width)
     return string(text.raw.replace("\n", "\n" + " " * width))
 
 
 def _replace(host: Host, text: Value, part: Value, by: Value) -> Value:
-    refuse_long(len(text.raw) + text.raw.count(part.raw) * len(by.raw))
+    reject_long(len(text.raw) + text.raw.count(part.raw) * len(by.raw))
     return string(text.raw.replace(part.raw, by.raw))
 
 

@@ -44,25 +44,25 @@ _PIECES = re.compile(r"'(?:[^']|'')*'?|([A-Za-z])\1*|[^A-Za-z']+")
 def parse_timestamp(text: str, argument: int | None = None) -> datetime:
     """A strict RFC 3339 timestamp. Raises: FunctionError, naming the part that is wrong."""
 
-    def refuse(reason: str) -> FunctionError:
+    def reject(reason: str) -> FunctionError:
         return FunctionError(f"expected a time such as 2030-01-31T08:00:00Z: {reason}", argument)
 
     at, numbers = 0, []
     for what, pattern, lowest, highest in _SEGMENTS:
         found = re.compile(pattern, re.ASCII).match(text, at)
         if found is None:
-            raise refuse(_missing(what, text[at:]))
+            raise reject(_missing(what, text[at:]))
         if len(what) > 1:
             value = int(found.group())
             if not lowest <= value <= highest:
                 rest = text[at:] if what != "month" else text[found.end() :]
                 in_words = "the hour is above 23"
-                raise refuse(in_words if what == "hour" else f"{quote(rest)} does not start with a valid {what}")
+                raise reject(in_words if what == "hour" else f"{quote(rest)} does not start with a valid {what}")
             numbers.append(value)
         at = found.end()
     tail = _TAIL.fullmatch(text, at)
     if tail is None or int(tail[3] or 0) > 23 or int(tail[4] or 0) > 59:
-        raise refuse(
+        raise reject(
             f"{quote(text[at:])} is not Z or an offset such as +01:00" if text[at:] else "the time zone is missing"
         )
     fraction, sign, hours, minutes = tail.groups()
@@ -73,7 +73,7 @@ def parse_timestamp(text: str, argument: int | None = None) -> datetime:
         micro = int((fraction or "0")[:6].ljust(6, "0"))
         return datetime(year, month, day, hour, minute, second, micro, zone)
     except ValueError:
-        raise refuse("the month has no such day") from None
+        raise reject("the month has no such day") from None
 
 
 def _missing(what: str, rest: str) -> str:

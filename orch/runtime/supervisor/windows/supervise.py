@@ -58,7 +58,7 @@ class Supervisor:
 
     def __init__(self, spec: Message, starter: socket.socket) -> None:
         self._spec = spec
-        self._folder: str = spec["folder"]
+        self._directory: str = spec["folder"]
         self._watchers = [starter]
         self._job = Job(kill_on_close=True)
         self._logs: list[RotatingFile] = []
@@ -74,7 +74,7 @@ class Supervisor:
         api.SetConsoleCtrlHandler(None, False)  # a task would inherit that Ctrl-C is disabled
         api.SetErrorMode(NO_ERROR_DIALOGS)
         try:
-            listener = listen(f"{self._folder}/ctl.sock")
+            listener = listen(f"{self._directory}/ctl.sock")
             main = self._start()
         except (OSError, ValueError) as error:
             may_pass = getattr(error, "winerror", 0) in SHORTAGES
@@ -85,7 +85,7 @@ class Supervisor:
         self._sweep()
         outcome["lost_output"] = sum(log.lost_bytes for log in self._logs)
         with contextlib.suppress(OSError):  # connected watchers still get the exit
-            record(self._folder, "exit.json", outcome)
+            record(self._directory, "exit.json", outcome)
         with self._lock:
             tell_exit(self._watchers, outcome)
             return list(self._watchers)
@@ -100,8 +100,8 @@ class Supervisor:
                 os.set_handle_inheritable(handle, True)
             main = spawn(self._spec, [self._job], ends)
         state = {"pid": main.pid, "start": start_time(main.pid), "time": time.time_ns(), **own_marks()}
-        record(self._folder, "state.json", state)
-        reserve(self._folder, "exit.json")
+        record(self._directory, "state.json", state)
+        reserve(self._directory, "exit.json")
         tell(self._watchers, {"started": state})
         return main
 
@@ -155,15 +155,15 @@ class Supervisor:
                 return
             case "exec":
                 self._threads.append(threading.current_thread())
-                answer = self._exec(message, connection)
+                response = self._exec(message, connection)
             case "signal":
-                answer = self._signal(int(message["signal"]))
+                response = self._signal(int(message["signal"]))
             case "stop":
-                answer = self._signal(int(message["signal"]))
+                response = self._signal(int(message["signal"]))
                 _background(self._kill_after, float(message["timeout"]))
             case other:
-                answer = {"error": f"unknown request {other!r}"}
-        tell([connection], answer)
+                response = {"error": f"unknown request {other!r}"}
+        tell([connection], response)
         connection.close()
 
     def _kill_after(self, seconds: float) -> None:

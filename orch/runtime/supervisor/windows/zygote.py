@@ -49,31 +49,31 @@ def main(folder: str) -> None:
     os._exit(0)
 
 
-def _detach(folder: str) -> None:
-    silent = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
+def _detach(directory: str) -> None:
+    no_streams = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
     try:
-        _start(folder, "zygote", creationflags=DETACHED | subprocess.CREATE_BREAKAWAY_FROM_JOB, **silent)
+        _start(directory, "zygote", creationflags=DETACHED | subprocess.CREATE_BREAKAWAY_FROM_JOB, **no_streams)
     except PermissionError:
-        _start(folder, "zygote", creationflags=DETACHED, **silent)
-        _log(folder, "the agent runs in a Job Object that forbids breakaway: tasks may be killed with that job\n")
+        _start(directory, "zygote", creationflags=DETACHED, **no_streams)
+        _log(directory, "the agent runs in a Job Object that forbids breakaway: tasks may be killed with that job\n")
 
 
-def _start(folder: str, role: str, **options: Any) -> subprocess.Popen[bytes]:
+def _start(directory: str, role: str, **options: Any) -> subprocess.Popen[bytes]:
     """The launcher of a virtual environment would put the interpreter in a job, so start the interpreter itself."""
-    command = [getattr(sys, "_base_executable", sys.executable), "-I", "-S", PROGRAM, folder]
+    command = [getattr(sys, "_base_executable", sys.executable), "-I", "-S", PROGRAM, directory]
     return subprocess.Popen(command, env={**os.environ, ROLE: role}, cwd=os.environ["SYSTEMROOT"], **options)
 
 
-def _serve(folder: str) -> None:
-    listener = listen(f"{folder}/zygote.sock")
+def _serve(directory: str) -> None:
+    listener = listen(f"{directory}/zygote.sock")
     listener.settimeout(CHECK_INTERVAL)
-    while os.path.exists(f"{folder}/zygote.sock"):  # else the node's data directory was removed
+    while os.path.exists(f"{directory}/zygote.sock"):  # else the node's data directory was removed
         with contextlib.suppress(TimeoutError, ConnectionError):
-            threading.Thread(target=_answer, args=(listener.accept()[0], folder), daemon=True).start()
+            threading.Thread(target=_respond, args=(listener.accept()[0], directory), daemon=True).start()
 
 
-def _answer(connection: socket.socket, folder: str) -> None:
-    with connection, _logging_errors(folder):
+def _respond(connection: socket.socket, directory: str) -> None:
+    with connection, _logging_errors(directory):
         connection.settimeout(REQUEST_TIMEOUT)
         try:
             received = receive(connection)
@@ -88,12 +88,12 @@ def _answer(connection: socket.socket, folder: str) -> None:
                 send(connection, {})
                 os._exit(0)
             case "start" | "follow":
-                _hand_over(received[0], connection, folder)
+                _hand_over(received[0], connection, directory)
             case other:
                 send(connection, {"error": f"unknown request {other!r}"})
 
 
-def _hand_over(message: Message, connection: socket.socket, folder: str) -> None:
+def _hand_over(message: Message, connection: socket.socket, directory: str) -> None:
     """Start a supervisor with a hidden console of its own, and pass it the request and the connection.
 
     The standard handles stay those of the console: a command on a pseudoconsole would inherit redirected handles.
@@ -105,7 +105,7 @@ def _hand_over(message: Message, connection: socket.socket, folder: str) -> None
             os.set_handle_inheritable(handle, True)
             startup = subprocess.STARTUPINFO(lpAttributeList={"handle_list": [handle]})
             child = _start(
-                folder, f"supervisor {handle}", creationflags=subprocess.CREATE_NO_WINDOW, startupinfo=startup
+                directory, f"supervisor {handle}", creationflags=subprocess.CREATE_NO_WINDOW, startupinfo=startup
             )
         finally:
             os.close(read)
@@ -113,14 +113,14 @@ def _hand_over(message: Message, connection: socket.socket, folder: str) -> None
 
 
 @contextlib.contextmanager
-def _logging_errors(folder: str) -> Iterator[None]:
+def _logging_errors(directory: str) -> Iterator[None]:
     try:
         yield
     except Exception:
-        _log(folder, traceback.format_exc())
+        _log(directory, traceback.format_exc())
 
 
-def _log(folder: str, text: str) -> None:
+def _log(directory: str, text: str) -> None:
     """The log is open only for each entry, because an open file would block the removal of the data directory."""
-    with contextlib.suppress(OSError), open(f"{folder}/zygote.log", "a", encoding="utf-8") as log:
+    with contextlib.suppress(OSError), open(f"{directory}/zygote.log", "a", encoding="utf-8") as log:
         log.write(text)

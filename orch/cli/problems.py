@@ -8,7 +8,7 @@ from orch.cli.command import Call
 from orch.model.errors import OrchError
 
 
-def troubles(call: Call) -> list[str]:
+def cluster_problems(call: Call) -> list[str]:
     """One line for each problem of the servers and the eval broker."""
     return [*_server_problems(call), *_broker_problems(call)]
 
