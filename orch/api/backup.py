@@ -23,7 +23,7 @@ IN_MEMORY: Final = 16 << 20
 
 
 class Backup(NamedTuple):
-    """A file that is ready to be read from its start, its size, and its SHA-256 in base64."""
+    """A snapshot file positioned at its start, with its size and its SHA-256 in base64."""
 
     file: IO[bytes]
     size: int
@@ -38,7 +38,7 @@ def pack_snapshot(store: StateStore, *, index: int, term: int) -> Callable[[], B
 
 def pack_parts(parts: Iterable[bytes], *, index: int, term: int) -> Backup:
     """Write the parts from `state.archive` as one snapshot file."""
-    file = tempfile.SpooledTemporaryFile(IN_MEMORY)  # noqa: SIM115  # whoever gets it closes it
+    file = tempfile.SpooledTemporaryFile(IN_MEMORY)  # noqa: SIM115  # the caller closes the file
     with tempfile.TemporaryFile() as state:
         digest = hashlib.sha256()
         for part in parts:

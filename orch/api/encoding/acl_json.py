@@ -15,7 +15,7 @@ Json = dict[str, Any]
 
 
 def token_json(token: ACLToken) -> Json:
-    """A whole token, with its secret."""
+    """The JSON of a token, including its secret."""
     ttl = format_duration(token.expiration_ttl) if token.expiration_ttl else ""
     return {**token_stub(token), "SecretID": token.secret_id, "ExpirationTTL": ttl}
 
@@ -38,7 +38,7 @@ def token_stub(token: ACLToken) -> Json:
 
 
 def one_time_json(data: bytes) -> Json:
-    """A secret for one use."""
+    """The JSON of a packed one-time token."""
     token = unpack(data, OneTimeToken)
     return {**full(token), "ExpiresAt": rfc3339(token.expires_at)}
 
@@ -134,7 +134,7 @@ def method_stub(method: ACLAuthMethod) -> Json:
 
 
 def rule_json(rule: ACLBindingRule) -> Json:
-    """A binding rule."""
+    """The JSON of a binding rule."""
     return {**full(rule), "CreateTime": rfc3339(rule.create_time), "ModifyTime": rfc3339(rule.modify_time)}
 
 

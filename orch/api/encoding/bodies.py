@@ -37,9 +37,9 @@ class _Field(NamedTuple):
 
 
 def read_body(value: Any, kind: type[R]) -> R:
-    """A decoded body as a record; what it leaves out has the record's defaults.
+    """Convert a decoded body to a record; omitted fields get the record's defaults.
 
-    Raises: BadRequest that names the field.
+    Raises: BadRequest that names the invalid field.
     """
     if not isinstance(value, Mapping):
         raise BadRequest(wrong_type(value, "the body", "an object"))

@@ -1,4 +1,4 @@
-"""A whole allocation, with its job and with the sums that older clients read."""
+"""The full JSON of an allocation, with its job and the resource totals that older clients read."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def bare_alloc_json(alloc: Allocation) -> dict[str, Any]:
 
 
 def _as_placed(job: Job) -> Job:
-    """The job as it was when it was placed: a first version had yet to start, none was proven stable."""
+    """The job as of placement time: not yet stable, and still pending if this is its first version."""
     return job.changed(stable=False, status=RUNNING if job.version else PENDING)
 
 
@@ -74,7 +74,7 @@ def _task(task: TaskResources) -> dict[str, Any]:
 
 
 def _total(held: AllocatedResources) -> dict[str, Any]:
-    """The sum over all tasks; a task without a higher limit counts with what it reserves."""
+    """Resource totals over all tasks; a task without a higher `memory_max` counts with its `memory`."""
     tasks = held.tasks.values()
     return _resources(
         cpu=sum(task.cpu.cpu_shares for task in tasks),

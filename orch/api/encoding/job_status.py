@@ -48,7 +48,7 @@ def scale_status(job: Job, state: Snapshot) -> tuple[dict[str, Any], int]:
 
 
 def job_status(job: Job, state: Snapshot) -> dict[str, Any]:
-    """A job with its allocations and newest deployment, all in short."""
+    """A summary of a job, its allocations and its latest deployment."""
     newest = state.latest_deployment(job.namespace, job.id)
     allocs = [_alloc(alloc) for alloc in state.allocs_by_job(job.namespace, job.id, any_create_index=False)]
     children = None

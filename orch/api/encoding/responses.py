@@ -37,7 +37,7 @@ _encoder: Final = msgspec.json.Encoder()
 
 
 def encoded(body: Any) -> msgspec.Raw:
-    """Plain data as JSON that can be sent many times."""
+    """Encode plain data as JSON once, for reuse in many responses."""
     return msgspec.Raw(_encoder.encode(body))
 
 
@@ -45,7 +45,7 @@ def json_response(request: web.Request, body: Any, headers: Mapping[str, str], s
     """Plain data as JSON, indented if the client requests that."""
     pretty = request.query.get("pretty")
     if pretty is not None and pretty != "0":
-        plain = msgspec.json.decode(_encoder.encode(body))  # parts of it may be text already
+        plain = msgspec.json.decode(_encoder.encode(body))  # parts of the body may be encoded already
         data = json.dumps(plain, indent=4, ensure_ascii=False).encode("utf-8", "replace") + b"\n"
     else:
         data = _encoder.encode(body)
@@ -53,7 +53,7 @@ def json_response(request: web.Request, body: Any, headers: Mapping[str, str], s
 
 
 def text_response(request: web.Request, text: str, headers: Mapping[str, str], status: int) -> web.Response:
-    """A sentence."""
+    """A plain-text response."""
     return make_response(request, text.encode("utf-8", "replace"), TEXT, headers, status)
 
 

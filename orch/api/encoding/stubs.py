@@ -19,7 +19,7 @@ VERSION_ATTRIBUTE = "nomad.version"
 
 
 def summary_json(summary: JobSummary | None) -> Any:
-    """The counts of a job."""
+    """The JSON of a job summary."""
     return None if summary is None else full(summary)
 
 
@@ -40,7 +40,7 @@ def job_json(job: Job, state: Snapshot) -> dict[str, Any]:
 
 
 def job_stub(job: Job, summary: JobSummary | None, *, with_meta: bool) -> dict[str, Any]:
-    """A job in a list."""
+    """The list stub of a job."""
     stub: dict[str, Any] = {
         "ID": job.id,
         "ParentID": job.parent_id,
@@ -70,7 +70,7 @@ def job_stub(job: Job, summary: JobSummary | None, *, with_meta: bool) -> dict[s
 def alloc_stub(
     alloc: Allocation, job: Job | None, *, with_resources: bool = False, with_states: bool = True
 ) -> dict[str, Any]:
-    """An allocation in a list."""
+    """The list stub of an allocation."""
     stub = {
         "ID": alloc.id,
         "EvalID": alloc.eval_id,
@@ -105,7 +105,7 @@ def alloc_stub(
 
 
 def node_stub(node: Node, *, with_resources: bool = False, with_os: bool = False) -> dict[str, Any]:
-    """A node in a list."""
+    """The list stub of a node."""
     stub = {
         "ID": node.id,
         "Address": node.attributes.get(ADDRESS_ATTRIBUTE, node.http_addr.rpartition(":")[0]),

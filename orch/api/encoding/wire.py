@@ -29,7 +29,7 @@ Form = Callable[[Any], Any]
 
 
 def rfc3339(time: int) -> str:
-    """Nanoseconds since the epoch as Go prints a time: up to nine digits of a second, none if they are zero."""
+    """Format ns since the epoch like Go's RFC3339Nano: up to nine fractional digits, without trailing zeros."""
     if time == 0:
         return ZERO_TIME
     seconds, rest = divmod(time, SECOND)
@@ -39,7 +39,7 @@ def rfc3339(time: int) -> str:
 
 
 def time_or_null(time: int) -> str | None:
-    """The same for times that Go holds by pointer."""
+    """Like `rfc3339`, but null for 0; for times that are pointers in Go."""
     return rfc3339(time) if time else None
 
 
@@ -64,7 +64,7 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
     AllocatedPort: frozenset({"Label", "Value", "To", "IgnoreCollision"}),
     PortMapping: frozenset({"Label", "Value", "To", "HostIP", "IgnoreCollision"}),
 }  # fmt: skip
-"""Fields that are not there when they are empty."""
+"""Fields that are omitted when empty."""
 
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex"}),
@@ -72,7 +72,7 @@ HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     TaskState: frozenset({"TaskHandle"}),
     CSIVolume: frozenset({"PastClaims"}),
 }
-"""Fields of orch alone."""
+"""Fields that exist only in orch, and are left out of the JSON."""
 
 KEPT_MAPS: Final = frozenset(
     {(TaskEvent, "Details"), (Node, "CSIControllerPlugins"), (Node, "CSINodePlugins"), (Node, "Links"),
@@ -111,7 +111,7 @@ FORMS: Final[Mapping[tuple[type, str], Form]] = {
         for what in ("TaskDrivers", "NetworkModes")
     },
 }
-"""Fields with a form of their own."""
+"""Fields with a custom JSON encoding."""
 
 
 class _Field(NamedTuple):
@@ -127,7 +127,7 @@ _PLAIN: Final = frozenset((str, int, float, bool, type(None)))
 
 
 def full(value: Any) -> Any:
-    """A record, a document, or collections of them, as complete plain JSON data that the caller owns."""
+    """Convert a record, a document or a collection of them to complete plain JSON data that the caller owns."""
     kind = type(value)
     if kind in _PLAIN:
         return value
@@ -145,7 +145,7 @@ def full(value: Any) -> Any:
 
 
 def shallow(record: msgspec.Struct, part: Callable[[str, Any], Any]) -> dict[str, Any]:
-    """The same of one record, whose inner records and collections `part` shows, by name and value."""
+    """Like `full` for one record, but `part(name, value)` converts its nested records and collections."""
     return _record(record, part)
 
 

@@ -58,11 +58,11 @@ def check_path(query: Query, part: str, named: str, what: str) -> None:
         raise BadRequest(f"the {what} in the body differs from the path: make them equal")
 
 
-# --- the first token -------------------------------------------------------------------------------------------------
+# --- bootstrap -------------------------------------------------------------------------------------------------------
 
 
 class BootstrapRequest(Record):
-    """The secret of the first token, if it is chosen."""
+    """The bootstrap token's secret, if the operator chooses it."""
 
     bootstrap_secret: str = ""
 
@@ -145,7 +145,7 @@ async def upsert_token(server: Server, query: Query) -> Any:
 
 
 def _moment(text: str) -> int:
-    """A time of RFC 3339 in ns. Raises: BadRequest."""
+    """Parse an RFC 3339 time into ns. Raises: BadRequest."""
     if text in ("", ZERO_TIME):
         return 0
     try:
@@ -164,7 +164,7 @@ async def delete_token(server: Server, query: Query) -> Any:
 
 
 class ExchangeRequest(Record):
-    """A secret for one use."""
+    """The secret of the one-time token to exchange."""
 
     one_time_secret_id: str = ""
 
@@ -181,7 +181,7 @@ async def make_one_time(server: Server, query: Query) -> Any:
 
 @call("/v1/acl/token/onetime/exchange", gives=objects.OneTimeTokenExchangeResponse, takes=ExchangeRequest)
 async def exchange_one_time(server: Server, query: Query) -> Any:
-    """The token for a secret that can be used once."""
+    """Exchange a one-time token for its ACL token."""
     secret = query.read(ExchangeRequest, optional=True).one_time_secret_id
     reply = await ask(server, "acl.onetime.exchange", {"Secret": secret})
     return {"Index": reply["Index"], "Token": token_json(unpack(reply["Token"], ACLToken))}
@@ -269,7 +269,7 @@ def _own_roles(state: Snapshot, query: Query) -> list[ACLRole]:
 
 @read("/v1/acl/roles", gives=list[objects.ACLRole], params={"prefix": str})
 def list_roles(state: Snapshot, query: Query) -> Found:
-    """Roles: all for management, else one's own."""
+    """List roles: all for a management token, otherwise the token's own roles."""
     found = [one for one in _own_roles(state, query) if one.id.startswith(query.text("prefix"))]
     return Found([full(one) for one in found], state.table_index("acl_roles"))
 

@@ -83,7 +83,7 @@ async def agent_self(server: Server, query: Query) -> Any:
 
 
 def _client_stats(server: Server, group: Iterable[ServerFacts]) -> dict[str, Any]:
-    """The node on this server's host, if there is one."""
+    """Statistics of the node on this server's host, if there is one."""
     try:
         node = server.state().node(chosen_node(server, Query()))
     except Rejected:
@@ -116,7 +116,7 @@ async def servers(server: Server, query: Query) -> Any:
 
 @call("/v1/agent/servers", gives=None, params={"address": str})
 async def set_servers(server: Server, query: Query) -> None:
-    """Nodes of orch find their servers themselves, so there is nothing to set."""
+    """Accepted without effect: orch nodes discover their servers themselves."""
     if not query.text("address"):
         raise BadRequest("pass at least one server as the parameter address")
 
@@ -198,7 +198,7 @@ async def schedulers(server: Server, query: Query) -> Any:
 
 @call("/v1/agent/schedulers/config", methods=("GET",), gives=dict[str, Any])
 async def scheduler_config(server: Server, query: Query) -> Any:
-    """How many schedulers there are."""
+    """The number and types of schedulers."""
     own, _ = await _own(server)
     facts = await tell_leader(server, "facts")
     assert facts is not None, "the leader answers with facts"
@@ -235,7 +235,7 @@ def _check_debug(server: Server, query: Query) -> None:
 
 @call("/v1/agent/host", methods=("GET",), gives=dict[str, Any])
 async def host(server: Server, query: Query) -> Any:
-    """This server's host, without secrets."""
+    """Diagnostic data about this server's host, without secrets."""
     _check_debug(server, query)
     disks = {}
     for part in psutil.disk_partitions():
@@ -268,7 +268,7 @@ def _text_of(file: str) -> str:
 
 @raw("GET", "/v1/agent/pprof/{profile}", "/debug/pprof/{profile}")
 async def profile(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """What this process is doing: `goroutine` shows the stack of every thread."""
+    """Profile this process: `goroutine` shows the stack of every thread."""
     if request.path.startswith("/debug/") and query.holder.token is None and not is_debug(server.settings):
         return web.Response(status=404)
     _check_debug(server, query)

@@ -69,7 +69,7 @@ async def run_action(server: Server, query: Query, request: web.Request) -> web.
 
 
 def _task_of(server: Server, query: Query) -> Task:
-    """The task that a request for an action names. Raises: UserError."""
+    """The task named in an action request. Raises: UserError."""
     state = server.state()
     alloc = state.alloc(query.text("allocID"))
     job = state.job_of(alloc) if alloc is not None else None
@@ -94,7 +94,7 @@ async def _session(
     await socket.prepare(request)
     try:
         if query.text("ws_handshake") == "true":
-            first = await socket.receive()  # a browser cannot send headers: its token comes first
+            first = await socket.receive()  # browsers cannot set headers, so the first message has the token
             if query.present is not None:
                 text = first.data if first.type is WSMsgType.TEXT else ""
                 if not _names_token(text):

@@ -26,7 +26,7 @@ from orch.state.snapshot import Snapshot
     params={"resources": bool, "task_states": bool, "prefix": str, **PAGED},
 )
 def list_allocs(state: Snapshot, query: Query) -> Found:
-    """Allocations of a namespace, in short."""
+    """List the allocations of a namespace."""
     with_resources, with_states = query.flag("resources"), query.flag("task_states", default=True)
     prefix, namespace = query.text("prefix"), query.namespaces
     found = find_by_prefix(state, "allocs", prefix) if prefix else state.allocs()
@@ -82,7 +82,7 @@ def services(state: Snapshot, query: Query) -> Found:
     params={"no_shutdown_delay": bool, "reschedule": bool, **if_match_param(ALLOCATION)},
 )
 async def stop(server: Server, query: Query) -> Any:
-    """Stop an allocation; its job decides what takes its place."""
+    """Stop an allocation; the scheduler replaces it as its job requires."""
     alloc_id = query.path["alloc_id"]
     arguments = {
         "AllocID": alloc_id,

@@ -39,7 +39,7 @@ FILE: Final = {"path": str, "offset": int, "limit": int, "origin": str, "follow"
 
 @raw("GET", "/v1/client/fs/{verb}/{alloc_id}", gives=bytes, params=FILE)
 async def files(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """A file of an allocation: what it is, its content, its growth; or a task's output."""
+    """Stat, read or stream a file of an allocation, or stream a task's logs."""
     verb, alloc_id = query.path["verb"], query.path["alloc_id"]
     match verb:
         case "stat":
@@ -188,7 +188,7 @@ DONE: Final = {"Index": 0}
     params=if_match_param(ALLOCATION),
 )
 async def restart(server: Server, query: Query) -> Any:
-    """Restart tasks where they are."""
+    """Restart an allocation's tasks in place."""
     wanted = query.read(RestartRequest, optional=True)
     alloc_id = query.path["alloc_id"]
     await check_first(server, query, ALLOCATION, alloc_id)
@@ -217,7 +217,7 @@ async def signal(server: Server, query: Query) -> Any:
 
 @call("/v1/client/allocation/{alloc_id}/pause", methods=("GET",))
 async def schedule_state(server: Server, query: Query) -> Any:
-    """Whether a task is paused: none has a schedule."""
+    """A task's pause state. Always fails, because orch does not support task schedules."""
     node_of_alloc(server, query.path["alloc_id"])
     return ApiResponse(NO_SCHEDULES, status=500)
 
@@ -244,7 +244,7 @@ async def usage(server: Server, query: Query) -> Any:
     gives=dict[str, objects.AllocCheckStatus] | None,
 )
 async def checks(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """Newest result of each health check; null if there is none."""
+    """The latest result of each health check; null if there are no results."""
     found: Mapping[str, Any] = await ask_alloc(server, query.path["alloc_id"], "host.checks")
     shown = {check_id: {"Status": "pending", "Output": "", **check} for check_id, check in found.items()}
     return json_response(request, shown or None, {})
@@ -258,7 +258,7 @@ async def collect_alloc(server: Server, query: Query) -> None:
 
 @raw("GET", "/v1/client/allocation/{alloc_id}/snapshot", gives=bytes)
 async def snapshot(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The data of an allocation as a tar file."""
+    """An allocation's ephemeral disk as a tar archive."""
     alloc_id = query.path["alloc_id"]
     if server.state().alloc(alloc_id) is None:
         raise Rejected("allocation not found: check the ID; finished allocations are garbage-collected")
@@ -276,7 +276,7 @@ async def nothing(server: Server, query: Query) -> Any:
 
 
 class MetadataRequest(Record):
-    """Metadata to change; null takes a key away."""
+    """Node metadata to change; null removes a key."""
 
     node_id: str = ""
     meta: Any = None
@@ -299,7 +299,7 @@ async def collect(server: Server, query: Query) -> None:
 
 @call("/v1/client/metadata", methods=("GET",), gives=objects.NodeMetaResponse, params={"node_id": str})
 async def metadata(server: Server, query: Query) -> Any:
-    """Metadata of a host: from its configuration, changed at run time, and both together."""
+    """A node's metadata: static, dynamic, and both merged."""
     return await ask_host(server, chosen_node(server, query), "host.metadata")
 
 
@@ -311,7 +311,7 @@ async def metadata(server: Server, query: Query) -> Any:
     params={"node_id": str},
 )
 async def change_metadata(server: Server, query: Query) -> Any:
-    """Change a host's metadata while it runs."""
+    """Change a node's dynamic metadata."""
     wanted = query.read(MetadataRequest)
     if wanted.meta is not None and not isinstance(wanted.meta, dict):
         raise BadRequest("Meta must be an object of strings; null removes a key")
@@ -330,7 +330,7 @@ async def change_metadata(server: Server, query: Query) -> Any:
 
 
 class RenewRequest(Record):
-    """Whose identity to renew."""
+    """The node whose identity to renew."""
 
     node_id: str = ""
 

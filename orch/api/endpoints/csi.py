@@ -43,7 +43,7 @@ STUB: Final = (
     "Provider", "ControllerRequired", "ControllersHealthy", "NodesHealthy", "ResourceExhausted", "CreateIndex",
     "ModifyIndex", "CreateTime", "ModifyTime",
 )  # fmt: skip
-"""What lists show of a volume."""
+"""The fields of a volume's list stub."""
 
 
 # --- reading ---------------------------------------------------------------------------------------------------------
@@ -135,7 +135,7 @@ async def other_method(server: Server, query: Query) -> Any:
 
 
 class VolumeDefinition(Record):
-    """A volume as users describe it."""
+    """A CSI volume specification, as users submit it."""
 
     id: str = ""
     name: str = ""
@@ -291,7 +291,7 @@ async def delete_csi(server: Server, query: Query) -> Any:
 
 @call("/v1/volume/csi/{volume_id}/detach", methods=("DELETE",), gives=dict[str, Any], params={"node": str})
 async def detach_csi(server: Server, query: Query) -> Any:
-    """Take a volume off a node that has no use for it any more."""
+    """Detach a volume from a node that no longer uses it."""
     node = query.text("node")
     if not node:
         raise BadRequest("pass the node's ID as the parameter node")
@@ -318,7 +318,7 @@ def _paging(query: Query) -> csi.Message:
     params={"plugin_id": str, "per_page": int, "next_token": str},
 )
 async def external(server: Server, query: Query) -> Any:
-    """Volumes that the storage of a plugin has, known here or not."""
+    """List the volumes in a CSI plugin's storage provider, whether or not they are registered."""
     response = await _ask_plugin(
         server, query.text("plugin_id"), "ListVolumes", _paging(query), "supports_list_volumes"
     )

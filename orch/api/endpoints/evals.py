@@ -97,7 +97,7 @@ def _related(state: Snapshot, start: Evaluation) -> list[Evaluation]:
 
 @read("/v1/evaluation/{eval_id}/allocations", gives=list[objects.AllocationListStub])
 def allocations(state: Snapshot, query: Query) -> Found:
-    """Allocations that the evaluation placed or changed last."""
+    """Allocations that the evaluation placed, or was the last to update."""
     found = state.allocs_by_eval(query.path["eval_id"])
     index = max((alloc.modify_index for alloc in found), default=0) or state.table_index("allocs")
     return Found(lambda: every(found, lambda alloc: alloc_stub(alloc, state.job_of(alloc))), index)
@@ -143,7 +143,7 @@ class EvalDeleteRequest(Record):
 
 @call("/v1/evaluations", methods=("DELETE",), gives=objects.EvalDeleteResponse, takes=EvalDeleteRequest)
 async def delete(server: Server, query: Query) -> Any:
-    """Delete evaluations, while the broker is paused."""
+    """Delete evaluations. The eval broker must be paused."""
     request = query.read(EvalDeleteRequest)
     if request.eval_ids and request.filter:
         raise BadRequest("set either EvalIDs or Filter, not both")

@@ -253,7 +253,7 @@ _hubs: Final[WeakKeyDictionary[Server, Hub]] = WeakKeyDictionary()
 
 
 def hub_of(server: Server) -> Hub:
-    """The server's hub, which listens from the first call on."""
+    """The server's event hub, which starts collecting events at the first call."""
     if server not in _hubs:
         hub = _hubs[server] = Hub()
         server.observe(lambda index, events: hub.add(index, events, server.replica.entry_bytes))
@@ -264,7 +264,7 @@ def hub_of(server: Server) -> Hub:
 
 
 def event_json(event: Event) -> dict[str, Any]:
-    """An event as clients see it."""
+    """The JSON of an event."""
     payload: dict[str, Any] = {event.topic: _payload(event)}
     if event.topic == "Job" and event.deleted:
         payload["Deleted"] = True

@@ -133,7 +133,7 @@ def _planned(done: DryRun, acl: ACL, *, with_diff: bool, warnings: str, now: int
 
 
 class JobValidateRequest(Record):
-    """A job to check."""
+    """A job to validate."""
 
     job: Any = None
 
@@ -161,7 +161,7 @@ async def validate(server: Server, query: Query) -> Any:
 
 
 class JobsParseRequest(Record):
-    """A job file."""
+    """A job file to parse."""
 
     job_hcl: str = msgspec.field(default="", name="JobHCL")
     variables: str = ""

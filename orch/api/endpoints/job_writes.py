@@ -34,7 +34,7 @@ IF_MATCH: Final = if_match_param(JOB)
 
 
 class JobSubmission(Record):
-    """The text that a job came from."""
+    """The source text of a job."""
 
     source: str = ""
     format: str = ""
@@ -230,7 +230,7 @@ async def evaluate(server: Server, query: Query) -> Any:
 
 
 def check_job_id(query: Query, given: str, *, missing: str = "set JobID in the body", other: str = "") -> None:
-    """Raises: BadRequest when the body does not name the job of the path."""
+    """Raises: BadRequest when the body's job ID is missing or differs from the path's."""
     if not given:
         raise BadRequest(missing)
     if given != query.path["job_id"]:
@@ -257,7 +257,7 @@ class JobDispatchRequest(Record):
     params={"idempotency_token": str, **IF_MATCH},
 )
 async def dispatch(server: Server, query: Query) -> Any:
-    """Launch a parameterized job."""
+    """Dispatch a parameterized job."""
     request = query.read(JobDispatchRequest)
     if request.job_id:
         check_job_id(query, request.job_id)
@@ -278,7 +278,7 @@ async def dispatch(server: Server, query: Query) -> Any:
     params={"idempotency_token": str, **IF_MATCH},
 )
 async def dispatch_payload(server: Server, query: Query) -> Any:
-    """Launch a parameterized job; the body is its payload."""
+    """Dispatch a parameterized job, with the request body as the payload."""
     arguments = {"Payload": query.body or b"", "IdempotencyToken": query.text("idempotency_token")}
     return await ask(server, "job.dispatch", {**checked_job(query), **arguments})
 
@@ -321,7 +321,7 @@ class JobStabilityRequest(Record):
 
 @call("/v1/job/{job_id:.*}/stable", gives=objects.JobStabilityResponse, takes=JobStabilityRequest)
 async def stable(server: Server, query: Query) -> Any:
-    """Mark a version as stable, or not."""
+    """Mark a job version as stable or unstable."""
     request = query.read(JobStabilityRequest)
     check_job_id(query, request.job_id)
     marks = {"JobVersion": request.job_version, "Stable": request.stable}

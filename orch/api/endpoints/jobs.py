@@ -58,7 +58,7 @@ def list_jobs(state: Snapshot, query: Query) -> Found:
 
 
 class JobRef(Record):
-    """One job of a request."""
+    """A reference to a job in a request."""
 
     id: str = ""
     namespace: str = ""
@@ -120,7 +120,7 @@ def about_job(state: Snapshot, query: Query, look: Callable[[Job], tuple[Any, in
 
 @read("/v1/job/{job_id:.*}/summary", gives=objects.JobSummary)
 def summary(state: Snapshot, query: Query) -> Found:
-    """Counts of the job's allocations and children."""
+    """Counts of the job's allocations and child jobs."""
     found = state.job_summary(query.namespace, query.path["job_id"])
     if found is None:
         return Found(missing=NO_JOB, index=state.table_index("job_summary"))
@@ -129,7 +129,7 @@ def summary(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/job/{job_id:.*}/allocations", gives=list[objects.AllocationListStub], params={"all": bool})
 def allocations(state: Snapshot, query: Query) -> Found:
-    """The job's allocations; with `all` also those of earlier jobs of that name."""
+    """The job's allocations; `all` includes those of earlier jobs with the same ID."""
     key = (query.namespace, query.path["job_id"])
     everything = query.is_set("all")
     return Found(
@@ -150,7 +150,7 @@ def evaluations(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/job/{job_id:.*}/deployments", gives=list[objects.Deployment], params={"all": bool})
 def deployments(state: Snapshot, query: Query) -> Found:
-    """The job's deployments; without `all` only those of the present job of that name."""
+    """The job's deployments; `all` includes those of earlier jobs with the same ID."""
     key = (query.namespace, query.path["job_id"])
     job = state.job(*key)
     found = state.deployments_by_job(*key)
@@ -185,7 +185,7 @@ def scale(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/job/{job_id:.*}/actions", gives=list[objects.Action])
 def actions(state: Snapshot, query: Query) -> Found:
-    """Commands that may be run in the job's tasks."""
+    """The job's actions: predefined commands that can be run in its tasks."""
     job = state.job(query.namespace, query.path["job_id"])
     if job is None:
         raise Rejected(f'job "{query.path["job_id"]}" not found: see `orch job status`')
@@ -245,7 +245,7 @@ def _tag(job: Job) -> str:
 
 @read("/v1/job/{job_id:.*}/submission", gives=objects.JobSource, params={"version": int})
 def submission(state: Snapshot, query: Query) -> Found:
-    """The text that a version came from."""
+    """The source text of a job version."""
     text = query.text("version")
     if not text.isascii() or not text.isdecimal():
         raise BadRequest("set the parameter version to a version number of the job")

@@ -1,4 +1,4 @@
-"""Root keys, and what others need to check the identities that they sign."""
+"""Root keys, and the public data needed to verify the workload identities that they sign."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ async def no_such_key_operation(server: Server, query: Query) -> Any:
 
 
 class IntroductionRequest(Record):
-    """Which new node may join with the token, and for how long the token is valid."""
+    """The node that may join with the introduction token, and the token's TTL."""
 
     node_name: str = ""
     node_pool: str = ""
@@ -108,7 +108,7 @@ async def introduce_node(server: Server, query: Query) -> Any:
 
 @read("/.well-known/jwks.json", gives=objects.PublicKeys)
 def public_keys(state: Snapshot, query: Query) -> Found:
-    """Keys by which others check workload identities."""
+    """The public keys (JWKS) for verifying workload identities."""
     assert query.secrets is not None, "a client's request can open what is sealed"
     keys = [query.secrets.keyring.public(key) for key in state.root_keys()]
     return Found({"keys": keys}, state.table_index("root_keys"))

@@ -57,9 +57,10 @@ class Logins:
         self._used: dict[str, int] = {}
 
     def use(self, login: str, until: int, now: int) -> None:
-        """Have a login be finished once: named by what is in its state, which can be written in many ways.
+        """Mark a login as completed, so that it cannot be replayed.
 
-        Times in ns. Raises: Unauthorized.
+        `login` comes from inside the OIDC state, because one state has many valid encodings. Times are in ns.
+        Raises: Unauthorized.
         """
         if login in self._used:
             raise Unauthorized("this login was finished already: log in again")
@@ -87,7 +88,7 @@ class LoginRequest(Record):
 
 @call("/v1/acl/login", gives=objects.ACLToken, takes=LoginRequest)
 async def login(server: Server, query: Query) -> Any:
-    """Give a token of this cluster for one of an identity provider."""
+    """Exchange an identity provider's JWT for an ACL token."""
     request = query.read(LoginRequest)
     _demand("login", {"auth method name": request.auth_method_name, "login token": request.login_token})
     method, settings = _method(server, request.auth_method_name, "JWT")
@@ -137,7 +138,7 @@ def fits(selector: str, data: Mapping[str, Any]) -> bool:
         return False
 
 
-# --- by OpenID Connect -----------------------------------------------------------------------------------------------
+# --- OpenID Connect --------------------------------------------------------------------------------------------------
 
 
 class Pending(Record):
@@ -210,7 +211,7 @@ async def _encrypted(server: Server, pending: Pending) -> str:
 
 
 def _opened(server: Server, state: str) -> Pending:
-    """The login that a state belongs to. Raises: Unauthorized."""
+    """Decrypt an OIDC `state` into its pending login. Raises: Unauthorized."""
     key_id, _, text = state.partition(".")
     key = server.state().root_key(key_id)
     if key is None:

@@ -1,4 +1,4 @@
-"""The logs of servers and nodes, as they grow."""
+"""Streams the logs of servers and nodes."""
 
 from __future__ import annotations
 

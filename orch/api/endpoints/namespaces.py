@@ -26,7 +26,7 @@ def namespace_json(namespace: Namespace) -> dict[str, object]:
 
 @read("/v1/namespaces", gives=list[objects.Namespace], params={"prefix": str})
 def list_namespaces(state: Snapshot, query: Query) -> Found:
-    """All namespaces; like Nomad it takes no filter."""
+    """List all namespaces. As in Nomad, `filter` is not supported."""
     prefix = query.text("prefix")
     found = sorted((one for one in state.namespaces() if one.name.startswith(prefix)), key=lambda one: one.name)
     return Found([namespace_json(one) for one in found], state.table_index("namespaces"))

@@ -68,7 +68,7 @@ def one_node(state: Snapshot, query: Query) -> Found:
 
 
 def node_json(node: Node) -> dict[str, Any]:
-    """A node in full, with the fields that old clients read."""
+    """The full JSON of a node, with the fields that old clients read."""
     shown: dict[str, Any] = full(node)
     return {**shown, "SecretID": "", "Drain": node.drain_strategy is not None, "GCVolumesOnNodeGC": False}
 
@@ -209,7 +209,7 @@ def one_pool(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/node/pool/{name}/nodes", gives=list[objects.NodeListStub], params={**PAGED})
 def pool_nodes(state: Snapshot, query: Query) -> Found:
-    """Nodes of a pool; none of one that does not exist, so that one can wait for the first."""
+    """The nodes of a pool. An unknown pool gives an empty list, so a blocking query can wait for its first node."""
     name = _pool_without_prefix(query)
     found = state.nodes() if name == ALL_NODE_POOLS else state.nodes_by_pool(name)
     return Found(lambda: page(found, query, BY_ID, node_stub), state.table_index("nodes"))
@@ -223,7 +223,7 @@ def _pool_without_prefix(query: Query) -> str:
 
 @read("/v1/node/pool/{name}/jobs", gives=list[objects.JobListStub], params={**PAGED})
 def pool_jobs(state: Snapshot, query: Query) -> Found:
-    """Jobs that chose a pool."""
+    """The jobs in a node pool."""
     name = _pool_without_prefix(query)
     found = [job for job in state.jobs(query.namespaces) if job.node_pool == name]
 

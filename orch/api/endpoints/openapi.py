@@ -43,7 +43,7 @@ _SPEC: Final = "JobSpec"
 
 @call("/v1/openapi.json", methods=("GET",))
 async def openapi(server: Server, query: Query) -> Any:
-    """This document."""
+    """This OpenAPI document."""
     return document()
 
 
@@ -137,7 +137,7 @@ def _body_schemas(schemas: Mapping[str, Any]) -> Json:
 
 
 def _job_schemas() -> Json:
-    """A job as people write it."""
+    """The schemas of the job specification."""
 
     def renamed(value: Any) -> Any:
         if isinstance(value, list):

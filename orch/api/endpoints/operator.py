@@ -51,7 +51,7 @@ async def change_scheduler_configuration(server: Server, query: Query) -> Any:
     return await ask(server, "scheduler.configure", {"Config": to_json(config), "CAS": cas(query)})
 
 
-# --- snapshots, upkeep -----------------------------------------------------------------------------------------------
+# --- snapshots, maintenance ------------------------------------------------------------------------------------------
 
 RESTORE_PART: Final = 1 << 20
 """Bytes of a snapshot in one Raft log entry."""
@@ -59,7 +59,7 @@ RESTORE_PART: Final = 1 << 20
 
 @raw("GET", "/v1/operator/snapshot", gives=bytes)
 async def save_snapshot(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The whole state as one file."""
+    """Download a snapshot of the cluster's state."""
     if not query.is_stale_allowed:
         await server.replica.read_barrier()
     status = server.replica.core.status()
@@ -123,17 +123,17 @@ def upgrade_check(state: Snapshot, query: Query) -> Found:
 
 @raw("GET", "/v1/operator/license")
 async def license_file(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """orch needs no licence."""
+    """Returns no content: orch needs no license."""
     return web.Response(status=204)
 
 
 @call("/v1/operator/license")
 async def put_license(server: Server, query: Query) -> Any:
-    """orch needs no licence."""
+    """Not supported: orch needs no license."""
     return ApiResponse("orch does not support licenses and does not need one", status=501)
 
 
 @call("/v1/operator/utilization", methods=("POST",))
 async def utilization(server: Server, query: Query) -> Any:
-    """Reports for a licence."""
+    """Not supported: orch has no license utilization reports."""
     return ApiResponse("orch does not support license utilization reports", status=501)

@@ -24,7 +24,7 @@ from orch.spec.durations import format_duration
 
 @call("/v1/operator/raft/configuration", methods=("GET",), gives=objects.RaftConfiguration)
 async def raft_configuration(server: Server, query: Query) -> Any:
-    """The servers that keep the log."""
+    """The Raft peer set."""
     found = [
         {
             "ID": str(one.id),
@@ -41,7 +41,7 @@ async def raft_configuration(server: Server, query: Query) -> Any:
 
 @call("/v1/operator/raft/peer", gives=dict[str, Any], params={"host": str, "non_voting": bool})
 async def add_peer(server: Server, query: Query) -> Any:
-    """Start a server on a host of the Ray cluster. It votes once it is stable, with `non_voting` never."""
+    """Start a server on a Ray host. It becomes a voter once it is stable, unless `non_voting` is set."""
     host = query.text("host")
     if not host:
         raise BadRequest("name the host on which the new server will run")
@@ -51,7 +51,7 @@ async def add_peer(server: Server, query: Query) -> Any:
 
 @call("/v1/operator/raft/peer", methods=("DELETE",), gives=None, params={"id": str})
 async def remove_peer(server: Server, query: Query) -> None:
-    """Take a server out of the group for good."""
+    """Permanently remove a server from the Raft peer set."""
     if query.text("address"):
         raise BadRequest("remove a peer by its ID instead of its address: see `orch operator raft list-peers`")
     if not query.text("id"):
@@ -61,7 +61,7 @@ async def remove_peer(server: Server, query: Query) -> None:
 
 @call("/v1/operator/raft/promote", gives=None, params={"id": str})
 async def promote_peer(server: Server, query: Query) -> None:
-    """Have a server vote at once."""
+    """Promote a server to voter immediately."""
     if not query.text("id"):
         raise BadRequest("pass the ID of the peer to promote")
     await server.change_group(MembershipChange(what="promote", server=_known_server(server, query)))
@@ -86,7 +86,7 @@ def _server_id(server: Server, text: str) -> int:
     params={"id": str, "address": str},
 )
 async def transfer(server: Server, query: Query) -> Any:
-    """Have another server lead."""
+    """Transfer leadership to another server."""
     named, address = query.text("id"), query.text("address")
     if not named and not address:
         raise BadRequest("name the peer with the parameter id or address")
@@ -154,7 +154,7 @@ async def change_autopilot(server: Server, query: Query) -> Any:
 
 
 def cas(query: Query) -> int | None:
-    """The index that a setting must still have to be changed; None: any."""
+    """The check-and-set index that the setting must still have; None for an unconditional write."""
     text = query.text("cas")
     return int_param(query, "cas", signed=False) if text else None
 
@@ -167,7 +167,7 @@ async def autopilot_health(server: Server, query: Query) -> Any:
 
 
 def health_json(group: GroupHealth) -> dict[str, Any]:
-    """The health of all servers in Nomad's shape; `Trouble` is orch's own."""
+    """The autopilot health of all servers in Nomad's format; `Trouble` is an orch extension."""
     return {
         "Healthy": bool(group.servers) and all(one.is_healthy for one in group.servers),
         "FailureTolerance": group.tolerance,

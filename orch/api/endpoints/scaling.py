@@ -11,7 +11,7 @@ from orch.state.snapshot import Snapshot
 
 @read("/v1/scaling/policies", gives=list[objects.ScalingPolicyListStub], params={"job": str, "type": str})
 def policies(state: Snapshot, query: Query) -> Found:
-    """Scaling policies of a namespace, in short."""
+    """List the scaling policies of a namespace."""
     job_id, kind, namespace = query.text("job"), query.text("type"), query.namespaces
 
     def is_wanted(policy: ScalingPolicy) -> bool:

@@ -25,7 +25,7 @@ TABLES: Final[Mapping[str, str]] = {
     "volumes": "csi_volumes",
     "vars": "variables",
 }
-"""Tables that are not called like their context."""
+"""Tables whose name differs from their search context."""
 
 
 class SearchRequest(Record):
@@ -38,7 +38,7 @@ class SearchRequest(Record):
 
 @read("/v1/search", methods=("PUT", "POST"), gives=objects.SearchResponse, takes=SearchRequest)
 def search(state: Snapshot, query: Query) -> Found:
-    """Things whose id begins so."""
+    """Search for objects by ID prefix."""
     request = query.read(SearchRequest)
     contexts = _contexts(state, request)
     index = _index(state, contexts)
@@ -58,7 +58,7 @@ def search(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/search/fuzzy", methods=("PUT", "POST"), gives=objects.FuzzySearchResponse, takes=SearchRequest)
 def fuzzy(state: Snapshot, query: Query) -> Found:
-    """Things whose name holds the text, and where they are."""
+    """Fuzzy search: the objects whose name contains the text, with their scope."""
     request = query.read(SearchRequest)
     contexts = _contexts(state, request) if len(request.text.encode()) >= MIN_TEXT else ()
     index = _index(state, contexts)
@@ -88,7 +88,7 @@ def _contexts(state: Snapshot, request: SearchRequest) -> tuple[str, ...]:
 
 
 def _index(state: Snapshot, contexts: Sequence[str]) -> int:
-    """When what was searched last changed."""
+    """The index of the last change to the searched tables."""
     return state.table_index(*(TABLES.get(context, context) for context in contexts)) if contexts else 0
 
 

@@ -43,7 +43,7 @@ def list_services(state: Snapshot, query: Query) -> Found:
 
 @read("/v1/service/{name:.+}", gives=list[objects.ServiceRegistration], params={"choose": str, **PAGED})
 def one_service(state: Snapshot, query: Query) -> Found:
-    """Instances of a service; with `choose=N|KEY` the same N of them for the same key as long as they live."""
+    """A service's instances. `choose=N|KEY` selects N of them, stable for a key while those instances exist."""
     name = query.path["name"]
     if name.count("/") > 1:
         raise BadRequest("the path must be /v1/service/NAME/ID")

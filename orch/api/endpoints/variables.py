@@ -68,7 +68,7 @@ def _about(variable: StoredVariable, query: Query, lock_id: str = "") -> dict[st
 
 @read("/v1/vars", gives=list[objects.VariableMetadata], params={"prefix": str, **PAGED})
 def list_variables(state: Snapshot, query: Query) -> Found:
-    """Paths and times of variables, never what they hold."""
+    """List the metadata of variables, without their items."""
     prefix = query.text("prefix")
     found = [one for one in state.variables(query.namespaces) if one.path.startswith(prefix)]
     return Found(lambda: page(found, query, BY_PATH, lambda one: _about(one, query)), state.table_index("variables"))
@@ -119,7 +119,7 @@ async def write(server: Server, query: Query) -> Any:
 
 @call("/v1/var/{path:.*}", methods=("DELETE",), gives=None, params={"cas": int})
 async def delete(server: Server, query: Query) -> Any:
-    """Delete a variable; it need not be there."""
+    """Delete a variable. Succeeds if the variable does not exist."""
     path, cas = _path(query), _cas(query)
     wanted = StoredVariable(namespace=query.namespace, path=path, modify_index=cas or 0)
     return await _apply(server, query, "delete" if cas is None else "delete-cas", wanted)
@@ -127,11 +127,11 @@ async def delete(server: Server, query: Query) -> Any:
 
 @call("/v1/var/{path:.*}", methods=("PATCH", "HEAD"))
 async def other_method(server: Server, query: Query) -> Any:
-    """Clients expect another status here than elsewhere."""
+    """Reject other methods with 400, which clients expect here instead of the usual status."""
     raise BadRequest("a variable takes GET, PUT, POST or DELETE")
 
 
-# --- details ---------------------------------------------------------------------------------------------------------
+# --- helpers ---------------------------------------------------------------------------------------------------------
 
 
 def _path(query: Query) -> str:
@@ -192,7 +192,7 @@ def _new_lock(server: Server, request: VariableRequest) -> VariableLock:
 async def _acquire(
     server: Server, query: Query, encrypted: StoredVariable, lock: VariableLock, *, keeps_items: bool
 ) -> Any:
-    """Take the lock; without items those that are there stay."""
+    """Acquire the lock; with `keeps_items`, the variable's existing items are preserved."""
     found = server.state().variable(encrypted.namespace, encrypted.path)
     if found is not None and keeps_items:
         encrypted = replace(encrypted, data=found.data, key_id=found.key_id)

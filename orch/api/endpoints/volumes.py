@@ -31,11 +31,11 @@ DETAILS: Final = frozenset(
     {"Constraints", "HostPath", "Parameters", "RequestedCapabilities", "RequestedCapacityMaxBytes",
      "RequestedCapacityMinBytes"}
 )  # fmt: skip
-"""What lists leave out."""
+"""Fields that list stubs omit."""
 
 
 def volume_json(volume: HostVolume) -> dict[str, Any]:
-    """A whole volume."""
+    """The full JSON of a host volume."""
     shown: dict[str, Any] = full(volume)
     return {name: value for name, value in shown.items() if value or name not in ("Constraints", "Parameters")}
 
@@ -95,7 +95,7 @@ def _find(state: Snapshot, query: Query) -> HostVolume | None:
     return state.host_volume(query.namespace, volume_id)
 
 
-# --- making ----------------------------------------------------------------------------------------------------------
+# --- creating --------------------------------------------------------------------------------------------------------
 
 
 class VolumeRequest(Record):
@@ -208,5 +208,5 @@ def claims(state: Snapshot, query: Query) -> Found:
 
 @call("/v1/volumes/claim/{claim_id}", methods=("DELETE",), gives=dict[str, Any])
 async def delete_claim(server: Server, query: Query) -> Any:
-    """Let a group's next allocation choose another volume."""
+    """Delete a volume claim, so that the group's next allocation can use another volume."""
     return await ask(server, "volume.delete_claim", {"ID": query.path["claim_id"]})

@@ -26,22 +26,22 @@ from orch.spec.validate.syntax import check_regexp
 TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 _UNSIGNED: Final = re.compile(r"(?:.*Index|Version|JobVersion|Restarts)\Z")
-"""Whole numbers from 0 on, by name; all others may be negative."""
+"""Names of the unsigned integer fields; all other integers are signed."""
 _UNSET: Final[Mapping[tuple[type, str], Any]] = {
     (Node, "NodeResources"): NodeResources(),
     (Node, "ReservedResources"): NodeReserved(),
 }
-"""Parts that Nomad holds by pointer, so that they are absent where ours have only defaults."""
+"""Fields that are pointers in Nomad. Filters treat them as nil when they have these default values."""
 _NULLS: Final[Mapping[str, Any]] = {"Payload": "", "QueuedAllocations": {}}
 """Strings and maps that are null when they are empty."""
 
 
 class _Absent(Exception):
-    """A path ends with a key that a map lacks."""
+    """A selector ends with a key that is missing from a map."""
 
 
 class _Moment:
-    """A time. It has no operators of its own."""
+    """A time value, which supports no operators of its own."""
 
 
 @final
@@ -64,7 +64,7 @@ class Filter:
 
 @lru_cache(maxsize=256)
 def compile_filter(text: str) -> Filter:
-    """The compiled expression, remembered. Raises: BadRequest."""
+    """Compile a filter expression, with caching. Raises: BadRequest."""
     return Filter(text)
 
 
@@ -210,7 +210,7 @@ def _equal(match: Match, value: Any, name: str) -> bool:
 
 
 def _wanted(text: str, kind: str) -> Any:
-    """The value of an expression as the type that it is compared with."""
+    """Convert a literal to the type of the field that it is compared with."""
     try:
         return _READ[kind](text)
     except ValueError:

@@ -38,7 +38,7 @@ class Selector:
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """A comparison. `operator`: equal, in, matches, empty, nil; `negated`: the opposite of it."""
+    """A comparison. `operator` is equal, in, matches, empty or nil; `negated` inverts the result."""
 
     selector: Selector
     operator: str
@@ -48,7 +48,7 @@ class Match:
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    """The opposite of an expression."""
+    """The negation of an expression."""
 
     inner: Expression
 
@@ -64,7 +64,7 @@ class Both:
 
 @dataclass(frozen=True, slots=True)
 class Each:
-    """Whether an expression holds for `every` item of a list or map, or for any; `names` are those of an item."""
+    """A quantifier over a list or map: all items if `every`, otherwise any. `names` are bound to each item."""
 
     selector: Selector
     names: tuple[str, ...]
@@ -93,7 +93,7 @@ def _symbol(text: str, negated: bool) -> Piece:
 
 
 def _unquoted(text: str) -> str:
-    """The text between quotes; in double ones with Go's escapes."""
+    """Remove the quotes of a string literal; double-quoted strings support Go's escapes."""
     inner = text[1:-1]
     return _ESCAPE.sub(_escaped, inner) if text[0] == '"' else inner.replace("\r", "")
 

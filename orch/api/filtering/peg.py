@@ -25,7 +25,7 @@ class Reader:
         self.memory: dict[tuple[str, int, bool], tuple[Any, int] | None] = {}
 
     def miss(self, at: int, wanted: str, *, matched: bool) -> None:
-        """Remember what would have led on from here; within `unless` that is what did match."""
+        """Record the token expected at this position, for errors. Inside `unless`, a match is the failure."""
         if matched != self.is_inverted or at < self.farthest:
             return
         if at > self.farthest:
@@ -45,7 +45,7 @@ Piece: TypeAlias = Callable[[Reader, int], tuple[Any, int] | None]
 
 
 def word(text: str) -> Piece:
-    """Exactly this text."""
+    """Match a literal string."""
     wanted = f'"{text}"' if text != '"' else r'"\""'
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:
@@ -57,7 +57,7 @@ def word(text: str) -> Piece:
 
 
 def sign(pattern: str, shown: str = "") -> Piece:
-    """One character of a class."""
+    """Match one character of a character class."""
     compiled = re.compile(pattern, re.DOTALL)
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:
@@ -86,7 +86,7 @@ def row(*pieces: Piece, make: Callable[..., Any] | None = None) -> Piece:
 
 
 def either(*pieces: Piece) -> Piece:
-    """The first that fits."""
+    """Ordered choice: the first alternative that matches."""
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:
         return next((found for piece in pieces if (found := piece(reader, at)) is not None), None)
@@ -95,7 +95,7 @@ def either(*pieces: Piece) -> Piece:
 
 
 def many(piece: Piece, *, least: int = 0, join: bool = True) -> Piece:
-    """Again and again; as one text, or as a tuple."""
+    """Match at least `least` repetitions; the value is one string if `join`, otherwise a tuple."""
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:
         values = []
@@ -150,7 +150,7 @@ def definite_error(rule_name: str, text: str) -> Piece:
 
 
 def rule(name: str) -> Piece:
-    """A rule of the grammar, by name, so that rules may hold one another."""
+    """Refer to a grammar rule by name, so that rules can be recursive."""
 
     def read(reader: Reader, at: int) -> tuple[Any, int] | None:
         key = (name, at, reader.is_inverted)
@@ -179,6 +179,6 @@ def read_all(text: str, rules: Mapping[str, Piece], start: str) -> Any:
 
 
 def _listed(expected: set[str]) -> str:
-    """`"a", "b" or EOF`."""
+    """Format the expected tokens like `"a", "b" or EOF`."""
     names = sorted(expected - {"!."}) + (["EOF"] if "!." in expected else [])
     return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} or {names[-1]}"

@@ -31,7 +31,7 @@ LATE_SECONDS: Final = 10.0
 """How long a WebSocket client may take to send its token."""
 ON: Final = ("acl", "auth_methods", "login")
 OFF: Final = ("unsupported",)
-"""Modules whose routes below `/v1/acl/` work only when access control is on, and are there only when it is off."""
+"""Route modules: those in `ON` need ACLs enabled; the `/v1/acl/` routes of `OFF` exist only with ACLs disabled."""
 NOBODY: Final = Principal(ACL())
 DENIED: Final = "Permission denied"
 

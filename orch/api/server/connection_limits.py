@@ -24,7 +24,7 @@ from orch.model.codec import unpack
 log: Final = logging.getLogger("orch.api")
 
 MAX_PER_CLIENT: Final = 4_000
-"""Connections from one address. Many readers may wait behind one proxy."""
+"""Maximum connections per client address. High, because many blocking queries may come through one proxy."""
 MAX_LINE: Final = 8190
 """aiohttp's limit for the request line and for each header."""
 FIRST_REQUEST_SECONDS: Final = 20.0
@@ -55,7 +55,7 @@ class ConnectionLimiter:
         """Takes over a plaintext gRPC connection and the bytes read from it. None: gRPC is invalid HTTP."""
 
     def visitor(self, server: web.Server, loop: asyncio.AbstractEventLoop) -> HTTPConnection:
-        """The protocol of a new connection."""
+        """Create the asyncio protocol for a new connection."""
         return HTTPConnection(self, server, loop=loop, keepalive_timeout=IDLE_SECONDS, access_log=None)
 
 
@@ -72,7 +72,7 @@ class Passing(web.RequestHandler):
         return not self.writing_paused
 
     async def has_room(self) -> None:
-        """Wait until the client has read enough to be sent more. Raises: ConnectionError."""
+        """Wait until the write buffer has drained. Raises: ConnectionError."""
         await self._drain_helper()
 
 

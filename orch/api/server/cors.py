@@ -1,4 +1,4 @@
-"""What web pages of other origins may do: read files, statistics and variables, as the web interface does."""
+"""CORS: pages of other origins may read files, statistics and variables, as the web UI does."""
 
 from __future__ import annotations
 

@@ -13,12 +13,12 @@ from orch.scheduling.view import ClusterView
 from orch.state.store import StateStore
 
 _views: Final[WeakKeyDictionary[StateStore, tuple[ClusterView, asyncio.Lock]]] = WeakKeyDictionary()
-"""They are kept from request to request, and only learn what is new."""
+"""Views are cached across requests and updated incrementally."""
 
 
 @asynccontextmanager
 async def dry_view(server: Server) -> AsyncIterator[ClusterView]:
-    """This server's view for one dry run at a time; bring it up to date with `catch_up` when the facts are gathered."""
+    """Lock this server's view for one dry run. Call `catch_up` once the dry run's other inputs are gathered."""
     store = server.replica.store
     view, lock = _views.setdefault(store, (ClusterView(), asyncio.Lock()))
     async with lock:
@@ -30,5 +30,5 @@ async def dry_view(server: Server) -> AsyncIterator[ClusterView]:
 
 
 def catch_up(view: ClusterView, server: Server) -> None:
-    """Let the view learn what changed since it was last used."""
+    """Apply the state changes since the view was last used."""
     view.apply(server.replica.store.view_delta(view.index))

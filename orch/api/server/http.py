@@ -361,7 +361,7 @@ async def read_request_body(request: web.Request, *, is_json: bool = True) -> An
         value = read_json(data)
     else:
         value = await asyncio.get_running_loop().run_in_executor(_large_bodies, read_large_json, data)
-    return {} if value is None else value  # to Go, null is an object without any field
+    return {} if value is None else value  # Go decodes null as an empty object
 
 
 class HalfRead(BadRequest):
@@ -377,7 +377,7 @@ class TooLarge(HalfRead):
 def make_query(
     request: web.Request, method: str, parts: Mapping[str, str], body: Any = None, *, secrets: Secrets | None = None
 ) -> Query:
-    """The request as handlers see it."""
+    """Build the `Query` that handlers receive."""
     lists = {name: tuple(request.query.getall(name)) for name in request.query}
     return Query(
         path=parts,

@@ -79,7 +79,7 @@ async def open_port(
             tasks += pool.greeted
             for task in tasks:
                 task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)  # only then the listener may be closed
+            await asyncio.gather(*tasks, return_exceptions=True)  # the tasks must exit before the listener closes
 
 
 @final

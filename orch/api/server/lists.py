@@ -47,9 +47,9 @@ class _TimeSlices:
 
 
 async def list_response(request: web.Request, page: Page, headers: Mapping[str, str]) -> web.StreamResponse:
-    """The items as a JSON list, with the token of the next page as a header.
+    """The items as a JSON list, with the next page's token in a header.
 
-    Raises: BadRequest for a filter that fits no record.
+    Raises: BadRequest for a filter that is invalid for these records.
     """
     slices, parts, size = _TimeSlices(), list[bytes](), 0
     is_plain = "filter" not in request.query and "pretty" not in request.query

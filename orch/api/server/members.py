@@ -55,5 +55,5 @@ async def tell_leader(server: Server, what: str) -> LeaderFacts | None:
 
 
 def full_name(facts: ServerFacts) -> str:
-    """The name of a server among all regions."""
+    """A server's name, qualified with its region."""
     return f"{facts.name}.{facts.region}"

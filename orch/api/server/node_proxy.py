@@ -23,7 +23,7 @@ from orch.state.prefixes import ID_LENGTH
 READ_WAIT: Final = 20.0
 """Seconds that one call to a node waits for more data of a stream."""
 WRITE_SECONDS: Final = 30.0
-"""How long a client may take to read what was sent before it is cut off."""
+"""How long a client may take to read pending data before it is disconnected."""
 HOSTNAME: Final = "unique.hostname"
 
 
@@ -126,11 +126,11 @@ class Sender:
 
         Raises: ConnectionError when the client has disconnected.
         """
-        has_frames = "Transfer-Encoding" in self.response.headers  # HTTP/1.0 has none
+        has_frames = "Transfer-Encoding" in self.response.headers  # HTTP/1.0 has no chunked encoding
         return self._protocol.pass_on(chunk if has_frames else unframed(chunk))
 
     async def has_room(self) -> None:
-        """Wait until the client is ready for more. Raises: ConnectionError, as `send`."""
+        """Wait until the write buffer has drained. Raises: ConnectionError, like `send`."""
         if self._protocol.writing_paused:
             await self._in_time(self._protocol.has_room())
 
@@ -156,7 +156,7 @@ class Sender:
         return self.response
 
     async def end(self) -> web.StreamResponse:
-        """Send what is left."""
+        """Flush the remaining data and finish the response."""
         if self._packer is not None:
             await self.response.write(self._packer.flush())
         await self.response.write_eof()

@@ -45,7 +45,7 @@ class Page:
     is_rest: bool = False
 
     def whole(self) -> tuple[list[Any], str]:
-        """All items, and the token of the next page; empty after the last one."""
+        """All items of the page, and the next page's token, which is empty on the last page."""
         items: list[Any] = []
         while True:
             try:

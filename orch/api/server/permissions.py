@@ -32,28 +32,28 @@ class Need:
     shows: tuple[str, ...] = ("read-job",)
     finds: Find | None = None
     is_late: bool = False
-    """The token may come after the request: browsers cannot send headers with a websocket."""
+    """The token may arrive after the request, because browsers cannot set headers on a WebSocket."""
     is_exact: bool = False
     """The stream's content depends on the token's privileges, so it ends when they change."""
 
 
 def spaces(*capabilities: str) -> Need:
-    """Any of the capabilities in the namespace of the request."""
+    """Require any of the capabilities in the request's namespace."""
     return Need(lambda acl, state, query: acl.allows(query.namespace, *capabilities), capabilities)
 
 
 def somewhere(*capabilities: str) -> Need:
-    """Any of the capabilities in any namespace: the handler knows which one it must be."""
+    """Require any of the capabilities in at least one namespace; the handler checks the specific namespace."""
     return Need(lambda acl, state, query: acl.allows("*", *capabilities), capabilities)
 
 
 def level(subject: str, needed: str) -> Need:
-    """A level such as `agent { policy = "read" }`."""
+    """Require a policy level, such as `agent { policy = "read" }`."""
     return Need(lambda acl, state, query: acl.allows_level(subject, needed))
 
 
 def special(capability: str) -> Need:
-    """A capability of operators."""
+    """Require an operator capability."""
     return Need(lambda acl, state, query: acl.allows_special("operator", capability))
 
 
@@ -370,7 +370,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     "PUT /v1/acl/identity/client-introduction-token": NODE_WRITE,
     "PUT /v1/system/gc": MANAGEMENT,
     "PUT /v1/system/reconcile/summaries": MANAGEMENT,
-    # access control itself
+    # ACL endpoints
     "PUT /v1/acl/bootstrap": PUBLIC,
     "PUT /v1/acl/login": PUBLIC,
     "PUT /v1/acl/oidc/auth-url": PUBLIC,

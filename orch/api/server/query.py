@@ -1,4 +1,4 @@
-"""A request as handlers see it: its parameters and its body, read as Nomad reads them."""
+"""The request that handlers receive: its parameters and body, parsed as Nomad parses them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Rejected(UserError):
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """One request: the named parts of its path, its parameters and, unless it is a GET, its JSON body."""
+    """A request: its path parameters, its query parameters and, unless it is a GET, its JSON body."""
 
     path: Mapping[str, str] = field(default_factory=dict)
     values: Mapping[str, str] = field(default_factory=dict)
@@ -74,7 +74,7 @@ class Query:
         return read_body(self.body, kind)
 
     def text(self, name: str, default: str = "") -> str:
-        """A parameter as it was sent."""
+        """The raw value of a query parameter."""
         return self.values.get(name, default)
 
     def flag(self, name: str, default: bool = False) -> bool:
@@ -148,7 +148,7 @@ class Query:
 
     @property
     def per_page(self) -> int:
-        """Size of a page; 0: everything at once. Raises: BadRequest."""
+        """The page size; 0 disables pagination. Raises: BadRequest."""
         value = self.text("per_page")
         if value and not (_NUMBER.fullmatch(value) and -(2**31) <= int(value) < 2**31):
             raise BadRequest("the parameter per_page takes an integer")

@@ -1,4 +1,4 @@
-"""From a path to its handlers."""
+"""Maps request paths to handlers."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ _PART: Final = re.compile(r"\{(\w+)(?::([^{}]+))?\}")
 
 
 class Place(NamedTuple, Generic[T]):
-    """Handlers by method, and the parts of the path that have names."""
+    """A matched route: its handlers by method, and the path parameters."""
 
     methods: dict[str, T]
     parts: dict[str, str]
 
 
 class Router(Generic[T]):
-    """Paths with their handlers; the one with the most fixed text that fits is found."""
+    """Maps paths to handlers; among matching patterns, the one with the most literal text wins."""
 
     def __init__(self, routes: Iterable[tuple[tuple[str, ...], str, T]]) -> None:
         self._fixed: dict[str, dict[str, T]] = {}
@@ -49,7 +49,7 @@ class Router(Generic[T]):
         return None
 
     def redirect(self, path: str) -> str | None:
-        """The path that was meant: without doubled slashes and dots, with the slash after which something may come."""
+        """The canonical path if it differs: no doubled slashes or dot segments, and a subtree's trailing slash."""
         clean = posixpath.normpath(path)
         clean = clean[1:] if clean.startswith("//") else clean
         if path.endswith("/") and clean != "/":

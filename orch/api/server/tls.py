@@ -157,7 +157,7 @@ class Certificates:
         """Reload changed files until cancelled."""
         while True:
             await asyncio.sleep(POLL_SECONDS)
-            await asyncio.to_thread(self.look)  # the files may be on a disk that hangs
+            await asyncio.to_thread(self.look)  # the disk may hang, which must not block the event loop
 
     def look(self) -> None:
         """Load new files once they have stopped changing; invalid files leave the old certificate in use."""

@@ -37,7 +37,7 @@ SECONDS: Final = 20
 """The CPU time limit of one request."""
 MEMORY: Final = 2 << 30
 POLITE: Final = 10
-"""Niceness: others first."""
+"""The worker's nice increment, so that other processes get the CPU first."""
 REJECTED: Final = 3
 """The exit code that marks the output as an error message."""
 
@@ -53,7 +53,7 @@ class ParseRequest(Record):
 
 
 class ValidateRequest(Record):
-    """A job's JSON, packed, and what its acceptance depends on."""
+    """A job's packed JSON, and the cluster state that its validation depends on."""
 
     document: bytes = b""
     region: str = ""
@@ -81,7 +81,7 @@ async def run_in_worker(task: str, request: Record) -> bytes:
             with contextlib.suppress(TimeoutError):  # Windows has no rlimits, so there the limit is on elapsed time
                 response, _ = await asyncio.wait_for(process.communicate(pack(request)), SECONDS if WINDOWS else None)
         finally:
-            if process.returncode is None:  # the client did not wait for it
+            if process.returncode is None:  # timed out, or the request was cancelled
                 process.kill()
                 await process.wait()
     if process.returncode == REJECTED:
@@ -91,7 +91,7 @@ async def run_in_worker(task: str, request: Record) -> bytes:
     return response
 
 
-# --- what can be done so ---------------------------------------------------------------------------------------------
+# --- worker tasks ----------------------------------------------------------------------------------------------------
 
 
 def parse(request: ParseRequest) -> Any:

@@ -74,7 +74,7 @@ def cause(alloc: Allocation, now: int) -> tuple[str, str]:
 
 
 def alloc_row(alloc: Allocation, now: int) -> dict[str, Any]:
-    """An allocation in a list."""
+    """An allocation's row in a list."""
     task, message = cause(alloc, now)
     return {
         "ID": alloc.id,

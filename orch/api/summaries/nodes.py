@@ -115,7 +115,7 @@ def _all_loads(state: Snapshot, search: str = "") -> Steps[list[NodeLoad]]:
 
 
 def node_row(load: NodeLoad) -> dict[str, Any]:
-    """A node in a list."""
+    """A node's row in a list."""
     return dict(zip(COLUMNS, load, strict=True))
 
 
