@@ -15,9 +15,9 @@ T = TypeVar("T")
 
 
 class AwaitedCalls:
-    """Requests with their types. `params` are further parameters, such as `namespace`, `filter` and `stale`.
+    """Typed API requests. `params` are additional query parameters, such as `namespace`, `filter` and `stale`.
 
-    All raise OrchError with the server's own sentence, among them NotFound.
+    Every method raises OrchError, or a subclass such as NotFound, with the server's message.
     """
 
     async def request(self, method: str, path: str, body: Any, params: Mapping[str, Any]) -> Reply:
@@ -36,7 +36,7 @@ class AwaitedCalls:
         return await self.request("GET", path, None, params)
 
     async def put(self, path: str, body: Any = None, **params: Any) -> Reply:
-        """Write; `body` is sent as JSON."""
+        """Send a PUT request, with `body` as JSON."""
         return await self.request("PUT", path, body, params)
 
     async def post(self, path: str, body: Any = None, **params: Any) -> Reply:
@@ -44,11 +44,11 @@ class AwaitedCalls:
         return await self.request("POST", path, body, params)
 
     async def delete(self, path: str, body: Any = None, **params: Any) -> Reply:
-        """Delete."""
+        """Send a DELETE request."""
         return await self.request("DELETE", path, body, params)
 
     async def pages(self, path: str, **params: Any) -> AsyncIterator[Any]:
-        """The items of a list, page by page, as they are needed."""
+        """Iterate over a paginated list, fetching each page on demand."""
         params.setdefault("per_page", 100)
         while True:
             items, meta = await self.get(path, **params)
@@ -66,17 +66,17 @@ class AwaitedCalls:
         while True:
             reply = await self.get(path, index=index or None, wait=wait or None, **params)
             yield reply
-            # An index may go back when a cluster was restored; then everything is new.
+            # The index can decrease after a snapshot restore; then start again from 0.
             index = reply.meta.index if reply.meta.index >= index else 0
 
     async def stream(self, path: str, **params: Any) -> AsyncIterator[dict[str, Any]]:
-        """The JSON objects of a stream, such as log frames and events, as they come. Heartbeats are empty objects."""
+        """Yield a stream's JSON objects, such as log frames and events, as they arrive. Heartbeats are `{}`."""
         frames = Frames()
         async for part in self.read(path, **params):
             for one in frames.feed(part):
                 yield one
 
-    # --- requests with types -------------------------------------------------------------------------------------
+    # --- typed requests ------------------------------------------------------------------------------------------
 
     async def ask(self, kind: type[T], method: str, path: str, body: Any = None, /, **params: Any) -> T:
         """One request, with its response as a type of `orch.client.objects`."""
@@ -90,11 +90,11 @@ class AwaitedCalls:
     # --- jobs ----------------------------------------------------------------------------------------------------
 
     async def jobs(self, prefix: str = "", **params: Any) -> list[objects.JobListStub]:
-        """All jobs of the namespace; `namespace="*"`: of all."""
+        """The jobs of the namespace, or of all namespaces with `namespace="*"`."""
         return await self.ask(list[objects.JobListStub], "GET", "/v1/jobs", prefix=prefix or None, **params)
 
     async def job(self, job_id: str, **params: Any) -> objects.Job:
-        """A job as it is now."""
+        """The current version of a job."""
         return await self.ask(objects.Job, "GET", at("job", job_id), **params)
 
     async def register_job(self, job: Mapping[str, Any], **params: Any) -> objects.JobRegisterResponse:
@@ -102,7 +102,7 @@ class AwaitedCalls:
         return await self.ask(objects.JobRegisterResponse, "PUT", "/v1/jobs", {"Job": job}, **params)
 
     async def plan_job(self, job: Mapping[str, Any], *, diff: bool = True, **params: Any) -> objects.JobPlanResponse:
-        """What registering a job would do."""
+        """Plan a job: a dry run of registering it."""
         body = {"Job": job, "Diff": diff}
         return await self.ask(objects.JobPlanResponse, "PUT", at("job", job["ID"], "plan"), body, **params)
 
@@ -111,7 +111,7 @@ class AwaitedCalls:
         return await self.ask(objects.JobValidateResponse, "PUT", "/v1/validate/job", {"Job": job}, **params)
 
     async def parse_job(self, text: str, variables: str = "", **params: Any) -> objects.Job:
-        """The job of a job file; `variables`: the text of a file of variables."""
+        """Parse a job file; `variables` is the text of a variable file."""
         body = {"JobHCL": text, "Variables": variables, "Canonicalize": True}
         return await self.ask(objects.Job, "PUT", "/v1/jobs/parse", body, **params)
 
@@ -129,7 +129,7 @@ class AwaitedCalls:
     async def dispatch_job(
         self, job_id: str, meta: Mapping[str, str] | None = None, payload: bytes = b"", **params: Any
     ) -> objects.JobDispatchResponse:
-        """Launch a parameterized job."""
+        """Dispatch a parameterized job."""
         body = {"Meta": dict(meta or {}), "Payload": b64encode(payload).decode()}
         return await self.ask(objects.JobDispatchResponse, "PUT", at("job", job_id, "dispatch"), body, **params)
 
@@ -151,7 +151,7 @@ class AwaitedCalls:
         return await self.ask(objects.JobVersionsResponse, "GET", at("job", job_id, "versions"), diffs=diffs, **params)
 
     async def job_summary(self, job_id: str, **params: Any) -> objects.JobSummary:
-        """How many allocations are in which state."""
+        """A job's allocation counts, by group and status."""
         return await self.ask(objects.JobSummary, "GET", at("job", job_id, "summary"), **params)
 
     async def job_scale(self, job_id: str, **params: Any) -> objects.JobScaleStatusResponse:
@@ -183,7 +183,7 @@ class AwaitedCalls:
         return await self.ask(objects.Allocation, "GET", at("allocation", alloc_id), **params)
 
     async def stop_allocation(self, alloc_id: str, **params: Any) -> objects.AllocStopResponse:
-        """Stop an allocation; another one takes its place."""
+        """Stop an allocation; the scheduler replaces it."""
         return await self.ask(objects.AllocStopResponse, "PUT", at("allocation", alloc_id, "stop"), **params)
 
     async def restart_allocation(self, alloc_id: str, task: str = "", **params: Any) -> None:
@@ -212,7 +212,7 @@ class AwaitedCalls:
         return await self.ask(list[objects.Evaluation], "GET", "/v1/evaluations", prefix=prefix or None, **params)
 
     async def evaluation(self, eval_id: str, **params: Any) -> objects.Evaluation:
-        """An evaluation, and why it could not place something."""
+        """An evaluation, including its placement failures."""
         return await self.ask(objects.Evaluation, "GET", at("evaluation", eval_id), **params)
 
     async def deployments(self, prefix: str = "", **params: Any) -> list[objects.Deployment]:
@@ -220,7 +220,7 @@ class AwaitedCalls:
         return await self.ask(list[objects.Deployment], "GET", "/v1/deployments", prefix=prefix or None, **params)
 
     async def deployment(self, deployment_id: str, **params: Any) -> objects.Deployment:
-        """A deployment as it is now."""
+        """A deployment and its current status."""
         return await self.ask(objects.Deployment, "GET", at("deployment", deployment_id), **params)
 
     async def promote_deployment(
@@ -276,7 +276,7 @@ class AwaitedCalls:
         """A host's resource usage."""
         return await self.ask(objects.HostStats, "GET", "/v1/client/stats", node_id=node_id or None, **params)
 
-    # --- the rest ------------------------------------------------------------------------------------------------
+    # --- other endpoints -----------------------------------------------------------------------------------------
 
     async def services(self, **params: Any) -> list[objects.ServiceRegistrationListStub]:
         """All services, by namespace."""

@@ -1,11 +1,11 @@
-"""The client of the HTTP API for programs that await.
+"""The asyncio client of the HTTP API.
 
     async with AsyncClient("http://127.0.0.1:4646") as client:
         job = await client.job("web")
         async for event in client.stream("/v1/event/stream", topic="Job"):
             ...
 
-It has the same requests as `client.py`, and as many at once as one likes.
+It has the same methods as the client in `sync_client.py`, and supports any number of concurrent requests.
 """
 
 from __future__ import annotations
@@ -94,5 +94,5 @@ class AsyncClient(Caller, AwaitedCalls):
 
 
 def _cause(error: Exception) -> Exception:
-    """The operating system's own error, where there is one."""
+    """The underlying OSError, if there is one."""
     return getattr(error, "os_error", error)

@@ -124,7 +124,7 @@ class Caller:
         tls: TLS | None = None,
         timeout: float = RESPONSE_SECONDS,
     ) -> None:
-        """Raises: BadRequest when the address is none."""
+        """Raises: BadRequest when the address is invalid."""
         self.address = address.rstrip("/") if "://" in address else f"http://{address}"
         self.token = token
         self.namespace = namespace
@@ -140,7 +140,7 @@ class Caller:
             raise BadRequest(f"{address!r} is a Unix socket, which Python lacks on Windows: use an HTTP address")
 
     def target(self, path: str, params: Mapping[str, Any]) -> str:
-        """The path with its parameters, as it is sent."""
+        """The request target: the quoted path and its query string."""
         given = {"namespace": self.namespace, "region": self.region, **params}
         pairs = [(name, _text(one)) for name, value in given.items() for one in _each(value)]
         query = urllib.parse.urlencode([(name, value) for name, value in pairs if value or name in params])
@@ -194,7 +194,7 @@ class Caller:
 
 
 class Headers(Protocol):
-    """Headers by name, in whatever case."""
+    """Case-insensitive access to headers."""
 
     def get(self, name: str, /) -> str | None: ...
 
@@ -242,7 +242,7 @@ def as_body(value: Any) -> bytes | None:
 
 
 class Frames:
-    """Finds JSON objects in a stream, however it is cut."""
+    """Splits a byte stream into JSON objects, regardless of chunk boundaries."""
 
     def __init__(self) -> None:
         self._text = ""
@@ -250,7 +250,7 @@ class Frames:
         self._decoder = json.JSONDecoder()
 
     def feed(self, part: bytes) -> Iterator[dict[str, Any]]:
-        """The objects that are complete with this part."""
+        """Add a chunk, and yield the objects that it completes."""
         self._text += self._letters.decode(part)
         at = 0
         while at < len(self._text):
@@ -260,6 +260,6 @@ class Frames:
             try:
                 value, at = self._decoder.raw_decode(self._text, at)
             except ValueError:
-                break  # the rest of it is still under way
+                break  # the object is incomplete
             yield value
         self._text = self._text[at:]

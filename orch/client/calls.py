@@ -18,14 +18,14 @@ T = TypeVar("T")
 
 
 def at(*parts: str) -> str:
-    """A path of the API. Parts may hold anything, such as the slashes of a job's id."""
+    """Build an API path. Each part is URL-quoted, so it may contain anything, such as the slashes of a job ID."""
     return "/v1/" + "/".join(quote(part, safe="") for part in parts)
 
 
 class Calls:
-    """Requests with their types. `params` are further parameters, such as `namespace`, `filter` and `stale`.
+    """Typed API requests. `params` are additional query parameters, such as `namespace`, `filter` and `stale`.
 
-    All raise OrchError with the server's own sentence, among them NotFound.
+    Every method raises OrchError, or a subclass such as NotFound, with the server's message.
     """
 
     def request(self, method: str, path: str, body: Any, params: Mapping[str, Any]) -> Reply:
@@ -44,7 +44,7 @@ class Calls:
         return self.request("GET", path, None, params)
 
     def put(self, path: str, body: Any = None, **params: Any) -> Reply:
-        """Write; `body` is sent as JSON."""
+        """Send a PUT request, with `body` as JSON."""
         return self.request("PUT", path, body, params)
 
     def post(self, path: str, body: Any = None, **params: Any) -> Reply:
@@ -52,11 +52,11 @@ class Calls:
         return self.request("POST", path, body, params)
 
     def delete(self, path: str, body: Any = None, **params: Any) -> Reply:
-        """Delete."""
+        """Send a DELETE request."""
         return self.request("DELETE", path, body, params)
 
     def pages(self, path: str, **params: Any) -> Iterator[Any]:
-        """The items of a list, page by page, as they are needed."""
+        """Iterate over a paginated list, fetching each page on demand."""
         params.setdefault("per_page", 100)
         while True:
             items, meta = self.get(path, **params)
@@ -73,16 +73,16 @@ class Calls:
         while True:
             reply = self.get(path, index=index or None, wait=wait or None, **params)
             yield reply
-            # An index may go back when a cluster was restored; then everything is new.
+            # The index can decrease after a snapshot restore; then start again from 0.
             index = reply.meta.index if reply.meta.index >= index else 0
 
     def stream(self, path: str, **params: Any) -> Iterator[dict[str, Any]]:
-        """The JSON objects of a stream, such as log frames and events, as they come. Heartbeats are empty objects."""
+        """Yield a stream's JSON objects, such as log frames and events, as they arrive. Heartbeats are `{}`."""
         frames = Frames()
         for part in self.read(path, **params):
             yield from frames.feed(part)
 
-    # --- requests with types -------------------------------------------------------------------------------------
+    # --- typed requests ------------------------------------------------------------------------------------------
 
     def ask(self, kind: type[T], method: str, path: str, body: Any = None, /, **params: Any) -> T:
         """One request, with its response as a type of `orch.client.objects`."""
@@ -96,11 +96,11 @@ class Calls:
     # --- jobs ----------------------------------------------------------------------------------------------------
 
     def jobs(self, prefix: str = "", **params: Any) -> list[objects.JobListStub]:
-        """All jobs of the namespace; `namespace="*"`: of all."""
+        """The jobs of the namespace, or of all namespaces with `namespace="*"`."""
         return self.ask(list[objects.JobListStub], "GET", "/v1/jobs", prefix=prefix or None, **params)
 
     def job(self, job_id: str, **params: Any) -> objects.Job:
-        """A job as it is now."""
+        """The current version of a job."""
         return self.ask(objects.Job, "GET", at("job", job_id), **params)
 
     def register_job(self, job: Mapping[str, Any], **params: Any) -> objects.JobRegisterResponse:
@@ -108,7 +108,7 @@ class Calls:
         return self.ask(objects.JobRegisterResponse, "PUT", "/v1/jobs", {"Job": job}, **params)
 
     def plan_job(self, job: Mapping[str, Any], *, diff: bool = True, **params: Any) -> objects.JobPlanResponse:
-        """What registering a job would do."""
+        """Plan a job: a dry run of registering it."""
         body = {"Job": job, "Diff": diff}
         return self.ask(objects.JobPlanResponse, "PUT", at("job", job["ID"], "plan"), body, **params)
 
@@ -117,7 +117,7 @@ class Calls:
         return self.ask(objects.JobValidateResponse, "PUT", "/v1/validate/job", {"Job": job}, **params)
 
     def parse_job(self, text: str, variables: str = "", **params: Any) -> objects.Job:
-        """The job of a job file; `variables`: the text of a file of variables."""
+        """Parse a job file; `variables` is the text of a variable file."""
         body = {"JobHCL": text, "Variables": variables, "Canonicalize": True}
         return self.ask(objects.Job, "PUT", "/v1/jobs/parse", body, **params)
 
@@ -135,7 +135,7 @@ class Calls:
     def dispatch_job(
         self, job_id: str, meta: Mapping[str, str] | None = None, payload: bytes = b"", **params: Any
     ) -> objects.JobDispatchResponse:
-        """Launch a parameterized job."""
+        """Dispatch a parameterized job."""
         body = {"Meta": dict(meta or {}), "Payload": b64encode(payload).decode()}
         return self.ask(objects.JobDispatchResponse, "PUT", at("job", job_id, "dispatch"), body, **params)
 
@@ -157,7 +157,7 @@ class Calls:
         return self.ask(objects.JobVersionsResponse, "GET", at("job", job_id, "versions"), diffs=diffs, **params)
 
     def job_summary(self, job_id: str, **params: Any) -> objects.JobSummary:
-        """How many allocations are in which state."""
+        """A job's allocation counts, by group and status."""
         return self.ask(objects.JobSummary, "GET", at("job", job_id, "summary"), **params)
 
     def job_scale(self, job_id: str, **params: Any) -> objects.JobScaleStatusResponse:
@@ -187,7 +187,7 @@ class Calls:
         return self.ask(objects.Allocation, "GET", at("allocation", alloc_id), **params)
 
     def stop_allocation(self, alloc_id: str, **params: Any) -> objects.AllocStopResponse:
-        """Stop an allocation; another one takes its place."""
+        """Stop an allocation; the scheduler replaces it."""
         return self.ask(objects.AllocStopResponse, "PUT", at("allocation", alloc_id, "stop"), **params)
 
     def restart_allocation(self, alloc_id: str, task: str = "", **params: Any) -> None:
@@ -212,7 +212,7 @@ class Calls:
         return self.ask(list[objects.Evaluation], "GET", "/v1/evaluations", prefix=prefix or None, **params)
 
     def evaluation(self, eval_id: str, **params: Any) -> objects.Evaluation:
-        """An evaluation, and why it could not place something."""
+        """An evaluation, including its placement failures."""
         return self.ask(objects.Evaluation, "GET", at("evaluation", eval_id), **params)
 
     def deployments(self, prefix: str = "", **params: Any) -> list[objects.Deployment]:
@@ -220,7 +220,7 @@ class Calls:
         return self.ask(list[objects.Deployment], "GET", "/v1/deployments", prefix=prefix or None, **params)
 
     def deployment(self, deployment_id: str, **params: Any) -> objects.Deployment:
-        """A deployment as it is now."""
+        """A deployment and its current status."""
         return self.ask(objects.Deployment, "GET", at("deployment", deployment_id), **params)
 
     def promote_deployment(
@@ -274,7 +274,7 @@ class Calls:
         """A host's resource usage."""
         return self.ask(objects.HostStats, "GET", "/v1/client/stats", node_id=node_id or None, **params)
 
-    # --- the rest ------------------------------------------------------------------------------------------------
+    # --- other endpoints -----------------------------------------------------------------------------------------
 
     def services(self, **params: Any) -> list[objects.ServiceRegistrationListStub]:
         """All services, by namespace."""

@@ -33,7 +33,7 @@ class Client(Caller, Calls):
     """A blocking client of the HTTP API. Takes the arguments of `AsyncClient`."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
-        """As `Caller`."""
+        """Takes the same arguments as `Caller`."""
         super().__init__(*arguments, **options)
         self._idle: deque[http.client.HTTPConnection] = deque(maxlen=IDLE_CONNECTIONS)
 
@@ -108,7 +108,7 @@ class Client(Caller, Calls):
 
 
 class _TLSConnection(http.client.HTTPConnection):
-    """HTTP by TLS, to a server that may have another name in its certificate than in its address."""
+    """An HTTPS connection that can verify a server name other than the host in the address."""
 
     def __init__(self, host: str, port: int, timeout: float | None, tls: TLS) -> None:
         super().__init__(host, port, timeout=timeout)
@@ -121,7 +121,7 @@ class _TLSConnection(http.client.HTTPConnection):
 
 
 class _UnixConnection(http.client.HTTPConnection):
-    """HTTP over a socket file, such as that of a task's API."""
+    """HTTP over a Unix socket, such as the Task API's socket."""
 
     def __init__(self, path: str, timeout: float | None) -> None:
         super().__init__("localhost", timeout=timeout)

@@ -174,7 +174,7 @@ MODULES = ("jobs", "allocations", "evaluations", "nodes", "cluster", "access", "
 
 
 def __getattr__(name: str) -> Any:
-    """Types are loaded when they are first used: a command needs few of them."""
+    """Import types on first use, because a command needs few of them."""
     for module in () if name.startswith("_") else MODULES:
         found = getattr(import_module(f"{__name__}.{module}"), name, None)
         if found is not None:

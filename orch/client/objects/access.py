@@ -1,4 +1,4 @@
-"""Objects of access control."""
+"""ACL objects."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class OneTimeTokenResponse(TypedDict):
 
 
 class OneTimeTokenExchangeResponse(TypedDict):
-    """The token that a secret for one use stood for."""
+    """The ACL token obtained for a one-time token."""
 
     Index: int
     Token: ACLToken
@@ -64,14 +64,14 @@ class ACLPolicyListStub(TypedDict):
 
 
 class ACLPolicy(ACLPolicyListStub):
-    """Rules, as text and as they were read."""
+    """An ACL policy with its rules, both as source text and parsed."""
 
     Rules: str
     RulesJSON: dict[str, Any] | None
 
 
 class ACLRole(TypedDict):
-    """Policies under one name."""
+    """A named set of ACL policies."""
 
     ID: str
     Name: str
@@ -105,7 +105,7 @@ class ACLAuthMethod(ACLAuthMethodListStub):
 
 
 class ACLBindingRuleListStub(TypedDict):
-    """A binding rule in short."""
+    """The list stub of a binding rule."""
 
     ID: str
     Description: str

@@ -6,13 +6,13 @@ from orch.client.objects.jobs import Job, NetworkResource
 
 
 class AllocatedCpuResources(TypedDict):
-    """In MHz."""
+    """Allocated CPU, in MHz."""
 
     CpuShares: int
 
 
 class AllocatedMemoryResources(TypedDict):
-    """In MiB."""
+    """Allocated memory, in MiB."""
 
     MemoryMB: int
     MemoryMaxMB: int
@@ -150,14 +150,14 @@ class RescheduleEvent(TypedDict):
 
 
 class RescheduleTracker(TypedDict):
-    """Earlier attempts."""
+    """An allocation's earlier reschedule attempts."""
 
     Events: list[RescheduleEvent] | None
     LastReschedule: str
 
 
 class AllocNetworkStatus(TypedDict):
-    """An allocation's own network."""
+    """The status of an allocation's own network."""
 
     InterfaceName: str
     Address: str
@@ -205,7 +205,7 @@ class Allocation(TypedDict):
 
 
 class AllocationListStub(TypedDict):
-    """An allocation in lists."""
+    """The list stub of an allocation."""
 
     ID: str
     EvalID: str
@@ -241,7 +241,7 @@ class AllocStopResponse(TypedDict):
 
 
 class AllocFileInfo(TypedDict):
-    """A file of an allocation."""
+    """Metadata of a file in an allocation's directory."""
 
     Name: str
     IsDir: bool
@@ -252,7 +252,7 @@ class AllocFileInfo(TypedDict):
 
 
 class MemoryStats(TypedDict):
-    """In bytes."""
+    """Memory usage, in bytes."""
 
     RSS: int
     Cache: int
@@ -265,7 +265,7 @@ class MemoryStats(TypedDict):
 
 
 class CpuStats(TypedDict):
-    """Ticks in MHz."""
+    """CPU usage; ticks are in MHz."""
 
     SystemMode: float
     UserMode: float

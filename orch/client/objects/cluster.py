@@ -1,4 +1,4 @@
-"""Services, namespaces, servers, and all else."""
+"""Services, namespaces, servers and other cluster objects."""
 
 from typing import Any, TypedDict
 
@@ -104,7 +104,7 @@ class ServiceRegistrationListStub(TypedDict):
 
 
 class AgentMember(TypedDict):
-    """A server."""
+    """A server as a cluster member."""
 
     Name: str
     Addr: str
@@ -120,7 +120,7 @@ class AgentMember(TypedDict):
 
 
 class ServerMembers(TypedDict):
-    """The servers."""
+    """The member servers of the cluster."""
 
     ServerName: str
     ServerRegion: str
@@ -129,7 +129,7 @@ class ServerMembers(TypedDict):
 
 
 class AgentSelf(TypedDict):
-    """A server about itself."""
+    """A server's own configuration, membership and statistics."""
 
     config: dict[str, Any] | None
     member: AgentMember
@@ -144,26 +144,26 @@ class AgentHealth(TypedDict):
 
 
 class AgentHealthResponse(TypedDict):
-    """Whether server and node of a host work."""
+    """The health of a host's server and node agent."""
 
     client: AgentHealth | None
     server: AgentHealth | None
 
 
 class SchedulerConfigurationResponse(TypedDict):
-    """The configuration and its index."""
+    """The current scheduler configuration."""
 
     SchedulerConfig: SchedulerConfiguration | None
 
 
 class SchedulerSetConfigurationResponse(TypedDict):
-    """Whether it was changed."""
+    """Whether the scheduler configuration was updated."""
 
     Updated: bool
 
 
 class GaugeValue(TypedDict):
-    """A value as it is now."""
+    """The current value of a gauge."""
 
     Name: str
     Value: float
@@ -171,14 +171,14 @@ class GaugeValue(TypedDict):
 
 
 class PointValue(TypedDict):
-    """Values of a moment."""
+    """The individual data points of a metric."""
 
     Name: str
     Points: list[float] | None
 
 
 class SampledValue(TypedDict):
-    """Values of a period."""
+    """A metric's samples, aggregated over an interval."""
 
     Name: str
     Count: int
@@ -221,7 +221,7 @@ class Events(TypedDict):
 
 
 class RaftServer(TypedDict):
-    """A server as a voter."""
+    """A server in the Raft peer set."""
 
     ID: str
     Node: str
@@ -232,7 +232,7 @@ class RaftServer(TypedDict):
 
 
 class RaftConfiguration(TypedDict):
-    """The servers as voters."""
+    """The Raft peer set."""
 
     Servers: list[RaftServer] | None
     Index: int
@@ -294,7 +294,7 @@ class KeyringRotateResponse(TypedDict):
 
 
 class ClientIntroduction(TypedDict):
-    """The token of a new node."""
+    """The introduction token with which a new node joins."""
 
     JWT: str
 
@@ -329,7 +329,7 @@ class VariableLock(TypedDict):
 
 
 class VariableMetadata(TypedDict):
-    """A variable in lists, without what it holds."""
+    """A variable's metadata, without its items."""
 
     Namespace: str
     Path: str

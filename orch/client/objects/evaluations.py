@@ -65,7 +65,7 @@ class EvaluationStub(TypedDict):
 
 
 class DesiredUpdates(TypedDict):
-    """Counts of changes to a group."""
+    """Counts of the changes that a plan makes to a task group."""
 
     Ignore: int
     Place: int
@@ -125,7 +125,7 @@ class Evaluation(TypedDict):
 
 
 class JobPlanResponse(TypedDict):
-    """What registering a job would do."""
+    """The result of a dry run of registering a job."""
 
     JobModifyIndex: int
     CreatedEvals: list[Evaluation] | None

@@ -13,7 +13,7 @@ class LogConfig(TypedDict):
 
 
 class ScalingPolicy(TypedDict):
-    """Bounds of a count, and rules for an autoscaler."""
+    """The limits of a scaled value, and the policy for an autoscaler."""
 
     Min: int | None
     Max: int | None
@@ -87,7 +87,7 @@ class Task(TypedDict):
 
 
 class Port(TypedDict):
-    """A port by its label."""
+    """A labelled port."""
 
     Label: str
     Value: int
@@ -140,7 +140,7 @@ class TaskGroup(TypedDict):
 
 
 class JobVersionTag(TypedDict):
-    """The name of a version."""
+    """A tag that names a job version."""
 
     Name: str
     Description: str
@@ -192,7 +192,7 @@ class Job(TypedDict):
 
 
 class FieldDiff(TypedDict):
-    """A field before and after."""
+    """The old and new value of a changed field."""
 
     Type: str
     Name: str
@@ -260,7 +260,7 @@ class JobValidateResponse(TypedDict):
 
 
 class TaskGroupSummary(TypedDict):
-    """Counts of allocations."""
+    """A task group's allocation counts, by status."""
 
     Queued: int
     Complete: int
@@ -272,7 +272,7 @@ class TaskGroupSummary(TypedDict):
 
 
 class JobChildrenSummary(TypedDict):
-    """Counts of launched jobs."""
+    """Counts of child jobs, by status."""
 
     Pending: int
     Running: int
@@ -291,7 +291,7 @@ class JobSummary(TypedDict):
 
 
 class JobListStub(TypedDict):
-    """A job in lists."""
+    """The list stub of a job."""
 
     ID: str
     ParentID: str
@@ -321,7 +321,7 @@ class JobDeregisterResponse(TypedDict):
 
 
 class JobDispatchResponse(TypedDict):
-    """The job that was launched."""
+    """The dispatched child job and its evaluation."""
 
     DispatchedJobID: str
     EvalID: str
@@ -346,13 +346,13 @@ class JobSource(TypedDict):
 
 
 class JobStabilityResponse(TypedDict):
-    """The index of the change."""
+    """The index at which a job version's stability was changed."""
 
     JobModifyIndex: int
 
 
 class ScalingEvent(TypedDict):
-    """A change of a count, or a note on one."""
+    """A change of a group's count, or a message or error without a change."""
 
     Count: int | None
     PreviousCount: int
@@ -365,7 +365,7 @@ class ScalingEvent(TypedDict):
 
 
 class TaskGroupScaleStatus(TypedDict):
-    """Counts of a group."""
+    """The scaling status of a task group."""
 
     Desired: int
     Placed: int
@@ -387,7 +387,7 @@ class JobScaleStatusResponse(TypedDict):
 
 
 class ScalingPolicyListStub(TypedDict):
-    """A scaling policy in lists."""
+    """The list stub of a scaling policy."""
 
     ID: str
     Enabled: bool

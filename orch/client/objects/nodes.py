@@ -7,7 +7,7 @@ from orch.client.objects.jobs import NetworkResource
 
 
 class DriverInfo(TypedDict):
-    """Whether a task driver works."""
+    """A task driver's attributes and health on a node."""
 
     Attributes: dict[str, str] | None
     Detected: bool
@@ -17,7 +17,7 @@ class DriverInfo(TypedDict):
 
 
 class NodeListStub(TypedDict):
-    """A node in lists."""
+    """The list stub of a node."""
 
     Address: str
     ID: str
@@ -38,7 +38,7 @@ class NodeListStub(TypedDict):
 
 
 class NodeCpuResources(TypedDict):
-    """In MHz, and by core."""
+    """A node's CPU capacity, in MHz and in cores."""
 
     CpuShares: int
     TotalCpuCores: int
@@ -46,13 +46,13 @@ class NodeCpuResources(TypedDict):
 
 
 class NodeMemoryResources(TypedDict):
-    """In MiB."""
+    """A node's memory capacity, in MiB."""
 
     MemoryMB: int
 
 
 class NodeDiskResources(TypedDict):
-    """In MiB."""
+    """A node's disk capacity, in MiB."""
 
     DiskMB: int
 
@@ -170,7 +170,7 @@ class HostVolume(TypedDict):
 
 
 class HostMemoryStats(TypedDict):
-    """In bytes."""
+    """A host's memory usage, in bytes."""
 
     Total: int
     Available: int
@@ -179,7 +179,7 @@ class HostMemoryStats(TypedDict):
 
 
 class HostCPUStats(TypedDict):
-    """In percent."""
+    """The usage of one CPU of a host, in percent."""
 
     CPU: str
     User: float
@@ -188,7 +188,7 @@ class HostCPUStats(TypedDict):
 
 
 class HostDiskStats(TypedDict):
-    """In bytes."""
+    """The usage of one file system of a host; sizes are in bytes."""
 
     Device: str
     Mountpoint: str
@@ -212,7 +212,7 @@ class HostStats(TypedDict):
 
 
 class HostVolumeStub(TypedDict):
-    """A host volume in lists."""
+    """The list stub of a host volume."""
 
     Namespace: str
     ID: str
@@ -257,7 +257,7 @@ class TaskGroupHostVolumeClaim(TypedDict):
 
 
 class NodeDrainUpdateResponse(TypedDict):
-    """Evaluations of what must move."""
+    """The result of a drain update, with the evaluations that it created."""
 
     NodeModifyIndex: int
     EvalIDs: list[str] | None
@@ -273,7 +273,7 @@ class NodeEligibilityUpdateResponse(TypedDict):
 
 
 class NodePurgeResponse(TypedDict):
-    """Evaluations of what was lost."""
+    """The result of purging a node, with the evaluations for its lost allocations."""
 
     EvalIDs: list[str] | None
     EvalCreateIndex: int
@@ -281,7 +281,7 @@ class NodePurgeResponse(TypedDict):
 
 
 class NodeMetaResponse(TypedDict):
-    """The metadata of a node, and where each part is from."""
+    """A node's metadata: merged, dynamic and static."""
 
     Meta: dict[str, str] | None
     Dynamic: dict[str, str] | None

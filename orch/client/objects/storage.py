@@ -8,7 +8,7 @@ from orch.client.objects.allocations import AllocationListStub
 
 
 class CSIVolumeListStub(TypedDict):
-    """A CSI volume in lists."""
+    """The list stub of a CSI volume."""
 
     ID: str
     Namespace: str
@@ -82,7 +82,7 @@ class CSIVolumeCreateResponse(TypedDict):
 
 
 class CSIVolumeExternalStub(TypedDict):
-    """A volume as its plugin knows it."""
+    """A volume as its CSI plugin reports it."""
 
     ExternalID: str
     CapacityBytes: int
@@ -95,7 +95,7 @@ class CSIVolumeExternalStub(TypedDict):
 
 
 class CSIVolumeListExternalResponse(TypedDict):
-    """A page of the volumes that a plugin has."""
+    """A page of the volumes that a CSI plugin reports."""
 
     Volumes: list[CSIVolumeExternalStub] | None
     NextToken: str
@@ -128,7 +128,7 @@ class CSISnapshotListResponse(TypedDict):
 
 
 class CSIPluginListStub(TypedDict):
-    """A CSI plugin in lists."""
+    """The list stub of a CSI plugin."""
 
     ID: str
     Provider: str
