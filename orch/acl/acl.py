@@ -23,7 +23,7 @@ class Workload(NamedTuple):
 
     @property
     def own_paths(self) -> tuple[str, ...]:
-        """Variables of the job, its group and itself."""
+        """The workload's own variable paths: `nomad/jobs`, and below it the paths of its job, group and task."""
         paths = ["nomad/jobs"]
         for part in (self.job, self.group, self.task):
             if not part:
@@ -33,7 +33,7 @@ class Workload(NamedTuple):
 
 
 def _merged(rules: Iterable[Rule]) -> Mapping[str, frozenset[str]]:
-    """Capabilities by name; one `deny` takes all others away."""
+    """Capabilities by rule name; `deny` overrides all others."""
     merged: dict[str, frozenset[str]] = {}
     for rule in rules:
         every = merged.get(rule.name, NOTHING) | set(rule.capabilities)
@@ -49,12 +49,12 @@ _ENOUGH: Final[Mapping[tuple[bool, str], tuple[str, ...]]] = {
     (False, "read"): ("read", "write"), (False, "write"): ("write",),
     (True, "list"): ("list", "read"), (True, "read"): ("read",),
 }  # fmt: skip
-"""Levels that suffice for another one; plugins are only read, and their `write` means nothing."""
+"""The levels that satisfy a required level, by (is plugin, level). For plugins, `write` grants nothing."""
 _STRENGTH: Final = ("", "scale", "list", "read", "write", DENY)
 
 
 def _strongest(rules: Iterable[Rule]) -> tuple[str, frozenset[str]]:
-    """The level that counts, `deny` before all others, and the capabilities."""
+    """The strongest level and the merged capabilities of the rules; `deny` overrides all others."""
     held = tuple(rules)
     level = max((rule.policy for rule in held), key=_STRENGTH.index)
     every = frozenset(one for rule in held for one in rule.capabilities)
@@ -89,7 +89,7 @@ class ACL:
         )
 
     def allows(self, namespace: str, *capabilities: str) -> bool:
-        """Whether any of the capabilities is given in the namespace; `*`: in any namespace at all."""
+        """Whether any of the capabilities is granted in the namespace; `*` means in at least one namespace."""
         if self.is_management:
             return True
         if namespace == ANY:
@@ -97,7 +97,7 @@ class ACL:
         return not self._given("namespace", namespace).isdisjoint(capabilities)
 
     def knows(self, namespace: str) -> bool:
-        """Whether anything at all is allowed in the namespace; `*`: in any namespace."""
+        """Whether any capability is granted in the namespace; `*` means in at least one namespace."""
         if namespace == ANY and not self.is_management:
             return _is_open(self._named["namespace"])
         return self._has_any("namespace", namespace)
@@ -108,32 +108,32 @@ class ACL:
         return self.is_management or has_level or any(map(_is_open, (self._paths, *self._named.values())))
 
     def allows_pool(self, name: str, capability: str) -> bool:
-        """Whether this may be done with a node pool: read, write or delete."""
+        """Whether the capability (read, write or delete) is granted on a node pool."""
         return self.is_management or capability in self._given("node_pool", name)
 
     def knows_pools(self) -> bool:
-        """Whether anything at all is allowed with any node pool."""
+        """Whether any capability is granted on any node pool."""
         return self.is_management or _is_open(self._named["node_pool"])
 
     def allows_volume(self, name: str, capability: str) -> bool:
-        """Whether jobs may mount a host's volume: mount-readonly or mount-readwrite."""
+        """Whether the capability (mount-readonly or mount-readwrite) is granted on a host volume."""
         return self.is_management or capability in self._given("host_volume", name)
 
     def allows_level(self, subject: str, level: str) -> bool:
-        """Whether `subject` (agent, node, operator, quota, plugin) may be used so: list, read or write."""
+        """Whether the level (list, read or write) is granted on `subject` (agent, node, operator, quota, plugin)."""
         held = self._single.get(subject, ("", NOTHING))[0]
         return self.is_management or held in _ENOUGH[subject == "plugin", level]
 
     def allows_special(self, subject: str, capability: str) -> bool:
-        """Whether `subject` (operator, sentinel) has a capability such as `snapshot-save`."""
+        """Whether a capability such as `snapshot-save` is granted on `subject` (operator, sentinel)."""
         return self.is_management or capability in self._single.get(subject, ("", NOTHING))[1]
 
     def allows_services(self, namespace: str) -> bool:
-        """Whether services of the namespace may be found; every workload may."""
+        """Whether the namespace's services may be read. Every workload identity may read them."""
         return self.workload is not None or self.allows(namespace, "read-job")
 
     def allows_variable(self, namespace: str, path: str, operation: str) -> bool:
-        """Whether a variable may be used: list, read, write or destroy."""
+        """Whether the operation (list, read, write or destroy) is allowed on a variable."""
         if self.is_management:
             return True
         key, own = f"{namespace}\0{path}", self.workload

@@ -48,7 +48,7 @@ FINE_GRAINED: Final = (
     "cancel-deployment", "set-alloc-health-deployment", "gc-allocation", "pause-allocation", "force-periodic-job",
     "delete-service-registration",
 )  # fmt: skip
-"""Parts of `submit-job` and `alloc-lifecycle` that can be given one by one."""
+"""Subsets of `submit-job` and `alloc-lifecycle` that can be granted individually."""
 
 NAMESPACE_CAPABILITIES: Final = frozenset(
     (*_WRITE, *FINE_GRAINED, DENY, "alloc-node-exec", "sentinel-override", "csi-register-plugin",
@@ -65,10 +65,10 @@ IMPLIED: Final[Mapping[str, tuple[str, ...]]] = {
     "host-volume-create": ("host-volume-read",),
     "host-volume-write": ("host-volume-register", "host-volume-create", "host-volume-delete", "host-volume-read"),
 }
-"""Capabilities of a namespace that bring others with them."""
+"""Namespace capabilities that imply other capabilities."""
 
 
 def expand(capabilities: tuple[str, ...], levels: Levels, level: str) -> tuple[str, ...]:
-    """The given capabilities and those of the level, with all that they imply; each once, in order."""
+    """The given capabilities, the level's capabilities and all that they imply, in order and without duplicates."""
     every = [*capabilities, *levels.get(level, ())]
     return tuple(dict.fromkeys([*every, *(more for one in every for more in IMPLIED.get(one, ()))]))

@@ -27,7 +27,7 @@ class Traits(NamedTuple):
     lists: Mapping[str, tuple[str, ...]]
 
     def data(self) -> dict[str, Any]:
-        """As an expression sees them."""
+        """The mapped claims, as the input of a binding rule's selector."""
         return {"value": self.values, "list": self.lists}
 
     def names(self) -> dict[str, str]:
@@ -36,7 +36,7 @@ class Traits(NamedTuple):
 
 
 class Grant(NamedTuple):
-    """What the rules give; names of roles and policies that may not exist."""
+    """What the binding rules grant. The named roles and policies may not exist."""
 
     is_management: bool = False
     roles: tuple[str, ...] = ()
@@ -44,7 +44,7 @@ class Grant(NamedTuple):
 
 
 def traits_of(claims: Mapping[str, Any], settings: LoginSettings) -> Traits:
-    """The claims that the settings name, by their new names. Raises: BadRequest for one that is no text or list."""
+    """Apply the auth method's claim mappings. Raises: BadRequest for a claim of an unsupported type."""
     values, lists = {}, {}
     for claim, name in settings.values.items():
         if (value := _claim(claims, claim)) is not None:
@@ -56,7 +56,7 @@ def traits_of(claims: Mapping[str, Any], settings: LoginSettings) -> Traits:
 
 
 def _claim(claims: Mapping[str, Any], name: str) -> Any:
-    """The claim of this name; one such as `/address/city` lies inside others."""
+    """Look up a claim by name, or a nested claim by a JSON pointer such as `/address/city`."""
     if name in claims or not name.startswith("/"):
         return claims.get(name)
     value: Any = claims
@@ -76,7 +76,7 @@ def _text(value: Any, claim: str) -> str:
 
 
 def granted(rules: Iterable[ACLBindingRule], traits: Traits, fits: Callable[[str, Mapping[str, Any]], bool]) -> Grant:
-    """What all rules together give. `fits` says whether an expression holds for data."""
+    """The combined grant of all matching binding rules. `fits` evaluates a selector against data."""
     roles: list[str] = []
     policies: list[str] = []
     names, data = traits.names(), traits.data()

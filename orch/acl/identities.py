@@ -30,17 +30,17 @@ from orch.spec.durations import parse_duration
 
 LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 MAX_KEYS: Final = 200
-"""Of an issuer; those that change theirs often have about ten."""
+"""Maximum keys read from one issuer. Issuers that rotate keys often publish about ten."""
 MAX_TOKEN: Final = 64 << 10
-"""Longest token in bytes; those with hundreds of groups have a tenth of it."""
+"""Maximum token size in bytes. A token with hundreds of groups is about a tenth of this."""
 ALGORITHMS: Final = (
     "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA", "Ed25519",
 )  # fmt: skip
 USUAL: Final = ("RS256",)
-"""What counts where a method names no algorithms."""
+"""Default signing algorithms, for an auth method that names none."""
 LEEWAY: Final = 150.0
 SKEW: Final = 60.0
-"""Seconds of the leeways that are not set."""
+"""Defaults in seconds for the expiration and not-before leeways, and for the clock skew leeway."""
 
 
 class LoginSettings(msgspec.Struct, metaclass=RecordMeta, frozen=True, kw_only=True):
@@ -69,7 +69,7 @@ class LoginSettings(msgspec.Struct, metaclass=RecordMeta, frozen=True, kw_only=T
 
 
 def read_settings(config: Mapping[str, Any] | None) -> LoginSettings:
-    """The settings of an auth method. Raises: BadRequest that names the one that is wrong."""
+    """Parse an auth method's `Config`. Raises: BadRequest that names the invalid setting."""
     given = {name: value for name, value in (config or {}).items() if value is not None}
     try:
         settings = msgspec.convert(given, LoginSettings)
@@ -148,7 +148,7 @@ def read_head(token: str, settings: LoginSettings) -> Head:
 
 
 def suits(key: jwk.Key, head: Head) -> bool:
-    """Whether the key may be the one that a token names; one that names none may be signed by any."""
+    """Whether the key may match the token's key ID. A token or key without an ID always matches."""
     return not head.key_id or key.kid is None or key.kid == head.key_id
 
 
@@ -180,7 +180,7 @@ def _signed(token: str, keys: Iterable[jwk.Key], head: Head) -> Mapping[str, Any
         if not suits(key, head):
             continue
         try:
-            with warnings.catch_warnings():  # EdDSA has a new name, but Nomad's identities the old one
+            with warnings.catch_warnings():  # the name EdDSA is deprecated, but Nomad's identities use it
                 warnings.simplefilter("ignore", SecurityWarning)
                 payload = jws.deserialize_compact(token, key, [head.algorithm], registry).payload
             claims = msgspec.json.decode(payload or b"")
@@ -217,7 +217,7 @@ def _moment(claims: Mapping[str, Any], name: str) -> float | None:
 
 
 def _leeway(given: int | str, usual: float) -> float:
-    """Seconds; a setting below 0 allows none. Raises: ValueError."""
+    """The leeway in seconds: `usual` for 0, and no leeway for a negative setting. Raises: ValueError."""
     value = parse_duration(given) if isinstance(given, str) and given else given or 0
     assert isinstance(value, int), "an empty string is 0"
     return usual if value == 0 else max(value, 0) / SECOND

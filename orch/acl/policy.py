@@ -29,7 +29,7 @@ NO_NAMES: Final = Scope({}, keeps_unknown=False, allows_calls=False)
 
 
 class BadPolicy(UserError):
-    """The rules of a policy are wrong; the text says what and what is allowed."""
+    """A policy's rules are invalid; the message names the error and what is allowed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,12 +40,12 @@ class Rule:
     policy: str = ""
     capabilities: tuple[str, ...] = ()
     paths: tuple[Rule, ...] | None = None
-    """Of a namespace: rules for its variables by path."""
+    """In a namespace rule: the rules for its variables, by path."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """A policy that was read: its rules by what they are about."""
+    """A parsed policy: its rules by resource type."""
 
     named: Mapping[str, tuple[Rule, ...]]
     single: Mapping[str, Rule]
@@ -78,7 +78,7 @@ SINGLE: Final[Mapping[str, _Kind]] = {
 
 
 class _Part(NamedTuple):
-    """A block of the text, whichever way it is written."""
+    """A block of a policy, from either HCL or JSON."""
 
     key: str
     labels: tuple[str, ...]
@@ -172,7 +172,7 @@ def _paths(part: _Part, namespace: str) -> Iterator[Rule]:
             yield Rule(path.labels[0], "", tuple(dict.fromkeys(given)))
 
 
-# --- the text --------------------------------------------------------------------------------------------------------
+# --- parsing ---------------------------------------------------------------------------------------------------------
 
 
 def _parts(text: str) -> Iterator[_Part]:
@@ -192,7 +192,7 @@ def _parts(text: str) -> Iterator[_Part]:
 
 
 def _body_parts(body: Body) -> Iterator[_Part]:
-    """Blocks in the order of the text; `agent = {...}` means the same as `agent {...}`."""
+    """Blocks in source order; `agent = {...}` means the same as `agent {...}`."""
     for block in body.blocks:
         content = {one.name: _value(one) for one in block.body.attributes}
         yield _Part(block.type, block.labels, content, tuple(_body_parts(block.body)))

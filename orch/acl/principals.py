@@ -1,4 +1,4 @@
-"""From what a client sends as its token to what it may do, in the state as it is now."""
+"""Resolves a client's token to its principal and ACL, against the current state."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def is_on(settings: Mapping[str, Any]) -> bool:
 
 
 class Expired(UserError):
-    """The token's time is over."""
+    """The token has expired."""
 
     status = 500
 
@@ -59,7 +59,7 @@ def principal_of_secret(state: Snapshot, secret: str, now: int) -> Principal:
 
 
 def policies_of(state: Snapshot, token: ACLToken) -> tuple[ACLPolicy, ...]:
-    """The policies that a token holds, by itself and by its roles; those that do not exist count for nothing."""
+    """A token's policies, attached directly or through roles. Policies that do not exist are ignored."""
     names = dict.fromkeys((*token.policies, *_names_by_role(state, token)))
     return tuple(policy for name in names if (policy := state.acl_policy(name)) is not None)
 
@@ -87,7 +87,7 @@ def principal_of_claims(state: Snapshot, claims: Mapping[str, Any]) -> Principal
 
 
 def _is_for(policy: ACLPolicy, own: Workload) -> bool:
-    """Whether a policy is given to this workload: to its whole namespace, its job, its group, or only to it."""
+    """Whether a policy is attached to this workload's namespace, job, group or task."""
     wanted = policy.job_acl or {}
     if not wanted.get("Namespace"):
         return False

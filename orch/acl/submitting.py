@@ -9,7 +9,7 @@ from orch.acl.acl import ACL
 
 
 def may_submit(rights: ACL, namespace: str, job: Any, capability: str) -> bool:
-    """Whether the job may be registered, or with `capability` plan-job planned."""
+    """Whether the ACL allows registering the job, or planning it if `capability` is plan-job."""
     if namespace == "*" or not rights.allows(namespace, "submit-job", capability):
         return False
     tasks = tuple(_items(_items([job], "taskgroups"), "tasks"))

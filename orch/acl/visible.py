@@ -82,21 +82,21 @@ class VisibleState(Snapshot):
     __slots__ = ("_acl", "_capabilities", "_spaces")
 
     def __init__(self, state: Snapshot, rights: ACL, capabilities: tuple[str, ...]) -> None:
-        """`capabilities`: any one of them shows jobs and all that belongs to jobs."""
+        """Any one of `capabilities` makes a namespace's jobs and their related records visible."""
         super().__init__(state._tables, state.index)
         self._acl = rights
         self._capabilities = capabilities
         self._spaces: dict[str, bool] = {}
 
     def sees(self, namespace: str) -> bool:
-        """Whether jobs of the namespace are there."""
+        """Whether the namespace's jobs are visible."""
         result = self._spaces.get(namespace)
         if result is None:
             result = self._spaces[namespace] = self._acl.allows(namespace, *self._capabilities)
         return result
 
     def shows(self, record: Any) -> bool:
-        """Whether a record is there."""
+        """Whether a record is visible."""
         if isinstance(record, QuotaSpec):
             users = (namespace.name for namespace in self.namespaces_by_quota(record.name))
             return self._acl.allows_level("quota", "read") or any(map(self._acl.knows, users))
