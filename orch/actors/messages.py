@@ -80,7 +80,7 @@ class Proposal(Record):
 
 
 class SubmitPlans(Record):
-    """A scheduler proposes plans for evaluations that it holds."""
+    """A scheduler's plans for evaluations that it has dequeued."""
 
     proposals: tuple[Proposal, ...]
 
@@ -188,7 +188,7 @@ class ReportAllocs(Record):
     allocs: tuple[Allocation, ...] = ()
     services: tuple[ServiceRegistration, ...] = ()
     services_gone: tuple[tuple[str, str], ...] = ()
-    """(namespace, id) of each."""
+    """(namespace, id) of each deregistered service instance."""
     after_restore: bool = False
 
 
@@ -245,7 +245,7 @@ class AllocPlace(Record):
 
 
 class Ask(Record):
-    """A user's request for the leader, by the name of its operation; `arguments` is msgpack of plain data."""
+    """A user's request to the leader: the operation's name, and its `arguments` as msgpack of plain data."""
 
     operation: str
     arguments: bytes = b""
@@ -261,7 +261,7 @@ class Tell(Record):
 
     what: str
     lock: tuple[str, str, str] = ("", "", "")
-    """Namespace and path of the variable, and the lock's id."""
+    """The variable's namespace and path, and the lock ID."""
 
 
 class MembershipChange(Record):
@@ -278,7 +278,7 @@ class MembershipChange(Record):
 
 
 class ReadVariables(Record):
-    """A node reads for one of its tasks: one variable by its `path`, or the paths below `prefix`."""
+    """A node's read on behalf of a task: one variable by `path`, or the paths below `prefix`."""
 
     node_id: str
     secret_id: str

@@ -101,7 +101,7 @@ class NodeAgent:
         """Whether the node was eligible before its host began to leave; None: the host is not leaving."""
 
     def for_tasks(self, node_id: str, secret_id: str) -> ServersForTasks:
-        """The servers as this node's tasks reach them."""
+        """The server RPC client for this node's tasks."""
         proof = ReportAllocs(node_id=node_id, secret_id=secret_id, epoch=self._epoch)
         return ServersForTasks(self._servers, self._loop, proof, self._mouths)
 
@@ -222,7 +222,7 @@ class NodeAgent:
         self._registered.set()
 
     def _notice_host(self) -> None:
-        """The host changed; called by the client from its own thread."""
+        """Handle a change of the host; the client calls this from its own thread."""
         self._loop.call_soon_threadsafe(self._host_changed)
 
     def _host_changed(self) -> None:
@@ -302,7 +302,7 @@ class NodeAgent:
         stopped = {runner.alloc.id for runner in self.client.runners() if runner.alloc.is_server_terminal}
         return any(alloc.id in stopped and not alloc.is_terminal for alloc in wanted.allocs)
 
-    # --- leaving -------------------------------------------------------------------------------------------------
+    # --- shutdown ------------------------------------------------------------------------------------------------
 
     async def leave(self, how: LeaveHost) -> int:
         """Drain this host, and stop the agent once the host is empty. Returns the number of remaining allocations.

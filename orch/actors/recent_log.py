@@ -53,7 +53,7 @@ class _Keeper(logging.Handler):
         self._numbers = itertools.count(1)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Keep a line, with the traceback if it has one."""
+        """Store a log line, with its traceback if there is one."""
         text = self.format(record)
         self.lines.append(LogLine(number=next(self._numbers), when=record.created, level=record.levelno,
                                   source=record.name, text=text))  # fmt: skip

@@ -44,13 +44,13 @@ class Secrets:
         self.audit: AuditLog | None = None
 
     async def make_key(self, replica: Replica) -> RootKey:
-        """A new root key, active from now on."""
+        """Create a root key and make it the active key."""
         key = await asyncio.to_thread(self.keyring.make, self._ids(), now=self._clock.now())
         await replica.propose(RootKeyUpsert(root_key=key))
         return key
 
     async def key(self, replica: Replica) -> RootKey:
-        """The active root key; a new cluster has it a moment after its first leader. Raises: SystemFailure."""
+        """The active root key. Waits while a new cluster's first leader creates it. Raises: SystemFailure."""
         deadline = asyncio.get_running_loop().time() + KEY_SECONDS
         while (key := active_key(replica.store.snapshot())) is None:
             if asyncio.get_running_loop().time() > deadline:
@@ -139,7 +139,7 @@ class Secrets:
         return self.sign(request, replica.store.snapshot())
 
     def sign(self, request: SignIdentity, state: Snapshot) -> str:
-        """The token of a task or service. Raises: Forbidden for an allocation of another node, NotFound."""
+        """Sign a task's or service's workload identity. Raises: Forbidden for another node's allocation, NotFound."""
         _check_node(request.node_id, request.secret_id, state)
         alloc = alloc_on_node(state, request.alloc_id, request.node_id)
         claims, ttl = workload_claims(state, alloc, request.task, request.name, self._region)
@@ -160,7 +160,7 @@ def active_key(state: Snapshot) -> RootKey | None:
 
 
 def _key_of(token: str, state: Snapshot) -> RootKey:
-    """The root key that an identity names. Raises: Forbidden."""
+    """The root key that a workload identity's key ID refers to. Raises: Forbidden."""
     key = state.root_key(key_id_of(token))
     if key is None:
         raise Forbidden(UNKNOWN_KEY)

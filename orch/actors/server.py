@@ -150,7 +150,7 @@ class Server:
         self.regions = Regions(self)
         self.multiregion = Multiregion(self)
         self.tunnels = TunnelEnds(f"server-{server_id}")
-        """Connections of tasks to the API of this process."""
+        """Tunnels from tasks to this process's HTTP API."""
         self.fleet: ServerLauncher | None = None
         """Starts and stops servers on other hosts, where that is possible."""
 
@@ -208,7 +208,7 @@ class Server:
     # --- for the API of this process -----------------------------------------------------------------------------
 
     def state(self) -> Snapshot:
-        """The state as this server knows it; valid until the next await."""
+        """This server's local state; valid until the next await."""
         return self.replica.store.snapshot()
 
     def observe(self, observer: Callable[[int, tuple[Event, ...]], None]) -> None:
@@ -243,7 +243,7 @@ class Server:
         return await self._peers.call(node.attributes[AGENT_ATTRIBUTE], method, payload, timeout=timeout)
 
     def deliveries(self) -> tuple[Delivery, ...]:
-        """Evaluations that schedulers hold; for the simulator. Raises: NoLeader."""
+        """Dequeued evaluations that are not yet acknowledged; for the simulator. Raises: NoLeader."""
         return self._leader_state.queues.broker.unacked()
 
     def active_broker(self) -> str:
@@ -445,7 +445,7 @@ class Server:
     # --- replica callbacks --------------------------------------------------------------------------------------------
 
     def on_applied(self, index: int, command: Command | None, events: tuple[Event, ...]) -> None:
-        """A command was applied here."""
+        """Called after this server has applied a command."""
         if self._term is not None and command is not None:
             self._term.leader.applied(events)
             self._leading.nodes.applied(events)

@@ -21,7 +21,7 @@ Read = Callable[[str], Any]
 
 
 def duration(text: str) -> int:
-    """Nanoseconds."""
+    """Parse a positive duration into nanoseconds."""
     try:
         found = parse_duration(text)
     except ValueError:
@@ -177,7 +177,7 @@ def is_tls_on(options: Mapping[str, Any]) -> bool:
 
 
 def is_true(value: object) -> bool:
-    """Whether a switch is on."""
+    """Whether a boolean option is true."""
     return value in ("1", "true")
 
 
@@ -202,7 +202,7 @@ def thresholds(options: Mapping[str, Any]) -> Thresholds:
 
 
 def gc_interval(options: Mapping[str, Any]) -> int:
-    """Time between two rounds of the garbage collector, in ns."""
+    """Interval between garbage collection runs, in ns."""
     return int(_given(options, interval="job_gc_interval").get("interval", ROUND))
 
 

@@ -57,7 +57,7 @@ def version() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """A Ray node as orch sees it: the resource that pins actors to it, and its address."""
+    """A Ray node: the custom resource that pins actors to it, and its address."""
 
     resource: str
     address: str
@@ -184,7 +184,7 @@ class _Constant:
 
 
 def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:
-    """The actor of that name; started on `host` if there is none."""
+    """Get the named actor, or start it on `host` if it does not exist."""
     import ray
 
     declare: Any = ray.remote  # Ray's type hints lack concurrency groups

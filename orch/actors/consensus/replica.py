@@ -64,7 +64,7 @@ READ_RETRY_SECONDS: Final = 0.5
 NO_LEADER_SECONDS: Final = 0.05
 WRITE_SECONDS: Final = 10.0
 RESTORE_SECONDS: Final = 300.0
-"""How long a proposer waits until a write is applied; a restored state takes a few seconds for 100K allocations."""
+"""Timeouts for a proposed write, and for a restore, which takes a few seconds for 100K allocations."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,10 +126,10 @@ class Replica:
         """Why writes are rejected, such as a full disk; empty while they are accepted."""
         self._waits_for_space = False
 
-    # --- life ---------------------------------------------------------------------------------------------------
+    # --- lifecycle ----------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin to tick, save and apply."""
+        """Start the background tasks that tick, persist and apply."""
         if self.core.status().conf.voters == (self.core.config.id,):
             self.core.campaign()  # a single voter needs no election timeout
         # Read IDs must not repeat after a restart, or an old response could confirm a new read.
@@ -138,7 +138,7 @@ class Replica:
         self._work.set()
 
     async def close(self) -> None:
-        """Stop, leaving the disk as it is."""
+        """Stop the replica, and keep its data on disk."""
         await end_tasks(self._tasks)
         await self._saver.close()
         await self._links.close()
@@ -146,7 +146,7 @@ class Replica:
         self._disk.shutdown()
         self._fail_pending(NoLeader("the server is stopping"))
 
-    # --- questions ------------------------------------------------------------------------------------------------
+    # --- queries --------------------------------------------------------------------------------------------------
 
     @property
     def is_leader(self) -> bool:
@@ -279,7 +279,7 @@ class Replica:
         return await self._links.serve(payload)
 
     def wake(self) -> None:
-        """Look for work now: the core was called from outside."""
+        """Wake the loop after a direct call to the Raft core."""
         self._work.set()
 
     # --- the loop ------------------------------------------------------------------------------------------------
@@ -357,7 +357,7 @@ class Replica:
             _notify(self._changed)
             status = self.core.status()
             if not self._leads and status.role is Role.LEADER and ready.committed[-1].term == status.term:
-                self._leads = True  # all that earlier leaders wrote is applied by now
+                self._leads = True  # all entries of earlier terms are now applied
                 self._on_role(True)
 
     async def _apply(self, entry: Entry) -> None:
@@ -403,7 +403,7 @@ class Replica:
         """
         self.store = await asyncio.to_thread(self.store.after_restore, entry.index + self.store.offset, command)
         log.warning("restored a snapshot; the state is now at index %d", self.store.index)
-        self.need_snapshot()  # so that the log need not be kept for what it holds of the upload
+        self.need_snapshot()  # so that the log entries of the upload can be compacted
         if self._leads:
             self._on_role(False)
             self._on_role(True)
@@ -453,12 +453,12 @@ class Replica:
         for _, waiter, _, _ in pending.values():
             if not waiter.done():
                 waiter.set_exception(error)
-                waiter.exception()  # seen: a proposer that gave up must not leave a warning behind
+                waiter.exception()  # mark as retrieved, or asyncio warns if the proposer stopped waiting
 
     # --- snapshots -------------------------------------------------------------------------------------------------
 
     async def _install(self, snapshot: Snapshot) -> None:
-        """Take over the state that the leader sent; its file was received before."""
+        """Install a snapshot from the leader; its file has already been received."""
         await self._on_disk(lambda: self._snapshots.receive((snapshot.data,)))
         meta = snapshot.meta
         self.store = await asyncio.to_thread(lambda: load(self._snapshots.load(meta.index)))
@@ -481,7 +481,7 @@ async def _read(data: bytes) -> Command:
 def _read_large(data: bytes) -> Command:
     command = decode_command(data)
     if isinstance(command, JobRegister):
-        pack(command.job)  # as schedulers and nodes will get it: the codec remembers the bytes
+        pack(command.job)  # warms the codec's cache with the bytes that schedulers and nodes will get
     return command
 
 

@@ -15,10 +15,10 @@ from orch.spec.durations import format_duration
 from orch.state.snapshot import Snapshot
 
 BUILD: Final = "2.0.6"
-"""The version of Nomad whose API orch speaks; clients compare it."""
+"""The Nomad version whose API orch implements; clients check it."""
 DISCARD_PORT: Final = 9
 TICK_SECONDS: Final = 0.15
-"""A tick of the raft core, the time between two heartbeats, unless `raft_multiplier` makes it longer."""
+"""The Raft tick, which is also the heartbeat interval. `raft_multiplier` lengthens it."""
 CLOCK_TOLERANCE: Final = MINUTE
 LOOPBACK: Final = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}
 """The loopback address that each wildcard address includes."""
@@ -39,7 +39,7 @@ class ServerFacts(Record):
     is_alive: bool = True
     since: int = 0
     host: str = ""
-    """Label of the host that it runs on."""
+    """Label of the server's host."""
     is_reader: bool = False
     """A permanent non-voter."""
     last_contact: int = 0

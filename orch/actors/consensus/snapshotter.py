@@ -71,7 +71,7 @@ class Snapshotter:
         self._thread.shutdown()
 
     def applied(self, size: int) -> None:
-        """An entry of so many bytes was applied."""
+        """Count an applied entry of `size` bytes."""
         self._bytes += size
 
     def received(self, meta: SnapshotMeta) -> None:

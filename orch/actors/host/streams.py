@@ -38,7 +38,7 @@ def logs(client: Client, arguments: Mapping[str, Any]) -> Flow:
 
 
 def file(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """A file that may grow, in frames. Arguments: `alloc_id`, `path`, `offset`, `origin`, `follow`."""
+    """Stream a file in frames. Arguments: `alloc_id`, `path`, `offset`, `origin`, `follow`."""
     files = client.files(arguments["alloc_id"])
     pieces = follow_file(
         files,
@@ -68,7 +68,7 @@ def _framed(pieces: Iterator[Piece]) -> Iterator[bytes]:
             yield json.dumps(frame.to_json(), separators=(",", ":")).encode()
 
 
-# --- an allocation's data, to move it to another host ----------------------------------------------------------------
+# --- ephemeral disk migration ----------------------------------------------------------------------------------------
 
 
 def snapshot(client: Client, arguments: Mapping[str, Any]) -> Flow:
@@ -93,11 +93,11 @@ def _tar(root: Path, directories: tuple[str, ...]) -> Iterator[bytes]:
         yield from iter(lambda: pipe.read(64 << 10), b"")
 
 
-# --- commands --------------------------------------------------------------------------------------------------------
+# --- exec ------------------------------------------------------------------------------------------------------------
 
 
 def command(client: Client, arguments: Mapping[str, Any]) -> tuple[Flow, ExecSession]:
-    """A command in a task; each part is one message of its websocket.
+    """Run a command in a task; each part of the stream is one WebSocket message.
 
     Arguments: `alloc_id`, `task`, `command`, `tty`.
     """

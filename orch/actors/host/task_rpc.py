@@ -62,7 +62,7 @@ class ServersForTasks:
         return unpack(response, tuple[ServiceRegistration, ...])
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
-        """Items of a variable; None if there is none."""
+        """A variable's items; None if the variable does not exist."""
         found: Mapping[str, str] | None = self._read(
             dict[str, str] | None, alloc_id=alloc_id, task=task, namespace=namespace, path=path
         )

@@ -31,7 +31,7 @@ from orch.watch.volumes import Step
 log: Final = logging.getLogger("orch.leader")
 
 CALL_SECONDS: Final = 70.0
-"""A little longer than a node waits for its plugin."""
+"""RPC timeout, slightly longer than a node's timeout for its CSI plugin."""
 POLL_SECONDS: Final = 5.0
 """How often claims are checked in the absence of events."""
 PAUSE: Final = 0.5
@@ -115,7 +115,7 @@ class CSIEndpoint:
         return csi.with_context(grant, response.get("publish_context", {}))
 
     def _name_for_controller(self, volume: CSIVolume, node: Node) -> str:
-        """What the plugin calls the node, if its controller attaches volumes; "" if there is nothing to attach."""
+        """The plugin's ID for the node, if its controller attaches volumes; "" if there is nothing to attach."""
         if not volume.controller_required:
             return ""
         found = volumes.controller(self._replica.store.snapshot(), volume.plugin_id)
@@ -195,7 +195,7 @@ class CSIEndpoint:
         try:
             key = (step.volume.namespace, step.volume.id)
             async with self._lock_of(key):
-                if step in self._due(key):  # else something changed while it waited
+                if step in self._due(key):  # the state may have changed during the wait for the lock
                     await self._execute(step)
         except OrchError as error:
             return str(error) or type(error).__name__

@@ -149,7 +149,7 @@ class Leader:
         self._changed.set()
 
     async def _run(self) -> None:
-        while not self._is_over:  # a cancellation alone may get lost in wait_for
+        while not self._is_over:  # wait_for can swallow a cancellation
             try:
                 self._write(self._due())
             except Exception:  # a bug in one watcher must not stop the others
@@ -238,7 +238,7 @@ class Leader:
         has_ended = self._liveness.hold(request.scheduler, request.run)
         if request.run and self.queues.broker.give_again(request.run, request.open, now=self._clock.now()):
             self._wake()
-        while not self._replica.store.index:  # the first leader of a cluster is about to write its first entry
+        while not self._replica.store.index:  # a new cluster: its first leader is about to write the first entry
             await self._replica.changed(LONGEST_SLEEP)
         if not self._replica.store.covers(request.view_index):
             return Work()
@@ -279,7 +279,7 @@ class Leader:
         return self._views[request.run].part(request.number)
 
     async def update_evals(self, request: UpdateEvals) -> None:
-        """Write the evaluation that a scheduler holds, and those that follow from it."""
+        """Write the evaluation that a scheduler has dequeued, and its follow-up evaluations."""
         self._check_holder(request.eval_id, request.token)
         if request.reblock:
             for evaluation in request.evals:
@@ -304,7 +304,7 @@ class Leader:
         return self.queues.broker.is_holder(run)
 
     def _wake(self) -> None:
-        """An evaluation may be ready, or have to be cleaned up."""
+        """Signal that an evaluation may be ready or need cleanup."""
         self.link.wake()
         self._changed.set()
 

@@ -177,7 +177,7 @@ class Membership:
             self._leaving.add(task)
             task.add_done_callback(self._leaving.discard)
 
-    # --- the autopilot ---------------------------------------------------------------------------------------------
+    # --- autopilot -------------------------------------------------------------------------------------------------
 
     async def _run(self) -> None:
         while True:

@@ -189,7 +189,7 @@ class NodeEndpoint:
         await self._write([*clients.merge(updates), *services])
         return rejected
 
-    # --- for agents of many nodes -------------------------------------------------------------------------------------
+    # --- for agents with many nodes -----------------------------------------------------------------------------------
 
     def hear(self, request: PollNode) -> tuple[int, bool]:
         """Record a heartbeat; returns the next TTL in ms, and whether the node is ready.
@@ -205,7 +205,7 @@ class NodeEndpoint:
         return self._replica.store.snapshot().node_allocs_index(node_id)
 
     def changes(self, known: Mapping[str, int]) -> NodeAllocs:
-        """Allocations of several nodes that the servers changed since the index that each node knows."""
+        """The allocations of several nodes that the servers changed after each node's index in `known`."""
         snapshot = self._replica.store.snapshot()
         allocs = [
             alloc
@@ -222,7 +222,7 @@ class NodeEndpoint:
             text = f"node {request.node_id} reports {strange} allocation(s) that are not placed on it"
             self._rejections.count("node.report", "ForeignAllocation", text, strange)
 
-    # --- details ---------------------------------------------------------------------------------------------------
+    # --- helpers ---------------------------------------------------------------------------------------------------
 
     def _allocs(self, node_id: str, since: int, gone: tuple[str, ...] | None) -> NodeAllocs:
         """A node's changed and deleted allocations since an index; all allocations if the changes are unknown."""
@@ -234,7 +234,7 @@ class NodeEndpoint:
         return NodeAllocs(index=snapshot.index, allocs=changed, jobs=self._jobs(changed), removed=gone)
 
     def _jobs(self, allocs: Iterable[Allocation]) -> tuple[Job, ...]:
-        """The job versions that allocations name, each once."""
+        """The job versions that the allocations refer to, without duplicates."""
         snapshot = self._replica.store.snapshot()
         named = {(alloc.namespace, alloc.job_id, alloc.job_version): alloc for alloc in allocs}
         return tuple(job for alloc in named.values() if (job := snapshot.job_of(alloc)) is not None)

@@ -91,12 +91,12 @@ class PlanApplier:
         return len(self._queue)
 
     def applied(self, events: tuple[Event, ...]) -> None:
-        """Follow the state, before the next plan is checked."""
+        """Update node usage from applied events, before the next plan is checked."""
         self._loads.observe(events, self._replica.store.snapshot())
         self._changed.set()
 
     async def submit(self, request: SubmitPlans) -> tuple[PlanResponse, ...]:
-        """What is accepted of each plan, once it is applied."""
+        """Submit plans, and return the accepted part of each plan once it is applied."""
         return tuple(await asyncio.gather(*map(self._propose, request.proposals)))
 
     async def _propose(self, proposal: Proposal) -> PlanResponse:
@@ -140,7 +140,7 @@ class PlanApplier:
             await self._let_nodes_change(*item)
             try:
                 self._check(*item)
-            except Exception:  # a fault in one plan must not end the work on all others
+            except Exception:  # an error in one plan must not stop the plan applier
                 plan, (_, response) = item
                 log.exception("the plan of evaluation %s could not be checked", plan.eval_id)
                 if not response.done():

@@ -55,7 +55,7 @@ class Servers:
             raise
         self._failures = 0
         if not self._has_met:
-            self.peers.meet(self._names)  # any of them may be needed next
+            self.peers.meet(self._names)  # resolve all servers now, since the next call may need any of them
             self._has_met = True
         return response
 

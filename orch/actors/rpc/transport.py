@@ -24,7 +24,7 @@ RAY_NAMESPACE: Final = "orch"
 _GOOD: Final = b"+"
 _BAD: Final = b"-"
 MAX_CALL_SECONDS: Final = 330.0
-"""No call waits longer than the longest blocking query (5 minutes and its jitter)."""
+"""Maximum call timeout; it covers the longest blocking query (5 minutes plus jitter)."""
 
 LIVENESS_METHOD: Final = "pulse"
 """The liveness check method, which an actor's process serves however busy the actor is."""
@@ -83,11 +83,11 @@ class LocalPeers:
         self._receivers[name] = receiver
 
     def remove(self, name: str) -> None:
-        """Take an actor away, as if its process had died."""
+        """Remove an actor, as if its process had died."""
         self._receivers.pop(name, None)
 
     def seen_from(self, name: str) -> Peers:
-        """The same actors as `name` reaches them."""
+        """The transport as seen by the actor `name`."""
         return _LocalView(self, name)
 
     def servers(self) -> tuple[str, ...]:
