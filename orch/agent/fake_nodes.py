@@ -12,7 +12,7 @@ from orch.lifecycle.fake_nodes import FakeNodes, Script, fake_node
 
 
 def open_fake_nodes(settings: FakeNodeSettings, peers: Peers) -> FakeNodeAgent:
-    """An agent that registers its nodes and plays what they do."""
+    """Start an agent that registers fake nodes and simulates their behavior."""
     script = Script(settings.start_after, settings.run_for, settings.failures)
     numbers = range(settings.first, settings.first + settings.size)
     agent = FakeNodeAgent(

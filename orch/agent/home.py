@@ -52,7 +52,7 @@ def clear_homes(node_options: Mapping[str, str]) -> None:
     for file in _parent().glob(f"{PREFIX}*/{LOCK_FILE}"):
         try:
             lock = lock_directory(file.parent)
-        except StorageError:  # it is in use, or another user's
+        except StorageError:  # the directory is in use, or belongs to another user
             continue
         try:
             for directory in file.parent.glob(f"{DATA}/node-*"):

@@ -18,7 +18,7 @@ from orch.model.errors import SystemFailure
 
 RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     "RAY_AUTH_MODE": "token",
-    "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # Ray's only switch that makes it listen on loopback alone
+    "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # the only setting that makes Ray listen on loopback only
     "RAY_worker_niceness": "0",  # a CPU-starved leader misses heartbeats and loses leadership
     "RAY_memory_monitor_refresh_ms": "0",  # tasks are not Ray workers, so the monitor could only kill orch's actors
     "RAY_worker_oom_score_adjustment": "0",  # the default of 1000 makes the kernel kill actors before any task
@@ -30,7 +30,7 @@ RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_USAGE_STATS_REPORT_URL": "off",  # a head reports even that reporting is disabled; this is no URL
 }
-"""Settings of a Ray that orch starts itself."""
+"""Environment variables for a Ray cluster that orch starts itself."""
 _QUICK_START: Final[Mapping[str, str]] = {
     "RAY_enable_worker_prestart": "0",  # by default Ray keeps an idle worker of 50 MiB for each CPU
     "RAY_prestart_worker_first_driver": "0",  # `ray.init` would wait for a worker for each CPU

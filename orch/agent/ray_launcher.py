@@ -277,7 +277,7 @@ def with_port(settings: ClusterSettings, host: Host, hosts: tuple[Host, ...]) ->
 
 
 def host_named(label: str) -> Host:
-    """A host of the Ray cluster by its name or address. Raises: NotFound that lists them."""
+    """Find a Ray host by name or address. Raises: NotFound that lists the known hosts."""
     hosts = supervisor.hosts()
     found = next((host for host in hosts if label in (host.label, host.address, host.resource)), None)
     if found is None:
