@@ -111,7 +111,7 @@ POLICY_OVERRIDE: Final = ignored("policy-override", "orch has no Sentinel polici
 
 @dataclass
 class Call:
-    """One run of a command: its flags and arguments, the cluster, and where output goes."""
+    """One invocation of a command: its flags and arguments, its API client and its output streams."""
 
     name: str
     parsed: Parsed
@@ -126,7 +126,7 @@ class Call:
         return self.parsed.arguments
 
     def on(self, name: str) -> bool:
-        """Whether a switch is on."""
+        """Whether a boolean flag is true."""
         return bool(self.parsed.flags[name])
 
     def text(self, name: str) -> str:
@@ -251,7 +251,7 @@ class Call:
             webbrowser.open(page)
 
     def prints_data(self, data: Callable[[], Any] | Any) -> bool:
-        """Print data as JSON or through a template if the flags ask for it, and say whether they did."""
+        """Print data as JSON or through a template if `-json` or `-t` is set; returns whether anything was printed."""
         template = self.parsed.flags.get("t") or ""
         if not self.parsed.flags.get("json") and not template:
             return False

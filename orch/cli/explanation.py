@@ -58,7 +58,7 @@ def _ranking(candidates: Iterable[Json]) -> str:
 
 
 def _some(line: Json) -> str:
-    """Names of some of the nodes."""
+    """Up to three node names, with an ellipsis if there are more."""
     names = line["Nodes"] or []
     return ", ".join(names[:3]) + (", ..." if line["Count"] > min(len(names), 3) else "")
 

@@ -21,7 +21,7 @@ Json = Mapping[str, Any]
 
 
 def monitor(call: Call, eval_id: str, *, verbose: bool = False) -> int:
-    """Follow an evaluation and return the exit code: 2 when something could not be placed or did not become healthy."""
+    """Monitor an evaluation and return the exit code: 2 if an allocation was not placed or did not become healthy."""
     follower = _Follower(call, verbose)
     return follower.follow(eval_id)
 

@@ -37,7 +37,7 @@ def watch_deployment(call: Call, id: str) -> Json:
 
 
 def draw(call: Call, deployment: Json, mark: str) -> list[str]:
-    """The lines that show a deployment now; none is wider than the terminal."""
+    """The lines that show a deployment's current progress, no wider than the terminal."""
     status = deployment["Status"]
     if not mark:
         mark = call.colour("✓", "32") if status == "successful" else call.colour("!", "31")

@@ -47,7 +47,7 @@ def short(id: str, verbose: bool = False) -> str:
 
 
 def moment(nanoseconds: int | float | None) -> str:
-    """A time in the zone of this machine; empty for the zero time."""
+    """Format a time in the local time zone; empty for the zero time."""
     if not nanoseconds or nanoseconds < _SECOND:
         return ""
     local = time.localtime(nanoseconds / _SECOND)
@@ -56,7 +56,7 @@ def moment(nanoseconds: int | float | None) -> str:
 
 
 def nanoseconds(text: str | None) -> int:
-    """A time of the API's JSON (`2026-01-02T03:04:05.6Z`) since the epoch; 0 for the zero time."""
+    """Parse an API timestamp (`2026-01-02T03:04:05.6Z`) into ns since the epoch; 0 for the zero time."""
     if not text or text.startswith("0001-"):
         return 0
     from datetime import datetime
@@ -69,7 +69,7 @@ def nanoseconds(text: str | None) -> int:
 
 
 def age(then: int | None, now: int | None = None) -> str:
-    """How long ago, or from now, in its two largest units; empty for the zero time."""
+    """A time relative to now, in its two largest units; empty for the zero time."""
     if not then or then < 0:
         return ""
     seconds = round((time.time_ns() if now is None else now) / _SECOND) - round(then / _SECOND)
@@ -77,7 +77,7 @@ def age(then: int | None, now: int | None = None) -> str:
 
 
 def duration(seconds: int) -> str:
-    """Seconds as `2m3s`, in the two largest units that count."""
+    """Format seconds like `2m3s`, in the two largest non-zero units."""
     parts: list[str] = []
     for size, unit in _UNITS:
         seconds, amount = divmod(seconds, size)

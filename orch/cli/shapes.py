@@ -11,7 +11,7 @@ _NEWEST_FIRST: Final = frozenset(("Allocation", "AllocationListStub", "Deploymen
 
 
 def shaped(kind: str, data: Any) -> Any:
-    """An object of a kind, or a list of them, with exactly its fields; null stays null."""
+    """Give an object, or each object of a list, exactly the fields of the API type `kind`; null stays null."""
     if isinstance(data, list):
         return [shaped(kind, one) for one in data]
     return with_its_fields(getattr(objects, kind), data)

@@ -157,7 +157,7 @@ def node_list(
     with_os: bool = False,
     with_pool: bool = True,
 ) -> str:
-    """Nodes as a table; `running`: allocations by node."""
+    """Nodes as a table; `running` is the number of running allocations by node."""
     head = ["ID", *(["Node Pool"] if with_pool else []), "DC", "Name", "Class"]
     head += ["OS"] if with_os else []
     head += ["Address", "Version"] if verbose else []

@@ -77,7 +77,7 @@ def _full(call: Call, alloc: Json) -> None:
 
 
 def _tasks(alloc: Json) -> list[tuple[str, Json]]:
-    """The tasks in the order in which they start."""
+    """The tasks, sorted by lifecycle phase and then by name."""
     order = ("prestart", "poststart", "main", "poststop")
     return sorted((alloc["TaskStates"] or {}).items(),
                   key=lambda one: (order.index(_lifecycle(alloc, one[0]).split()[0]), one[0]))  # fmt: skip

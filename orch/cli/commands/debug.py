@@ -155,7 +155,7 @@ def _about(event: dict[str, Any]) -> Any:
 
 
 def _seconds(call: Call, flag: str) -> float:
-    """The duration that a flag gives. Raises: Failure."""
+    """A duration flag's value in seconds. Raises: Failure."""
     try:
         return parse_duration(call.text(flag)) / SECOND
     except ValueError as error:

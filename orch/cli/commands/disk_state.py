@@ -182,7 +182,7 @@ def raft_state(call: Call) -> None:
 
 
 def _end(call: Call, found: Recovered) -> int:
-    """The last entry to apply."""
+    """The index of the last log entry to apply."""
     if not call.has("last-index"):
         return found.hard_state.commit
     wanted = call.number("last-index")

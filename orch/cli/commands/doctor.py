@@ -133,7 +133,7 @@ def _ports(call: Call) -> Iterator[Finding]:
                 if error.errno == errno.EADDRINUSE and not _is_responding(call):
                     yield Finding(BAD, f"port {url.port or 4646} is in use, and not by orch",
                                   "stop the program that uses it, or start orch with another -http-port")  # fmt: skip
-    with suppress(OSError):  # not on Linux
+    with suppress(OSError):  # fails on systems other than Linux
         first, last = map(int, Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split())
         if first <= TASK_PORTS[1] and last >= TASK_PORTS[0]:
             yield Finding(DOUBTFUL, f"the ephemeral ports {first}-{last} overlap with the dynamic ports "
@@ -164,7 +164,7 @@ def _request_leader(call: Call) -> tuple[HTTPResponse, str]:
 
 def _clock(call: Call) -> Iterator[Finding]:
     """The kernel knows whether its clock is synchronized."""
-    with suppress(OSError, AttributeError, TypeError):  # not on Linux
+    with suppress(OSError, AttributeError, TypeError):  # fails on systems other than Linux
         if ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(TIMEX_BYTES)) == CLOCK_ALONE:
             yield Finding(DOUBTFUL, "the clock is not synchronized: logs and tokens need clocks that agree",
                           "install and start chrony, or another NTP client")  # fmt: skip

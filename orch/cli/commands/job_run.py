@@ -128,7 +128,7 @@ def _say_next_launch(call: Call, periodic: dict[str, Any]) -> None:
 
 
 def next_launch_of(periodic: dict[str, Any]) -> int:
-    """When a periodic job starts next, in nanoseconds; 0 for never."""
+    """A periodic job's next launch time, in nanoseconds; 0 for never."""
     from orch.model.job import PeriodicConfig
     from orch.model.schedule import next_launch
 

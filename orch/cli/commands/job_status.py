@@ -187,7 +187,7 @@ def _counts(summary: Json) -> str:
 
 
 def eval_table(evals: Sequence[Json], *, verbose: bool) -> str:
-    """The evaluations of one job."""
+    """A job's evaluations as a table."""
     rows: list[tuple[object, ...]] = [("ID", "Priority", "Triggered By", "Status", "Placement Failures")]
     rows += [
         (short(one["ID"], verbose), one["Priority"], one["TriggeredBy"], one["Status"], has_placement_failures(one))

@@ -55,7 +55,7 @@ def stop(call: Call) -> int:
 
 
 def follow(call: Call, eval_id: str) -> int:
-    """Follow an evaluation, or print only its id."""
+    """Monitor an evaluation, or with `-detach` only print its ID."""
     if call.on("detach"):
         call.say(eval_id)
         return 0

@@ -71,7 +71,7 @@ def _by_token(call: Call, method: str) -> Any:
         return call.client.post("/v1/acl/login", {"AuthMethodName": method, "LoginToken": secret}).data
 
 
-# --- in the browser --------------------------------------------------------------------------------------------------
+# --- browser login ---------------------------------------------------------------------------------------------------
 
 
 def _by_browser(call: Call, method: str) -> Any:

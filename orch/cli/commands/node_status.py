@@ -139,7 +139,7 @@ def _names(things: Json | None) -> str:
 
 
 def _csi_volumes(allocs: Sequence[Json]) -> list[str]:
-    """The volumes that running allocations use."""
+    """The names of the CSI volumes that running allocations use."""
     return sorted(
         volume["Name"]
         for alloc in allocs
@@ -186,7 +186,7 @@ def _sections(call: Call, node: Json) -> None:
 
 
 def _section(call: Call, title: str, head: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
-    """A table with its heading; nothing when it is empty."""
+    """Print a table with its heading, unless the table is empty."""
     if rows:
         call.title(title)
         call.say(table((head, *rows)))

@@ -53,7 +53,7 @@ _WHO: Final = (
 
 
 def _who(call: Call) -> dict[str, str]:
-    """The server that the flags name."""
+    """The query parameter that selects the peer, from `-peer-id` or `-peer-address`."""
     given = {"id": call.text("peer-id"), "address": call.text("peer-address")}
     named = {name: value for name, value in given.items() if value}
     if len(named) != 1:

@@ -45,7 +45,7 @@ def api(call: Call) -> None:
 
 
 def _is_device() -> bool:
-    """Whether nothing is piped in: a terminal, /dev/null or a closed input."""
+    """Whether stdin is a terminal, /dev/null or closed, so that nothing is piped in."""
     try:
         return stat.S_ISCHR(os.fstat(0).st_mode)
     except OSError:

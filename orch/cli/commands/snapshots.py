@@ -1,4 +1,4 @@
-"""`operator snapshot ...`: the state of the cluster as a file."""
+"""`operator snapshot ...`: snapshots of the cluster's state."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def restore(call: Call) -> None:
 
 def _read(name: str) -> tuple[SavedState, Mapping[str, list[Any]]]:
     """A snapshot file and the rows of its tables."""
-    from orch.state.backup import unpack_snapshot  # both load all models
+    from orch.state.backup import unpack_snapshot  # deferred: both imports load all models
     from orch.state.pieces import read_pieces
 
     try:
