@@ -55,7 +55,7 @@ class BlockedEvals:
     def __init__(self) -> None:
         self._jobs: dict[JobKey, _Blocked] = {}
         self._duplicates: list[Evaluation] = []
-        # Newest last: what changed (a class, a quota or a volume), at which index, and when.
+        # Node class, quota or volume -> (index, time) of its last change, newest last.
         self._changes: dict[str, tuple[int, int]] = {}
         self._key_changes: dict[str, int] = {}
         # Changes that already unblocked all they can, until another evaluation blocks: a burst costs one
@@ -65,7 +65,7 @@ class BlockedEvals:
     def __len__(self) -> int:
         return len(self._jobs)
 
-    # --- in -------------------------------------------------------------------------------------------------
+    # --- blocking -------------------------------------------------------------------------------------------
 
     def block(self, evaluation: Evaluation, *, now: int, token: str = "") -> tuple[Woken, ...]:
         """Track an evaluation. It is returned immediately if it missed a relevant change."""
@@ -120,7 +120,7 @@ class BlockedEvals:
                 return
             del self._changes[what]
 
-    # --- out ------------------------------------------------------------------------------------------------
+    # --- unblocking -----------------------------------------------------------------------------------------
 
     def unblock_class(self, computed_class: str, *, index: int, now: int, quota: str = "") -> tuple[Woken, ...]:
         """A node of this class is new or has free capacity. `quota` names a quota that has capacity too."""

@@ -101,7 +101,7 @@ class Deliveries(ABC, Generic[E]):
         self.on_timing("wait_time", evaluation, delivery.dequeued_at - delivery.ready_at)
 
     def outstanding(self, eval_id: str) -> str | None:
-        """The token of the current delivery, if a scheduler holds the evaluation."""
+        """The token of the current delivery, if the evaluation is dequeued and unacknowledged."""
         delivery = self._out.get(eval_id)
         return None if delivery is None else delivery.token
 

@@ -172,7 +172,7 @@ class EvalBroker(Deliveries[E]):
         else:
             self._make_ready(evaluation, evaluation.type)
 
-    # --- time -----------------------------------------------------------------------------------------------
+    # --- timers ---------------------------------------------------------------------------------------------
 
     def _fire(self, due: int) -> None:
         """Make the first delayed evaluation ready, or nack the delivery that has timed out."""

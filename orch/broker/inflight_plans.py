@@ -22,13 +22,13 @@ class InflightPlans:
         return len(self._results)
 
     def add(self, number: int, result: PlanResult) -> None:
-        """A plan was accepted."""
+        """Track an accepted plan."""
         self._results[number] = result
         for node_id in _nodes(result):
             self._by_node.setdefault(node_id, {})[number] = result
 
     def drop(self, number: int) -> None:
-        """The plan is applied, or will never be."""
+        """Stop tracking a plan that has been applied or never will be."""
         for node_id in _nodes(self._results.pop(number)):
             on_node = self._by_node[node_id]
             del on_node[number]

@@ -65,7 +65,7 @@ def _footprint(resources: AllocatedResources | None) -> _Footprint:
 
 @dataclass(slots=True)
 class _Load:
-    """Sums over the live allocations of one node. `special`: those that are not plain."""
+    """Resource totals of one node's live allocations. `special`: the IDs of those that need the full fit check."""
 
     cpu: int = 0
     memory: int = 0
@@ -74,7 +74,7 @@ class _Load:
     ports: dict[Port, int] = field(default_factory=dict)
     clashes: int = 0
     special: set[str] = field(default_factory=set)
-    node: Node | None = None  # for which the following were worked out
+    node: Node | None = None  # the node record from which the fields below were computed
     capacity: Usage = NO_CAPACITY
     reserved: PortsInUse | None = None
 
@@ -135,7 +135,7 @@ class NodeLoads:
         self._expected = {}
 
     def expect(self, allocs: Iterable[Allocation], snapshot: Snapshot) -> None:
-        """These were accepted, and are on their way through the log."""
+        """Count allocations that were accepted but are not yet applied from the Raft log."""
         for alloc in allocs:
             # accepted without a capacity check: these allocations only change or stop
             if alloc.node_id not in self._loads:
@@ -147,17 +147,17 @@ class NodeLoads:
             self._enter(alloc, snapshot)
 
     def give_up(self, allocs: Iterable[Allocation]) -> None:
-        """These are applied by now, or never will be."""
+        """Stop counting in-flight allocations that have been applied or never will be."""
         for alloc in allocs:
             if self._expected.pop(alloc.id, None) is not None:
                 self._leave(alloc)
 
     def expects(self, alloc: Allocation) -> bool:
-        """Whether it was accepted, and is not applied yet."""
+        """Whether the allocation was accepted but is not yet applied."""
         return alloc.id in self._expected
 
     def observe(self, events: Iterable[Event], snapshot: Snapshot) -> None:
-        """Follow a command that was applied; `snapshot` is the state after it."""
+        """Update the sums from an applied command's events; `snapshot` is the state after the command."""
         for event in events:
             if event.topic != "Allocation" or event.payload.node_id not in self._loads:
                 continue
@@ -190,7 +190,7 @@ class NodeLoads:
         load.special.discard(alloc.id)
 
     def _load(self, node: Node, snapshot: Snapshot) -> _Load:
-        """The sums of a node, for what it has now."""
+        """A node's sums, computed on first use and refreshed when the node record changes."""
         load = self._loads.get(node.id)
         if load is None:
             load = self._loads[node.id] = _Load()
@@ -235,7 +235,7 @@ class NodeLoads:
         return has_place and cpu <= capacity.cpu and memory <= capacity.memory and disk <= capacity.disk
 
     def validate(self, snapshot: Snapshot) -> None:
-        """Assert that the sums are those of the state; for tests and the simulator."""
+        """Assert that the sums match the state; for tests and the simulator."""
         fresh = NodeLoads()
         for node_id, ours in self._loads.items():
             node = snapshot.node(node_id)
@@ -251,5 +251,5 @@ def _holds_same(before: Allocation, after: Allocation) -> bool:
 
 
 def _shares_volumes(group: TaskGroup | None) -> bool:
-    """Whether the group mounts host volumes, which may allow a single writer."""
+    """Whether the group requests any volume; a host volume may allow only a single writer."""
     return group is not None and len(group.volumes) > 0

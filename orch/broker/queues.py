@@ -39,7 +39,7 @@ from orch.state.quotas import changes_entitlements, released_keys, share_of
 from orch.state.snapshot import Snapshot
 
 MAX_CANCELED: Final = 728
-"""Evaluations cancelled by one command: keeps a log entry well under a megabyte."""
+"""Maximum evaluations cancelled by one command, which keeps a log entry well under a megabyte."""
 CLEAN_UP_INTERVAL: Final = 1 * SECOND
 RETRY_FAILED_INTERVAL: Final = 1 * MINUTE
 FOLLOW_UP_MIN_WAIT: Final = 1 * MINUTE
@@ -79,7 +79,7 @@ class LeaderQueues(Generic[B]):
         self._next_clean_up = 0
         self._next_retry = 0
 
-    # --- in step with the state -----------------------------------------------------------------------------
+    # --- following the state --------------------------------------------------------------------------------
 
     def restore(self, snapshot: Snapshot, *, now: int) -> None:
         """Flush the queues and refill them with the non-terminal evaluations in the state store."""
@@ -217,7 +217,7 @@ class LeaderQueues(Generic[B]):
         """All blocked evaluations that are not in the broker."""
         return (*self.blocked.tracked(), *self.waiting.tracked())
 
-    # --- time and cleaning up -------------------------------------------------------------------------------
+    # --- timers and cleanup ---------------------------------------------------------------------------------
 
     def next_wake(self) -> int | None:
         """When `tick` next has work; None if no timer is set."""

@@ -16,7 +16,7 @@ class _Entry(Generic[E]):
     order: int
 
     def __lt__(self, other: _Entry[E]) -> bool:
-        """By priority, then by age. Evaluations of equally named jobs (of two namespaces) go by age alone (R-704)."""
+        """By priority, then by age. Evaluations with the same job ID (in two namespaces) go by age only (R-704)."""
         ours, theirs = self.evaluation, other.evaluation
         if ours.priority != theirs.priority and ours.job_id != theirs.job_id:
             return ours.priority > theirs.priority
@@ -40,7 +40,7 @@ class ReadyQueues(Generic[E]):
         heappush(self._queues.setdefault(queue, []), _Entry(evaluation, self._order))
 
     def first(self, names: Iterable[str]) -> tuple[E, str] | None:
-        """The first evaluation of these queues, with the queue's name; None: all are empty."""
+        """The next evaluation across these queues, with its queue's name; None if all are empty."""
         best = ""
         first: _Entry[E] | None = None
         for name in names:

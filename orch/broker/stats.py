@@ -70,7 +70,7 @@ class BrokerCounters(Generic[E]):
         return by_queue({name: len(queue) for name, queue in self.ready.items()}, self.unacked)
 
     def validate(self) -> None:
-        """Assert that no job has two active evaluations, and none is in two places."""
+        """Assert that no job has two active evaluations, and that no evaluation is tracked twice."""
         ready = [evaluation for queue in self.ready.values() for evaluation in queue]
         unacked = [delivery.evaluation for delivery in self.unacked]
         active = Counter((evaluation.namespace, evaluation.job_id) for evaluation in (*ready, *unacked))

@@ -34,7 +34,7 @@ ByNode = Mapping[str, tuple[Allocation, ...]]
 
 @dataclass(frozen=True, slots=True)
 class NodeResult:
-    """Whether a plan's part on one node is accepted, and why not."""
+    """Whether a plan's allocations on one node are accepted and, if not, why."""
 
     fits: bool
     reason: str = ""
@@ -90,7 +90,7 @@ GroupOf = Callable[[Allocation], TaskGroup | None]
 
 
 def _group_finder(snapshot: Snapshot) -> GroupOf:
-    """Looks up every group once, however many allocations it has."""
+    """A cached lookup of an allocation's task group."""
     known: dict[tuple[str, str, int, str], TaskGroup | None] = {}
 
     def group_of(alloc: Allocation) -> TaskGroup | None:
@@ -178,7 +178,7 @@ def check_node(
 ) -> NodeResult:
     """Whether the plan's allocations for one node are acceptable (R-728); stops always are.
 
-    Raises: Conflict when the node's limit of allocations is exceeded.
+    Raises: Conflict when the node's allocation limit is exceeded.
     """
     wanted = plan.node_allocation.get(node_id, ())
     if not wanted:
@@ -222,7 +222,7 @@ def _is_replaced(group: TaskGroup | None) -> bool:
 
 
 def _live_allocs(snapshot: Snapshot, node_id: str, ahead: tuple[PlanResult, ...]) -> dict[str, Allocation]:
-    """What holds resources on the node once everything accepted so far is applied."""
+    """The allocations that use resources on the node once all in-flight plans are applied."""
     live = {alloc.id: alloc for alloc in snapshot.allocs_by_node(node_id) if not alloc.is_terminal}
     for result in ahead:
         live = _without(live, result.node_update, result.node_preemptions, node_id=node_id)
