@@ -100,7 +100,7 @@ class NodeStore(Protocol):
         """Notices of damaged records that were quarantined."""
 
     def put(self, *writes: Write) -> None:
-        """Keep these rows, all or none; they are on the disk when this returns. Raises: StorageError."""
+        """Write these rows atomically; they are on disk when this returns. Raises: StorageError."""
 
     def put_later(self, *writes: Write) -> Future[None]:
         """Write these rows asynchronously, in order; the future completes when they are on disk."""
@@ -109,7 +109,7 @@ class NodeStore(Protocol):
         """All readable rows of a kind."""
 
     def close(self) -> None:
-        """Write what is waiting, and close."""
+        """Flush pending writes, and close the store."""
 
 
 class Servers(Protocol):
@@ -125,7 +125,7 @@ class Servers(Protocol):
         """Running instances of a service; name "" finds those of all services."""
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
-        """Items of a variable as far as this task may read it; None if there is none."""
+        """A variable's items, read with this task's permissions; None if the variable does not exist."""
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         """Paths of the variables below a prefix that this task may read."""
@@ -174,10 +174,10 @@ class Vault(Protocol):
     address: str
     namespace: str
     refresh: int
-    """After how many ns secrets without a lease are read again."""
+    """Interval in ns at which secrets without a lease are read again."""
 
     def fingerprint(self) -> Mapping[str, str]:
-        """Attributes: accessible, version and others."""
+        """Vault's node attributes, such as accessible and version."""
 
     def login(self, identity: str, role: str, namespace: str = "") -> VaultResponse:
         """Log in with a workload identity. The role "" means the node's default role, or else Vault's."""
@@ -185,7 +185,7 @@ class Vault(Protocol):
     def ask(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, token: str = "", namespace: str = ""
     ) -> VaultResponse:
-        """One request of the HTTP API, such as GET of `secret/data/app`."""
+        """Send one request to Vault's HTTP API, such as a GET of `secret/data/app`."""
 
 
 class ConsulResponse(Value):
@@ -217,7 +217,7 @@ class Consul(Protocol):
         """The variables with which the `consul` program reaches this agent, without the node's token."""
 
     def login(self, identity: str, *, is_service: bool) -> str:
-        """A token for the bearer of a signed identity, which is a service's or a task's."""
+        """Exchange a service's or task's workload identity for a Consul token."""
 
     def logout(self, token: str) -> None:
         """Revoke a token that `login` returned."""
@@ -245,7 +245,7 @@ class LogStore(Protocol):
         """What was on disk when the log was opened."""
 
     def append(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Collect what changed; entries replace all saved ones from the first of their indexes on."""
+        """Buffer the hard state and entries; the entries replace all stored entries from their first index on."""
 
     def mark_snapshot(self, meta: SnapshotMeta) -> None:
         """Buffer a marker for a saved snapshot, after which the log now starts."""
@@ -254,7 +254,7 @@ class LogStore(Protocol):
         """Make everything buffered durable."""
 
     def compact(self) -> int:
-        """Delete files of the log that the last synced snapshot covers; returns how many."""
+        """Delete the log files that the last synced snapshot covers; returns how many."""
 
     def has_space(self) -> bool:
         """Whether the disk has enough free space; if not, the server transfers leadership and raises an alert."""

@@ -24,7 +24,7 @@ class Value(msgspec.Struct, metaclass=RecordMeta, frozen=True, kw_only=True):
 
 
 class LogFiles(Value):
-    """Where a task's output goes: `folder`/`name`.stdout.N, rotated; disabled: nowhere."""
+    """A task's rotated log files, `folder`/`name`.stdout.N. If `disabled`, the output is discarded."""
 
     folder: str
     name: str
@@ -64,7 +64,7 @@ class NetworkSpec(Value):
     resolv_file: str = ""
     ports: Mapping[str, tuple[str, int, int]] = {}
     sandbox: str = ""
-    """The container that holds the namespace, if a driver made it."""
+    """The container that owns the network namespace, if a driver created the namespace."""
     address: str = ""
     """The allocation's address in its own network."""
     dns: DNSConfig | None = None
@@ -114,7 +114,7 @@ class DriverNetwork(Value):
 
 
 class TaskHandle(Value):
-    """What a driver needs to find a running task again after any restart. `state` is plain data of the driver."""
+    """What a driver needs to recover a running task after any restart. `state` is driver-specific plain data."""
 
     driver: str
     id: str
@@ -134,7 +134,7 @@ class TaskStatus(Value):
 
 
 class TaskUsage(Value):
-    """What a task uses: CPU time in ns since its start, memory in bytes, percent of one core since the last call."""
+    """A task's resource usage: CPU ns since its start, memory in bytes, percent of one core since the last call."""
 
     timestamp: int = 0
     cpu_total_ns: int = 0
@@ -160,10 +160,10 @@ class ExecResult(Value):
 
 
 class ExecSession(Protocol):
-    """A command with open input and output inside a task."""
+    """An interactive command inside a task, with streamed input and output."""
 
     def write(self, data: bytes) -> None:
-        """Send input."""
+        """Write to the command's standard input."""
 
     def close_input(self) -> None:
         """Close the command's standard input."""
@@ -172,10 +172,10 @@ class ExecSession(Protocol):
         """Change the terminal's size; nothing happens without a terminal."""
 
     def output(self) -> Iterator[tuple[str, bytes]]:
-        """Output as it comes, each piece with its stream (`stdout` or `stderr`), until the command ends."""
+        """Yield output chunks as they arrive, each with its stream (`stdout` or `stderr`), until the command exits."""
 
     def wait(self) -> int:
-        """Exit code, once the output ended."""
+        """The exit code, once the output is exhausted."""
 
     def kill(self) -> None:
         """Kill the command, which ends its output. May be called from another thread."""
@@ -195,25 +195,25 @@ class Driver(Protocol):
     has_own_root: bool
     """Whether tasks see their directories as /alloc, /local and /secrets instead of by the host's paths."""
     starts_quickly: bool
-    """Whether `start_task` needs nothing from elsewhere, such as an image."""
+    """Whether `start_task` has nothing to download, such as an image."""
 
     def fingerprint(self) -> DriverInfo:
-        """Whether the driver's program is here and works, and its attributes."""
+        """Whether the driver's runtime is detected and healthy, and the driver's attributes."""
 
     def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
-        """What is wrong with a task's `config` block, one sentence each; empty when it is fine."""
+        """The errors in a task's `config` block, one message each; empty if the block is valid."""
 
     def start_task(self, task: TaskConfig) -> TaskHandle:
         """Start a task. A failed start leaves nothing behind."""
 
     def recover_task(self, handle: TaskHandle) -> bool:
-        """Take over a task that was started earlier, maybe by another process; False if it cannot be found."""
+        """Reattach to a task that was started earlier, possibly by another process; False if it cannot be found."""
 
     def wait_task(self, handle: TaskHandle, timeout: float | None = None) -> ExitResult | None:
-        """How the task ended; waits for it. None if it still runs after `timeout` seconds."""
+        """Wait for the task to exit and return its result; None if it is still running after `timeout` seconds."""
 
     def stop_task(self, handle: TaskHandle, signal: str, timeout: float) -> None:
-        """Send `signal` ("" for the driver's own), and kill all of the task if it has not ended `timeout` s later."""
+        """Send `signal` ("" for the driver's default), then kill all the task's processes after `timeout` seconds."""
 
     def destroy_task(self, handle: TaskHandle) -> None:
         """Remove everything of a task from the host, killing it if need be. Idempotent."""
@@ -222,7 +222,7 @@ class Driver(Protocol):
         """The task's current state."""
 
     def stats(self, handle: TaskHandle) -> TaskUsage:
-        """What the task uses."""
+        """The task's resource usage."""
 
     def signal(self, handle: TaskHandle, signal: str) -> None:
         """Send a signal by name, such as SIGHUP."""
@@ -231,12 +231,12 @@ class Driver(Protocol):
         """Run a short command inside the task and collect its output."""
 
     def exec_session(self, handle: TaskHandle, command: Sequence[str], tty: bool) -> ExecSession:
-        """Run a command inside the task with open input and output."""
+        """Run an interactive command inside the task, with streamed input and output."""
 
 
 @runtime_checkable
 class TellsProgress(Protocol):
-    """A driver whose starts may take minutes."""
+    """A driver that reports progress, because starting a task may take minutes."""
 
     def start_telling(self, task: TaskConfig, tell: Callable[[str], None], cancellation: threading.Event) -> TaskHandle:
         """Like `start_task`, but reports progress to `tell`, and fails soon after `cancellation` is set."""
@@ -247,11 +247,11 @@ class WatchesExits(Protocol):
     """A driver that can watch many tasks without a thread for each."""
 
     def watch_task(self, handle: TaskHandle, on_exit: Callable[[ExitResult], None]) -> None:
-        """Call `on_exit` once, from any thread, when the task has ended."""
+        """Call `on_exit` once, from any thread, when the task has exited."""
 
 
 class Sandbox(Value):
-    """A network namespace that a driver made: its path, and what the driver calls its owner."""
+    """A network namespace that a driver created: its path, and the driver's name for its owner."""
 
     namespace: str
     owner: str
@@ -259,17 +259,17 @@ class Sandbox(Value):
 
 @runtime_checkable
 class MakesSandboxes(Protocol):
-    """A driver whose tasks can share a network only if the driver made it."""
+    """A driver whose tasks can share a network namespace only if the driver created that namespace."""
 
     def create_sandbox(self, alloc_id: str, hostname: str) -> Sandbox:
-        """A namespace without any network yet; the same one when it is there already."""
+        """Create an unconfigured network namespace, or return the allocation's existing namespace."""
 
     def destroy_sandbox(self, alloc_id: str) -> None:
         """Remove the namespace. Idempotent."""
 
 
 class DeviceReservation(Value):
-    """What a task gets with its devices."""
+    """The environment variables, mounts and device files that a task gets with its devices."""
 
     env: Mapping[str, str] = {}
     host_env: Mapping[str, str] = {}
@@ -279,7 +279,7 @@ class DeviceReservation(Value):
 
 
 class Device(Protocol):
-    """Finds and hands out devices of one kind."""
+    """A device plugin: discovers and reserves devices of one kind."""
 
     name: str
 
@@ -293,4 +293,4 @@ class Device(Protocol):
         """What a task needs to use these devices, and only these."""
 
     def stats(self) -> Mapping[str, Mapping[str, Any]]:
-        """Measurements by device id."""
+        """Statistics by device ID."""
