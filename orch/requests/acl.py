@@ -1,4 +1,4 @@
-"""Access control: the first token, tokens, and policies."""
+"""ACL operations: bootstrap, tokens and policies."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ def reject(what: str, problems: Iterable[str]) -> None:
 
 
 def with_hash(record: R) -> R:
-    """The record with the fingerprint of its content."""
+    """The record with `hash` set to the hash of its content."""
     plain = replace(record, hash="", create_index=0, modify_index=0)
     return replace(record, hash=b64encode(sha256(pack(plain)).digest()).decode())
 
 
-# --- the first token -------------------------------------------------------------------------------------------------
+# --- bootstrap -------------------------------------------------------------------------------------------------------
 
 
 @operation("acl.bootstrap")
@@ -133,7 +133,7 @@ def _update_problems(wanted: ACLToken, existing: ACLToken) -> Iterator[str]:
 
 
 def new_token(token: ACLToken, context: Context) -> ACLToken:
-    """The token with its ids and times."""
+    """The token with new accessor and secret IDs, and with its creation and expiration times set."""
     return replace(
         token,
         accessor_id=context.ids(),
@@ -196,7 +196,7 @@ def delete_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Cont
     return Decision((ACLTokenDelete(accessor_ids=(accessor_id,)),))
 
 
-# --- tokens for one use ----------------------------------------------------------------------------------------------
+# --- one-time tokens -------------------------------------------------------------------------------------------------
 
 
 @operation("acl.onetime.make")
@@ -254,5 +254,5 @@ def _policy_problems(policy: ACLPolicy) -> Iterator[str]:
 
 @operation("acl.policy.delete")
 def delete_policy(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a policy; it need not be there. Arguments: `Name`."""
+    """Delete a policy; succeeds if it does not exist. Arguments: `Name`."""
     return Decision((ACLPolicyDelete(names=(arguments["Name"],)),))

@@ -1,4 +1,4 @@
-"""Access control: roles, and how people log in with an identity from elsewhere."""
+"""ACL operations: roles, auth methods, binding rules and login."""
 
 from __future__ import annotations
 

@@ -61,7 +61,7 @@ def operation(name: str) -> Callable[[Operation], Operation]:
 
 @cache
 def _load() -> None:
-    """Have all modules register their operations."""
+    """Import all modules, which registers their operations."""
     for module in _MODULES:
         import_module(f"orch.requests.{module}")
 
@@ -74,11 +74,13 @@ class Subject(NamedTuple):
 
 
 def subject(name: str, arguments: Mapping[str, Any]) -> Subject:
-    """What a request is about. Requests about one thing are decided one after the other, each on the state that the
-    one before left; so what an operation checked still holds when its commands are written.
+    """The locks that a request needs.
 
-    A dispatch only reads its job, so that a thousand of them need not wait for each other; of those with one token only
-    the first launches something.
+    Requests for the same object are serialized, each on the state that the previous request left, so an operation's
+    checks still hold when its commands are written.
+
+    A dispatch only reads its job and takes a shared lock, so that dispatches run concurrently. Dispatches with the same
+    idempotency token are serialized, and only the first launches a child job.
     """
     if arguments.get("JobID"):
         job = f"job {arguments.get('Namespace')} {arguments['JobID']}"

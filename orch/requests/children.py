@@ -19,7 +19,7 @@ from orch.watch.periodic import PeriodicLauncher
 
 @operation("job.dispatch")
 def dispatch(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Launch a parameterized job; twice with the same token gives one child.
+    """Dispatch a parameterized job; requests with the same idempotency token create only one child job.
 
     Arguments: `Namespace`, `JobID`, `Payload` (bytes), `Meta`, `IdPrefixTemplate`, `Priority`, `IdempotencyToken`.
     """

@@ -50,7 +50,7 @@ def _problems(volume: CSIVolume, *, is_new: bool) -> Iterator[str]:
 
 
 def find_plugin(snapshot: Snapshot, plugin_id: str) -> CSIPlugin:
-    """Raises: UserError."""
+    """Look up a CSI plugin. Raises: UserError."""
     plugin = snapshot.csi_plugin(plugin_id)
     if plugin is None:
         raise UserError(f'CSI plugin "{plugin_id}" not found: see `orch plugin status`')
@@ -125,7 +125,7 @@ def needs_expansion(volume: CSIVolume) -> bool:
 
 @operation("csi.register")
 def register(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Keep volumes that their plugins have. Arguments: `Volumes`."""
+    """Register volumes that already exist in their storage providers. Arguments: `Volumes`."""
     volumes = from_json(arguments["Volumes"], tuple[CSIVolume, ...])
     known = {volume.id: snapshot.csi_volume(volume.namespace, volume.id) for volume in volumes}
     stamped = (

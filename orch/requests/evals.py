@@ -16,12 +16,12 @@ from orch.requests.replies import evaluation_of
 from orch.state.snapshot import Snapshot
 
 MAX_IDS: Final = 7_000
-"""Ids in one command, so that no entry of the log grows too large."""
+"""Maximum IDs per command, which bounds the size of a Raft log entry."""
 
 
 @operation("alloc.stop")
 def stop(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Stop an allocation; its job decides what takes its place (R-790).
+    """Stop an allocation; the scheduler replaces it as its job requires (R-790).
 
     Arguments: `AllocID`, `NoShutdownDelay`, `Reschedule`.
     """
@@ -43,7 +43,7 @@ def stop(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> 
 
 @operation("eval.delete")
 def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete evaluations, while the broker is paused. Arguments: `EvalIDs`."""
+    """Delete evaluations. The eval broker must be paused. Arguments: `EvalIDs`."""
     config = snapshot.scheduler_config()
     if config is None or not config.pause_eval_broker:
         raise Conflict("evaluations can be deleted only while the eval broker is paused")

@@ -32,7 +32,7 @@ from orch.state.holds import dependency_problem, unmet
 from orch.state.snapshot import Snapshot
 
 JOB_LIMITS: Final = ("job_max_priority", "job_default_priority", "job_max_count")
-"""Settings of the servers that limit jobs."""
+"""Server settings that limit jobs."""
 
 
 def server_settings(snapshot: Snapshot, context: Context) -> ServerSettings:
@@ -72,8 +72,9 @@ def _identity(audience: str, ttl: str) -> Identity:
 
 
 class CheckedJob(NamedTuple):
-    """A job's JSON with what `prepare` made of it beforehand: for large jobs that takes seconds, which the leader must
-    not stop for.
+    """A job's JSON with the result of `prepare`, computed in advance.
+
+    Preparing a large job takes seconds, which must not block the leader.
     """
 
     document: Any
@@ -211,7 +212,7 @@ def _evaluate_unchanged(job: Job, evaluation: words.Evaluation | None, warnings:
 
 
 def name_policies(job: Job, existing: Job | None, context: Context) -> Job:
-    """The job with an id for each scaling policy: the one that the policy of that place had before, or a new one."""
+    """The job with an ID for each scaling policy: the ID of the previous policy for the same target, or a new ID."""
     if not any(group.scaling or any(task.scaling_policies for task in group.tasks) for group in job.task_groups):
         return job
 
@@ -252,7 +253,7 @@ def enforce_index(existing: Job | None, index: int) -> None:
 
 @operation("job.deregister")
 def deregister(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Stop a job, or purge it; an unknown one is no error.
+    """Stop or purge a job; an unknown job is not an error.
 
     Arguments: `Namespace`, `JobID`, `Purge`, `EvalPriority`, `NoShutdownDelay`.
     """

@@ -28,7 +28,7 @@ def job_reply(
 
 
 def evaluation_of(job: Job, trigger: str, context: Context, *, priority: int = 0, kind: str = "") -> Evaluation:
-    """A new evaluation of a job. `kind`: another type than the job's."""
+    """A new evaluation of a job. `kind` overrides the job's type."""
     return Evaluation(
         id=context.ids(),
         namespace=job.namespace,

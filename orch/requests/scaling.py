@@ -18,7 +18,7 @@ from orch.state.snapshot import Snapshot
 
 @operation("job.scale")
 def scale(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Set the count of a group; without a count only an event is noted.
+    """Set a group's count; without `Count`, only record a scaling event.
 
     Arguments: `Namespace`, `JobID`, `Group`, `Count`, `Message`, `Error`, `Meta`, `JobModifyIndex`.
     """

@@ -8,7 +8,7 @@ from typing import Any, Final
 from orch.model.history import JobSubmission
 
 MAX_SOURCE: Final = 1_000_000
-"""Bytes of text with its variables that are kept for one version (Nomad: `job_max_source_size`)."""
+"""Maximum bytes of source text and variables stored per job version (Nomad: `job_max_source_size`)."""
 
 
 def source_of(given: Mapping[str, Any] | None) -> JobSubmission | None:

@@ -18,7 +18,7 @@ from orch.state.snapshot import Snapshot
 
 @operation("scheduler.configure")
 def configure_schedulers(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Change how all schedulers work. Arguments: `Config`, `CAS` (None, or the index that it must still have)."""
+    """Set the scheduler configuration. Arguments: `Config`, `CAS` (None, or the expected modify index)."""
     config = from_json(arguments["Config"], SchedulerConfig)
     if config.scheduler_algorithm not in ("", *ALGORITHMS):
         raise BadRequest(f'the scheduler algorithm is "binpack" or "spread", not "{config.scheduler_algorithm}"')

@@ -68,7 +68,7 @@ def _untag(job: Job, tag: str, context: Context) -> Decision:
 
 @operation("job.stable")
 def stable(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Mark a version as one to go back to, or not. Arguments: `Namespace`, `JobID`, `JobVersion`, `Stable`."""
+    """Mark a job version as stable or unstable. Arguments: `Namespace`, `JobID`, `JobVersion`, `Stable`."""
     namespace, job_id, version = arguments["Namespace"], arguments["JobID"], arguments.get("JobVersion") or 0
     _version(snapshot, namespace, job_id, version)
     marked = JobStability(namespace=namespace, job_id=job_id, job_version=version, stable=bool(arguments.get("Stable")))
@@ -77,9 +77,9 @@ def stable(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
 
 @operation("job.tag")
 def tag(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Name a version of a job, or with `IsRemoved` take the name away.
+    """Tag a job version, or with `IsRemoved` remove the tag.
 
-    Arguments: `Namespace`, `JobID`, `Name`, `Version` (None: the current one), `Description`, `IsRemoved`.
+    Arguments: `Namespace`, `JobID`, `Name`, `Version` (None: the current version), `Description`, `IsRemoved`.
     """
     namespace, job_id, name = arguments["Namespace"], arguments["JobID"], arguments["Name"]
     job = snapshot.job(namespace, job_id)

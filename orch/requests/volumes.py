@@ -27,7 +27,7 @@ USUAL: Final = (VolumeCapability(access_mode="single-node-writer", attachment_mo
 
 
 def check_volume(volume: HostVolume) -> HostVolume:
-    """The volume with its defaults. Raises: UserError that lists all that is wrong."""
+    """Validate a host volume and fill in its defaults. Raises: UserError that lists every problem."""
     problems = []
     if not volume.name:
         problems.append("set name")
@@ -113,7 +113,7 @@ def place_volume(snapshot: Snapshot, volume: HostVolume) -> Node:
 
 
 def volume_users(snapshot: Snapshot, volume: HostVolume) -> tuple[str, ...]:
-    """Allocations that hold a volume."""
+    """The IDs of the allocations that use a host volume."""
     users = []
     for alloc in snapshot.allocs_by_node(volume.node_id):
         job = snapshot.job_of(alloc)
