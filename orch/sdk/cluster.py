@@ -69,7 +69,7 @@ class Cluster:
 
 
 def _document(source: Any, variables: Mapping[str, Any]) -> dict[str, Any]:
-    """The job as JSON data of the API."""
+    """The job in the API's JSON format."""
     from orch.model.job import Job
     from orch.spec import builders
     from orch.spec.load import load
@@ -105,7 +105,7 @@ def _warn_of(job: Mapping[str, Any]) -> None:
         warnings.warn(f"{job['ID']}: {problem}", stacklevel=3)
 
 
-# --- the cluster that functions mean ---------------------------------------------------------------------------------
+# --- the default cluster of the module-level functions ---------------------------------------------------------------
 
 _chosen: list[Cluster] = []
 
@@ -146,7 +146,7 @@ def _address() -> str:
 
 
 def _through_ray() -> str:
-    """The API of a server on a host of the Ray cluster that this program has joined; empty if there is none."""
+    """The API address of a server on a host of this program's Ray cluster; empty if there is none."""
     ray = sys.modules.get("ray")
     if ray is None or not ray.is_initialized():
         return ""
@@ -168,14 +168,14 @@ def current() -> Cluster:
 
 
 def submit(source: str | Path | Mapping[str, Any] | Any, variables: Mapping[str, Any] | None = None) -> JobHandle:
-    """Run a job: a path to a job file, the job as a dict, or an `orch.Job`. `variables` are those of the file."""
+    """Run a job: a path to a job file, the job as a dict, or an `orch.Job`. `variables` sets the file's variables."""
     job = _document(source, variables or {})  # errors are reported even if no cluster responds
     _warn_of(job)
     return current()._run(job)
 
 
 async def submit_async(source: Any, variables: Mapping[str, Any] | None = None) -> JobHandle:
-    """As `submit`."""
+    """The async version of `submit`."""
     return await asyncio.to_thread(submit, source, variables)
 
 

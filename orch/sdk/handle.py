@@ -80,13 +80,13 @@ class JobHandle:
         return dict(self._get())
 
     def status(self) -> str:
-        """`pending`, `running` or `dead`."""
+        """The job's status: `pending`, `running` or `dead`."""
         if (where := self._locate()) is not None and not where.region:
             return "dead" if where.failure else "pending"
         return str(self._get()["Status"])
 
     def allocations(self) -> list[dict[str, Any]]:
-        """Its allocations, the newest first."""
+        """The job's allocations, newest first."""
         found = [] if (where := self._locate()) is not None and not where.region else self._get("allocations")
         return sorted(found, key=lambda one: one["CreateIndex"], reverse=True)
 
@@ -336,14 +336,14 @@ class JobHandle:
         )
         return sources, not is_over and not is_template
 
-    # --- twins for async programs --------------------------------------------------------------------------------
+    # --- async versions ------------------------------------------------------------------------------------------
 
     async def status_async(self) -> str:
-        """As `status`."""
+        """The async version of `status`."""
         return await asyncio.to_thread(self.status)
 
     async def wait_async(self, until: str = "running", timeout: float = 300) -> JobHandle:
-        """As `wait`."""
+        """The async version of `wait`."""
         return await asyncio.to_thread(self.wait, until, timeout)
 
     async def result_async(self, timeout: float | None = None) -> Any:
@@ -355,11 +355,11 @@ class JobHandle:
         return await asyncio.to_thread(lambda: self.results(timeout, return_errors=return_errors))
 
     async def stop_async(self, *, purge: bool = False) -> None:
-        """As `stop`."""
+        """The async version of `stop`."""
         await asyncio.to_thread(lambda: self.stop(purge=purge))
 
     async def logs_async(self, task: str = "", *, follow: bool = False, stderr: bool = False) -> AsyncIterator[str]:
-        """As `logs`."""
+        """The async version of `logs`."""
         lines = self.logs(task, follow=follow, stderr=stderr)
         while (line := await asyncio.to_thread(next, lines, None)) is not None:
             yield line
