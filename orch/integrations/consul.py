@@ -1,4 +1,4 @@
-"""A client of Consul's HTTP API, and the options that say where its agent is."""
+"""A client of Consul's HTTP API, and the options that locate the Consul agent."""
 
 from __future__ import annotations
 
