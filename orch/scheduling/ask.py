@@ -29,9 +29,9 @@ NO_RESOURCES = Resources()
 
 
 class Grant(Record, gc=False):
-    """Resources for one allocation on one node.
+    """The resources assigned to one allocation on one node.
 
-    `device_score` is the share of the device affinities that the chosen devices meet; None: there are none.
+    `device_score` is the fraction of the device affinities that the chosen devices match; None without affinities.
     """
 
     resources: AllocatedResources
@@ -57,7 +57,7 @@ class Ask:
         self.cores = sum([item.cores for item in asked])
         """Number of cores that its tasks reserve."""
         self.has_ports = _has_ports(self.network) or any(item.networks for item in asked)
-        """Whether it needs ports or an address of the node."""
+        """Whether the group needs ports or a node address."""
         self.is_plain = not (self.has_ports or self.devices or self.cores)
         """Whether every allocation gets identical resources: no ports, devices or reserved cores."""
         self.constraints: tuple[Constraint, ...] = (
@@ -75,7 +75,7 @@ class Ask:
         self.proxy_drivers = tuple(sorted({task.driver for task in tasks if is_default_proxy(task)}))
         """Drivers of default sidecar proxies, which a node with Consul's built-in proxy does not use."""
         self.secret_providers = tuple(sorted({secret.provider for task in tasks for secret in task.secrets}))
-        """Providers of secrets that the node must have."""
+        """Secret providers that the node must have."""
 
     @cached_property
     def plain(self) -> AllocatedResources:
@@ -128,20 +128,20 @@ class Ask:
 
     @cached_property
     def has_host_templates(self) -> bool:
-        """Whether a port's host network is named by an attribute of the node."""
+        """Whether any port's host network is interpolated from a node attribute."""
         network = self.network
         ports = (*network.reserved_ports, *network.dynamic_ports) if network else ()
         return any(port.host_network.startswith("${") for port in ports)
 
     @cached_property
     def tasks_are_plain(self) -> bool:
-        """Whether no single task needs ports, devices or cores."""
+        """Whether no task requests its own networks, devices or cores."""
         asked = (task.resources for task in self.group.tasks if task.resources)
         return not any(item.networks or item.devices or item.cores for item in asked)
 
     @cached_property
     def job_escapes(self) -> bool:
-        """Whether the job's constraints may hold on one node and not on another of its class (R-510)."""
+        """Whether the job's constraints can differ between nodes of the same computed class (R-510)."""
         return any(map(escapes_class, self.job.constraints))
 
     @cached_property

@@ -1,4 +1,4 @@
-"""The plan of one attempt while it grows. Every verb changes the plan and the overlay together, so they agree."""
+"""The plan under construction in one attempt. Every change updates both the plan and the overlay, so they agree."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PREEMPTED: Final = "Preempted by alloc ID {}"
 
 @final
 class PlanDraft:
-    """An owner: filled by its verbs, read by `freeze`."""
+    """A mutable plan builder; `freeze` returns the plan."""
 
     def __init__(self, overlay: Overlay, now: int) -> None:
         self.overlay, self.now = overlay, now
@@ -30,7 +30,7 @@ class PlanDraft:
         self._evictions: dict[str, Allocation] = {}
 
     def stop(self, alloc: Allocation, *, because: str, client_status: str = "", followup_eval_id: str = "") -> None:
-        """Stop an allocation; `client_status` is set where its node cannot report one any more (R-161)."""
+        """Stop an allocation. Pass `client_status` if its node can no longer report a status (R-161)."""
         stopped = replace(alloc, allocated_resources=None, desired_status=STOP, desired_description=because)
         if client_status:
             state = AllocState(value=client_status, time=self.now)
@@ -45,12 +45,12 @@ class PlanDraft:
         return alloc_id in self._stops
 
     def note_on_stop(self, alloc: Allocation) -> None:
-        """Store the stopped allocation with other facts than it had, such as its reschedule tracker."""
+        """Replace the record of an allocation that the plan already stops, such as to update its reschedule tracker."""
         if alloc.id in self._stops:
             self._stops[alloc.id] = replace(alloc, allocated_resources=None, desired_status=STOP)
 
     def take_back_stop(self, alloc_id: str) -> None:
-        """Let an allocation run on after all."""
+        """Undo the planned stop of an allocation."""
         stopped = self._stops.pop(alloc_id, None)
         if stopped is not None:
             self.overlay.restore(stopped)
@@ -60,10 +60,11 @@ class PlanDraft:
         return tuple(alloc for alloc in self._allocs.values() if alloc.id in self.new_ids)
 
     def put(self, alloc: Allocation) -> None:
-        """Store an existing allocation, changed.
+        """Add an update of an existing allocation to the plan.
 
-        Notes on one that has ended are spared where the leader would refuse them until the tries run out: on a node
-        that takes nothing new, and on one with a limit of allocations, to which they count. Nothing depends on them.
+        An update of a client-terminal allocation is skipped where the leader would reject it until the retries run out:
+        on a node that is not ready, or on a node with an allocation limit, which the update would count against.
+        Nothing depends on such updates.
         """
         node = self.overlay.view.node(alloc.node_id)
         if alloc.is_client_terminal and (node is None or not node.is_ready or node.node_max_allocs):
@@ -72,14 +73,14 @@ class PlanDraft:
         self.overlay.place(alloc)
 
     def put_new(self, allocs: Sequence[Allocation], rows: Sequence[int]) -> None:
-        """Store new allocations of one group, each on its node, which has that row."""
+        """Add new allocations of one group to the plan; `rows` holds the row of each allocation's node."""
         by_id = {alloc.id: alloc for alloc in allocs}
         self._allocs.update(by_id)
         self.new_ids.update(by_id)
         self.overlay.add_new(allocs, rows)
 
     def take_back(self, alloc: Allocation) -> None:
-        """Forget a new allocation."""
+        """Remove a new allocation from the plan."""
         del self._allocs[alloc.id]
         self.new_ids.discard(alloc.id)
         self.overlay.unplace(alloc)
@@ -104,17 +105,17 @@ class PlanDraft:
             self.overlay.remove(alloc)
 
     def take_back_evictions(self, victims: Iterable[Allocation]) -> None:
-        """Let them live after all."""
+        """Undo the planned eviction of these allocations."""
         for alloc in victims:
             del self._evictions[alloc.id]
             self.overlay.restore(alloc)
 
     def evictions(self) -> tuple[Allocation, ...]:
-        """All that were evicted so far."""
+        """The allocations evicted so far."""
         return tuple(self._evictions.values())
 
     def freeze(self, evaluation: Evaluation, token: str, index: int, updates: Mapping[str, DesiredUpdates]) -> Plan:
-        """The plan as it stands."""
+        """Build the immutable plan from the draft."""
         job = self.overlay.job
         preempted = tuple(
             PreemptedAlloc(id=alloc.id, job_id=alloc.job_id, task_group=alloc.task_group) for alloc in self.evictions()

@@ -102,7 +102,7 @@ class CachedEval:
         """The attempt for another new job; None if nodes must be checked one by one, or if no node has capacity."""
         draw = draw_from(seed)
         placer = self._placer
-        if placer is None:  # most jobs are the only ones of their kind
+        if placer is None:  # built lazily: most jobs have no identical job
             group = job.group(self._alloc.task_group)
             assert group is not None, "the allocation is of one of the job's groups"
             overlay = Overlay(self._view, job)

@@ -136,7 +136,7 @@ class Evaluator:
         result = attempt_behind(attempt, bundle, view, now)
         return replace(result, waiting=why_waiting(result, bundle, view, now)) if result.failed else result
 
-    # --- evaluations that follow ---------------------------------------------------------------------------
+    # --- follow-up evaluations -----------------------------------------------------------------------------
 
     def _evals_before_plan(self, attempt: Attempt) -> tuple[Evaluation, ...]:
         """The blocked evaluations for failed placements, and the delayed follow-up evaluations."""
@@ -187,7 +187,7 @@ class Evaluator:
         self._blocked_eval = evaluation.id
         return evaluation
 
-    # --- the end -------------------------------------------------------------------------------------------
+    # --- completion ----------------------------------------------------------------------------------------
 
     def _complete(self, attempt: Attempt) -> Finish:
         """R-266: a blocked evaluation that still cannot place everything is blocked again."""

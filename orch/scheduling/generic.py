@@ -1,4 +1,4 @@
-"""Service and batch jobs: one attempt from the job's state to a plan (R-267, R-268)."""
+"""Service and batch jobs: one scheduling attempt, from the job's state to a plan (R-267, R-268)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from orch.scheduling.view import ClusterView
 def attempt_generic(
     bundle: EvalBundle, view: ClusterView, *, now: int, seed: str, shard: Shard | None = None, explain: bool = False
 ) -> Attempt:
-    """Reconcile the job, and place what is missing."""
+    """Reconcile the job and place the missing allocations."""
     job, evaluation = bundle.job, bundle.eval
     versions = versions_by_key((*bundle.versions, *filter(None, (job,))))
     draft = PlanDraft(Overlay(view, job or Job(id=evaluation.job_id, namespace=evaluation.namespace)), now)
@@ -189,7 +189,7 @@ def _write_changes(result: ReconcileResult, deployment_id: str, *, into: PlanDra
 
 
 def _queued(job: Job | None, result: ReconcileResult) -> dict[str, int]:
-    """Placements that each group waits for; committed ones are taken off later."""
+    """The queued placements per group; committed placements are subtracted later."""
     missing = {group.name: 0 for group in (job.task_groups if job else ())}
     for group in [item.group for item in result.places] + [item.group for item in result.destructive_updates]:
         missing[group.name] += 1

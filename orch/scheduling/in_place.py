@@ -94,7 +94,7 @@ def in_place_placer(draft: PlanDraft, job: Job, group: TaskGroup, seed: str, *, 
 
 
 def stay(placer: Placer, alloc: Allocation) -> AllocatedResources | None:
-    """What the allocation would hold on its own node under the new version; None when it cannot stay."""
+    """The allocation's resources on its current node under the new version; None if it cannot be updated in place."""
     view, job = placer.overlay.view, placer.ask.job
     row = view.rows.get(alloc.node_id)
     node = None if row is None else view.nodes[row]

@@ -164,7 +164,7 @@ class Overlay:
             self._count((row,), known, 1)
 
     def place(self, alloc: Allocation) -> None:
-        """Plan an allocation, new or changed, on its node."""
+        """Add a new or updated allocation to its node in the overlay."""
         row = self.view.rows.get(alloc.node_id)
         if row is None:
             return

@@ -205,7 +205,7 @@ class Placing:
         victims: tuple[Allocation, ...] = (),
         is_replacement: bool = False,
     ) -> None:
-        """Write new allocations of one group into the plan; there is at least one."""
+        """Add new allocations of one group to the plan; `allocs` must not be empty."""
         self.draft.put_new(allocs, rows)
         self._placed.add(allocs[0].task_group)
         for missing in items:
@@ -362,13 +362,13 @@ def placer_for(
 
 
 def _wants_home(group: TaskGroup) -> bool:
-    """Whether the group's data should stay with its allocations."""
+    """Whether the group's ephemeral disk is sticky or migrates."""
     disk = group.ephemeral_disk
     return disk is not None and (disk.sticky or disk.migrate)
 
 
 def _failed_on(previous: Allocation | None) -> tuple[str, ...]:
-    """Nodes on which this allocation failed before; they are avoided, not forbidden (R-271)."""
+    """The nodes on which the allocation failed before; they are penalized, not excluded (R-271)."""
     if previous is None:
         return ()
     events = (previous.reschedule_tracker.events or ()) if previous.reschedule_tracker else ()

@@ -11,7 +11,7 @@ from orch.model.record import Record
 
 
 class CreateEvals(Record):
-    """Store these new evaluations, then resume. They come before the plan that refers to them."""
+    """Store these new evaluations, then resume. They must be stored before the plan that refers to them."""
 
     evals: tuple[Evaluation, ...]
 

@@ -1,4 +1,4 @@
-"""The operator's settings that matter for one job."""
+"""The scheduler configuration that applies to one job."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SPREAD: Final = "spread"
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """How to place for one job: the cluster's configuration with what its node pool overrides (R-616)."""
+    """The cluster's scheduler configuration with the overrides of the job's node pool (R-616)."""
 
     prefer_empty: bool
     oversubscribe: bool
@@ -22,7 +22,7 @@ class Settings:
 
 
 def settings_for(job: Job, config: SchedulerConfig | None, pool: NodePool | None) -> Settings:
-    """Without a stored configuration service and batch jobs may preempt, as in Nomad (R-650)."""
+    """The job's settings. With no stored configuration, service and batch jobs may preempt, as in Nomad (R-650)."""
     own = pool.scheduler_configuration if pool else None
     algorithm = (own.scheduler_algorithm if own else "") or (config.scheduler_algorithm if config else "")
     oversubscribe = config.memory_oversubscription_enabled if config else False

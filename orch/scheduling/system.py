@@ -1,6 +1,6 @@
-"""System and sysbatch jobs: one attempt from the job's state to a plan (R-320 to R-331).
+"""System and sysbatch jobs: one scheduling attempt, from the job's state to a plan (R-320 to R-331).
 
-Every allocation is bound to its node, so nothing is chosen here: each node is asked whether it can take its own.
+Every allocation is bound to a node, so nodes are not ranked: each node is only checked for its own allocations.
 """
 
 from __future__ import annotations
@@ -44,13 +44,13 @@ from orch.scheduling.view import ClusterView
 
 TAINTED: Final = "alloc not needed as node is tainted"
 STAGGER: Final = 30 * 10**9
-"""Pause between the steps of an update that no deployment leads, if the job names none (ns)."""
+"""The default delay between batches of a rolling update without a deployment (ns)."""
 PLACE_REMAINING: Final = "created to place remaining allocations"
 
 
 @dataclass(frozen=True, slots=True)
 class Missing:
-    """An allocation that one node lacks; `replaces`: it was stopped for this."""
+    """An allocation that one node lacks. `replaces`: `previous` was stopped for this placement."""
 
     name: str
     group: TaskGroup
@@ -63,7 +63,7 @@ class Missing:
 def attempt_system(
     bundle: EvalBundle, view: ClusterView, *, now: int, seed: str, shard: Shard | None = None, explain: bool = False
 ) -> Attempt:
-    """Reconcile the job node by node, and place what is missing. A shard means nothing where nothing is chosen."""
+    """Reconcile the job per node and place the missing allocations. `shard` is unused: no nodes are ranked."""
     del shard
     evaluation = bundle.eval
     gone = Job(id=evaluation.job_id, namespace=evaluation.namespace, type=evaluation.type, stop=True)
@@ -96,10 +96,10 @@ def attempt_system(
 
 
 def _deployment_for(job: Job, known: Deployment | None) -> Deployment | None:
-    """The deployment that this version has to do with.
+    """The deployment that is relevant to this job version.
 
-    One of an older version that failed or was cancelled is none: in Nomad it stays, later versions get no deployment of
-    their own, and their updates stop after the first few nodes (T-113).
+    A failed or cancelled deployment of an older version is ignored. Nomad keeps it, so that later versions get no
+    deployment and their updates stop after the first few nodes (T-113).
     """
     if known is None or job.type != SYSTEM:
         return None
@@ -151,7 +151,7 @@ class _Run:
             self.draft.put(alloc)
 
     def update(self) -> None:
-        """Update in place what can be, and replace the rest, a few at a time (R-323, R-324)."""
+        """Update allocations in place where possible, and replace the rest in batches (R-323, R-324)."""
         updates = {item.alloc.id: item for item in self.result.updates}
         decided = decide_updates(
             self.bundle, self.job, self.draft, [item.alloc for item in self.result.updates], self.result.reconnecting,
@@ -205,7 +205,7 @@ class _Run:
         )
 
     def _limit(self, group: TaskGroup, updates: int) -> int:
-        """How many may be replaced now. Those of the deployment whose health is not known yet take a place each."""
+        """How many allocations may be replaced now: the limit minus the deployment's allocations of unknown health."""
         own = group.update.max_parallel if group.update else 0
         limit = own or self.job.update.max_parallel or updates
         if self.deployment is not None:
@@ -220,10 +220,10 @@ class _Run:
     # --- placing -------------------------------------------------------------------------------------------
 
     def place(self, quota: QuotaGate) -> None:
-        """Ask every node for what it lacks."""
+        """Place each missing allocation on its node."""
         self.queued.update(item.group.name for item in self.missing)
         for item in self.missing:
-            if self.reach.rows[self.view.rows[item.node_id]]:  # what had ended on a node that is gone stays as it is
+            if self.reach.rows[self.view.rows[item.node_id]]:  # terminal allocations on gone nodes are not replaced
                 self._place(item, quota)
         for name, metric in self.filtered.items():
             if self.queued[name] <= 0 and name not in self.kept_groups and name not in self.failed:
@@ -352,10 +352,10 @@ class _Run:
             return blocked
         return replace(blocked, failed_tg_allocs=dict(self.failed), quota_limit_reached=quota.name, waiting=waiting)
 
-    # --- the end -------------------------------------------------------------------------------------------
+    # --- result --------------------------------------------------------------------------------------------
 
     def finish(self) -> Attempt:
-        """The plan with its deployment, and the counts."""
+        """Build the attempt's result: the plan with its deployment, and the counts."""
         if self.is_system:
             for counts in self.counts.values():
                 counts["place"] += counts["in_place_update"] + counts["ignore"] + counts["destructive_update"]
@@ -365,13 +365,13 @@ class _Run:
         )
         if self.deployment is not None and self.deployment.is_active and not self.job.stop:
             roll_out(self.job, self.deployment, self.result.ignores, self.counts, into=self.draft)
-            if self.draft.deployment == self.bundle.deployment:  # nothing new: no reason for a plan
+            if self.draft.deployment == self.bundle.deployment:  # an unchanged deployment needs no plan
                 self.draft.deployment = None
         updates = {name: DesiredUpdates(**_positive(counts)) for name, counts in self.counts.items()}
         evaluation = self.bundle.eval
         groups = () if self.job.stop else self.job.task_groups
         plan = self.draft.freeze(evaluation, self.bundle.token, self.bundle.index, updates)
-        if not evaluation.annotate_plan:  # victims of system jobs are told to those who plan, not to others
+        if not evaluation.annotate_plan:  # system jobs annotate preemptions only for `job plan`
             plan = replace(plan, annotations=PlanAnnotations(desired_tg_updates=updates))
         return Attempt(
             plan=plan,

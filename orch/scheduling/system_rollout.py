@@ -1,4 +1,4 @@
-"""The deployment of a system job, brought up to date with what was placed (R-328 to R-330)."""
+"""Updates a system job's deployment with the plan's placements (R-328 to R-330)."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def _is_canarying(job: Job, group: TaskGroup, state: GroupDeployment, updates: i
 def _trim_canaries(
     group: TaskGroup, state: GroupDeployment, own: list[Allocation], counts: Counter[str], *, into: PlanDraft
 ) -> GroupDeployment:
-    """Keep as many canaries as the group's percentage allows: those that run, then new ones."""
+    """Keep as many canaries as the group's percentage allows: running canaries first, then new ones."""
     assert group.update is not None
     share = ceil(group.update.canary * (counts["destructive_update"] + len(own)) / 100)
     allowed = min(share, group.update.max_parallel)

@@ -41,7 +41,7 @@ MAX_STANDING: Final = 64
 MAX_USES: Final = 16384
 MAX_CHANGES: Final = 1 << 16
 HOLDS_MORE: Final = 1 << 32
-"""What an allocation with devices or cores adds to `special`, beside the 1 of all that hold anything but amounts."""
+"""Added to `special` for an allocation with devices or cores, on top of the 1 for any ports, devices or cores."""
 UNKNOWN_PRIORITY: Final = 1 << 20
 """Allocations of unknown jobs are never preempted."""
 T = TypeVar("T")
@@ -109,11 +109,11 @@ class ClusterView:
 
     @property
     def size(self) -> int:
-        """Number of rows, free ones too."""
+        """The number of rows, including unused rows."""
         return len(self.nodes)
 
     def node(self, node_id: str) -> Node | None:
-        """The node of that id."""
+        """The node with this ID, or None."""
         row = self.rows.get(node_id)
         return None if row is None else self.nodes[row]
 
@@ -178,7 +178,7 @@ class ClusterView:
 
     @property
     def change_count(self) -> int:
-        """How many changes of rows there have been."""
+        """The total number of row changes so far."""
         return self._changes_dropped + len(self._changes)
 
     def changed_since(self, count: int) -> list[int] | None:
@@ -289,7 +289,7 @@ class ClusterView:
             memo.stale.add(row)
 
     _orphans = 0
-    """Allocations whose node is not known (yet)."""
+    """The number of allocations whose node is not in the view (yet)."""
 
     def _set_kind(self, row: int, node: Node) -> None:
         key = _kind_key(node)
@@ -444,7 +444,7 @@ class ClusterView:
         self._changes.append(row)
 
     def _used_at(self, level: int) -> Ints:
-        """What allocations of that priority use, on every row."""
+        """The resources used on each row by allocations of this priority."""
         if level not in self._by_priority:
             self._by_priority[level] = np.zeros_like(self.used)
         return self._by_priority[level]

@@ -53,7 +53,7 @@ def matches(group: DeviceGroup, request: RequestedDevice) -> bool:
 
 
 def has_devices(node: Node, requests: Iterable[RequestedDevice]) -> bool:
-    """Whether the node has enough healthy devices, used or not. Here several groups may serve one request."""
+    """Whether the node has enough healthy devices, in use or not. A request may span several device groups here."""
     groups = node.node_resources.devices
     left = [sum(instance.healthy for instance in group.instances) for group in groups]
     for request in requests:
@@ -77,7 +77,7 @@ def has_devices(node: Node, requests: Iterable[RequestedDevice]) -> bool:
 
 
 def device_problem(node: Node, requests: Iterable[RequestedDevice]) -> str:
-    """Which request the node cannot meet, used or not, and why: no such device, a constraint, or too few."""
+    """Describe the request that the node cannot meet even when idle: no such device, a constraint, or too few."""
     for request in requests:
         if has_devices(node, (request,)):
             continue
@@ -147,7 +147,7 @@ def is_usable(node: Node, instance: str, request: RequestedDevice, group: Device
 
 
 def _is_wanted(instance: str, constraints: Iterable[Constraint], group: DeviceGroup) -> bool:
-    """Whether constraints on `${device.ids}` allow this very instance."""
+    """Whether the constraints on `${device.ids}` allow this device instance."""
     for item in constraints:
         if DEVICE_IDS not in (item.left_target, item.right_target):
             continue
@@ -158,7 +158,7 @@ def _is_wanted(instance: str, constraints: Iterable[Constraint], group: DeviceGr
 
 
 def _affinity(group: DeviceGroup, request: RequestedDevice) -> tuple[float, float]:
-    """Sum of the weights that the group meets, and that sum as a share of all weights."""
+    """The sum of the affinity weights that the device group matches, and that sum as a fraction of all weights."""
     matched = total = 0.0
     for item in request.affinities:
         total += abs(item.weight)

@@ -158,7 +158,7 @@ def with_host_networks(ask: NetworkResource, node: Node) -> NetworkResource:
 
 
 def _as_network(model: AllocatedNetwork, ask: NetworkResource, ports: tuple[PortMapping, ...]) -> AllocatedNetwork:
-    """The group's network as given; `ports` holds the static ones first."""
+    """The group's allocated network; `ports` lists the static ports first."""
     fixed = len(ask.reserved_ports)
     return replace(
         model,

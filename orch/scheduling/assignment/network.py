@@ -1,4 +1,4 @@
-"""Which ports an allocation gets on a node (R-621, and R-622 for networks of single tasks)."""
+"""Assigns an allocation's ports on a node (R-621; R-622 for task-level networks)."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ def numa_nodes_to_try(asked: Resources, free: Collection[int], places: Mapping[i
 
 
 def choose_cores(free: Collection[int], places: Mapping[int, int], count: int, place: int | None) -> tuple[int, ...]:
-    """The lowest free cores, all on one NUMA node if it is named. Fewer when there are not enough."""
+    """The lowest `count` free cores, all on NUMA node `place` if given; fewer if there are not enough."""
     return tuple(sorted(core for core in free if place is None or places.get(core, 0) == place)[:count])
 
 

@@ -149,7 +149,7 @@ def node_filter_reasons(
     return (*others, *static_filter_reasons(node, ask, with_values=True), *short)
 
 
-# --- the cluster as it would be ------------------------------------------------------------------------------
+# --- the cluster after the plan ------------------------------------------------------------------------------
 
 
 def _next_name(overlay: Overlay, group: TaskGroup) -> str:
@@ -166,7 +166,7 @@ def _new_allocs(bundle: EvalBundle, plan: Plan | None) -> list[Allocation]:
 
 
 def _overlay(view: ClusterView, job: Job, plan: Plan | None, *, without: list[Allocation] | None = None) -> Overlay:
-    """The cluster after the plan; `without` some of its new allocations."""
+    """The cluster with the plan applied, except for the new allocations in `without`."""
     overlay = Overlay(view, job)
     if plan is None:
         return overlay

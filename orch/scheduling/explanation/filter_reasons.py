@@ -108,7 +108,7 @@ def find_filter_reasons(placer: Placer, alloc_name: str) -> FilterInput:
 
 
 def rows_served(placer: Placer) -> frozenset[int]:
-    """Rows on which a system job runs the group, so that they take no more of it; none for other jobs."""
+    """Rows that already run this group of a system job, and so take no second allocation; empty for other jobs."""
     job, group = placer.ask.job, placer.ask.group.name
     own = placer.overlay.own_allocs() if placer.is_system else ()
     return frozenset(row for alloc, row in own if (alloc.namespace, alloc.task_group) == (job.namespace, group))
@@ -167,7 +167,7 @@ def static_filter_reasons(node: Node, ask: Ask, *, with_values: bool = False) ->
 
 
 def _misplaced(node: Node, job: Job) -> Iterator[str]:
-    """The pool and the datacenter of the node, where the job does not name them."""
+    """Yield a filter reason if the job excludes the node's pool, and another if it excludes the datacenter."""
     if job.node_pool not in ("", "all", node.node_pool):
         yield f"the job is not for node pool {node.node_pool}"
     if not any(fits(pattern, node.datacenter) for pattern in job.datacenters):

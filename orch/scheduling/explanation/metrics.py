@@ -1,4 +1,4 @@
-"""Why a group could not be placed, counted over all nodes as clients expect it (R-537, R-670)."""
+"""Placement failure metrics of a group, counted over all nodes as API clients expect (R-537, R-670)."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ class Eligibility:
         return self._job.get(name) is False
 
     def knows_group(self, group: str, name: str) -> bool:
-        """Whether the class is known to fail the group."""
+        """Whether the class is known to be infeasible for the group."""
         return self._groups.get(group, {}).get(name) is False
 
     def by_class(self) -> Mapping[str, bool]:
-        """Whether each class seen can serve any group; empty when single nodes of a class differ."""
+        """Whether each class seen is feasible for any group; empty if a constraint escapes the computed class."""
         if self.escaped:
             return {}
         found: dict[str, bool] = {}
@@ -65,9 +65,9 @@ class Eligibility:
 
 
 def failure(placer: Placer, rows: Iterable[int], known: Eligibility, *, alloc_name: str, repeated: bool) -> AllocMetric:
-    """Why none of these rows took an allocation.
+    """The metrics of why no allocation could be placed on these rows.
 
-    `repeated`: the search was run a second time with eviction on, and by then every class is known.
+    `repeated`: the search ran a second time with preemption, by which time every class's eligibility is known.
     """
     every = np.fromiter(rows, np.int64)
     blocks = _equivalence_classes(placer, every)

@@ -62,9 +62,9 @@ def explain_groups(
     *,
     candidates: int = SHOWN_CANDIDATES,
 ) -> tuple[Explanation, ...]:
-    """Explain every group of the job, given what a scheduler planned for it.
+    """Explain the placement of every group of the job, given the scheduler's plan.
 
-    `waiting`: how many allocations found no node, by the name of their group.
+    `waiting`: the number of unplaced allocations by group name.
     """
     job = bundle.job
     found = [

@@ -29,7 +29,7 @@ SHOWN_NODES: Final = 5
 UNITS: Final = ("MHz cpu", "MiB memory", "MiB disk")
 PERCENT: Final = 100
 MANY: Final = 1 << 32
-"""More allocations than any node takes."""
+"""More allocations than any node can hold."""
 
 PORT_TAKEN: Final = "network: reserved port collision "
 
@@ -88,9 +88,9 @@ class Suggestion(Record):
 
 @dataclass(frozen=True, slots=True)
 class FreeCapacity:
-    """What rows have free: CPU, memory and disk, and how many allocations each may still take.
+    """Free capacity per row: CPU, memory, disk and allocation slots.
 
-    `quotas`: for each distinct_property the value of every row, and how often each value may still be used.
+    `quotas`: for each `distinct_property` constraint, each row's value and each value's remaining uses.
     """
 
     free: Ints
@@ -111,7 +111,7 @@ class FreeCapacity:
 
 
 def find_suggestions(placer: Placer, alone: Overlay, sight: FilterInput, missing: int) -> tuple[Suggestion, ...]:
-    """What would help, the most useful first. `alone`: the cluster without any allocation of the group."""
+    """Changes that would allow placement, most useful first. `alone`: the cluster without the group's allocations."""
     usage = placer.ask.usage
     need = np.array([usage.cpu, usage.memory, usage.disk])
     open_codes = [code for code, reasons in enumerate(sight.texts) if all(map(is_exhaustion, reasons))]
@@ -215,7 +215,7 @@ def _smaller(capacity: FreeCapacity, need: Ints, count: int) -> str:
 
 
 def _cut(need: Ints, dimensions: tuple[int, ...], step: int, steps: int) -> Ints:
-    """The size with these dimensions cut down to a share of `step` in `steps`."""
+    """`need` with these dimensions scaled by `step / steps`."""
     size = need.copy()
     for dimension in dimensions:
         size[dimension] = need[dimension] * step // steps

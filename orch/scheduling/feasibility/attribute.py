@@ -1,4 +1,4 @@
-"""Typed values with units, as devices report them and as constraints on devices name them (R-532)."""
+"""Typed values with units, as used in device attributes and device constraints (R-532)."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ UNITS: Final[dict[str, tuple[str, Fraction]]] = {
     "MW": ("watt", Fraction(10**6)),
     "GW": ("watt", Fraction(10**9)),
 }
-"""Unit to what it measures and its size in the base unit."""
+"""Maps each unit to the quantity it measures and its multiple of the base unit."""
 _LONGEST_FIRST: Final = tuple(sorted(UNITS, key=len, reverse=True))
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
@@ -74,7 +74,7 @@ def parse_attribute(text: str) -> Attribute:
 
 
 def read_attribute(reported: DeviceAttribute) -> Attribute | None:
-    """The value that a device reports; None when it holds none."""
+    """Convert a reported device attribute; None if it has no value."""
     if reported.int_ is not None:
         return Attribute(reported.int_, reported.unit)
     if reported.float_ is not None:
@@ -111,7 +111,7 @@ def compare(left: Attribute, right: Attribute) -> int | None:
 
 
 def _in_base_unit(number: int, unit: tuple[str, Fraction] | None) -> int:
-    """A whole number in its base unit, in 64 bits that wrap (so 16 EiB is less than 1 EiB, as in Nomad)."""
+    """Convert an integer to its base unit with 64-bit overflow (so 16 EiB is less than 1 EiB, as in Nomad)."""
     if unit is None:
         return number
     size = unit[1]
@@ -122,7 +122,7 @@ def _in_base_unit(number: int, unit: tuple[str, Fraction] | None) -> int:
 
 
 def check_attributes(operand: str, left: Attribute | None, right: Attribute | None) -> bool:
-    """Whether `left operand right` holds for typed values; None: the device does not have it."""
+    """Whether `left operand right` holds for typed values. None stands for an attribute that the device lacks."""
     if operand in ("distinct_hosts", "distinct_property"):
         return True
     if operand == "is_set":

@@ -25,9 +25,9 @@ _LONGEST: Final = 400
 
 
 def check(operand: str, left: str | None, right: str | None) -> bool:
-    """Whether `left operand right` holds. An unknown operand never does.
+    """Whether `left operand right` holds; False for an unknown operand.
 
-    distinct_hosts and distinct_property hold here: they are about other allocations, not about the node.
+    `distinct_hosts` and `distinct_property` always pass here: they depend on other allocations, not on the node.
     """
     if operand in (DISTINCT_HOSTS, DISTINCT_PROPERTY):
         return True
@@ -43,7 +43,7 @@ def check(operand: str, left: str | None, right: str | None) -> bool:
 
 
 def check_strings(operand: str, left: str, right: str) -> bool:
-    """The operators that need both sides."""
+    """Evaluate the operators that need both sides to be set."""
     if operand in EQUAL:
         return left == right
     if operand in ORDER:
@@ -68,7 +68,7 @@ def matches_pattern(text: str, pattern: str) -> bool:
 
 
 def split_set(text: str) -> frozenset[str]:
-    """Elements of a comma list, without spaces around them; an empty element counts."""
+    """The elements of a comma-separated list, stripped of whitespace; empty elements are kept."""
     return frozenset(part.strip() for part in text.split(","))
 
 
@@ -97,7 +97,7 @@ def parse_int(text: str) -> int | None:
 
 
 def parse_float(text: str) -> float | None:
-    """A number as Go reads it: no spaces around, hexadecimal only with an exponent, and none beyond the range."""
+    """Parse a float as Go does: no surrounding spaces, hexadecimal only with an exponent, None if out of range."""
     if _SPECIAL.fullmatch(text):
         return float(text)
     try:

@@ -134,7 +134,7 @@ def unmet_constraints(node: Node, constraints: Iterable[Constraint]) -> Iterator
 
 
 def describe(constraint: Constraint) -> str:
-    """A constraint as people read it: `${attr.kernel.name} = linux`."""
+    """Format a constraint for display: `${attr.kernel.name} = linux`."""
     return f"{constraint.left_target} {constraint.operand} {constraint.right_target}"
 
 
@@ -147,7 +147,7 @@ def group_problems(node: Node, ask: Ask) -> Iterator[str]:
 
 
 def missing_parts(node: Node, ask: Ask) -> Iterator[str]:
-    """Devices, networks and providers of secrets that the node does not have for this group."""
+    """Yield filter reasons for the devices, networks and secret providers that the group needs and the node lacks."""
     if ask.devices and not has_devices(node, ask.devices):
         problem = device_problem(node, ask.devices)
         yield problem if problem.startswith(SHARE_TOO_LARGE) else NO_DEVICES
@@ -209,7 +209,7 @@ def candidate_rows(view: ClusterView, pool: str, datacenters: Iterable[str]) -> 
 
 @dataclass(frozen=True, slots=True)
 class CandidateNodes:
-    """Nodes that may take new allocations of a job: their rows, their number, and the same by datacenter."""
+    """The nodes that may take new allocations of a job: their rows, their count, and the count per datacenter."""
 
     rows: Bools
     count: int

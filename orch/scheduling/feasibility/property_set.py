@@ -1,4 +1,4 @@
-"""How often a job uses each value of a node attribute: spreads and distinct_property count it (R-525, R-643)."""
+"""Counts a job's uses of each value of a node attribute, for spreads and `distinct_property` (R-525, R-643)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orch.scheduling.arrays import Ints
 from orch.scheduling.overlay import Overlay
 
 IMPLICIT = "*"
-"""All values that a spread does not name."""
+"""The implicit spread target: all values that the spread does not list."""
 
 
 @final

@@ -60,7 +60,7 @@ class VolumeCheck:
         )
 
     def allowed(self, overlay: Overlay, alloc_name: str, mask: Bools) -> Bools:
-        """Those rows of the mask that have all volumes for the allocation of that name."""
+        """The rows in `mask` that have all volumes needed by the named allocation."""
         unmet = self._unmet_claims(overlay)
         classes, count = self._classes(overlay.view, alloc_name)
         users = self._rows_with_csi_volumes(overlay.view)
@@ -120,7 +120,7 @@ class VolumeCheck:
         )
 
     def _named(self, alloc_name: str, kind: str) -> list[VolumeRequest]:
-        """Requests of one kind; with `per_alloc` each allocation has a volume of its own, named by its index."""
+        """The volume requests of one type; with `per_alloc`, the allocation's index is appended to the source."""
         suffix = alloc_name[alloc_name.rfind("[") :] if "[" in alloc_name else ""
         return [
             request.changed(source=request.source + suffix) if request.per_alloc else request
@@ -188,7 +188,7 @@ class VolumeCheck:
         return ""
 
     def _unmet_claims(self, overlay: Overlay) -> tuple[HostVolumeClaim, ...]:
-        """Claims on sticky volumes whose allocation is gone: new allocations must take them over first."""
+        """Sticky volume claims whose allocation is gone; new allocations must take over these claims first."""
         return tuple(claim for claim in self.claims if self._is_unmet(overlay, claim))
 
     def _is_unmet(self, overlay: Overlay, claim: HostVolumeClaim) -> bool:
@@ -256,7 +256,7 @@ NO_VOLUMES: Final = VolumeCheck()
 
 
 def volume_check(bundle: EvalBundle, group: TaskGroup) -> VolumeCheck:
-    """The check for one group of the bundle's job."""
+    """Build the volume check for one group of the bundle's job."""
     if not group.volumes:
         return NO_VOLUMES
     namespace = bundle.eval.namespace

@@ -1,4 +1,4 @@
-"""The best node when less important allocations may be evicted (the search after nothing else was found)."""
+"""Selects the best node with preemption of lower-priority allocations, after the normal search found no node."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from orch.scheduling.ranking.select import Choice, Part, Placer, mean
 
 PREEMPTION: Final = "preemption"
 MAX_ROUNDS: Final = 32
-"""Ports and devices are freed one request after the other; no group has that many."""
+"""Each round frees the ports or devices of one request; no group has this many requests."""
 UNTOUCHABLE: Final = 1 << 20
 """A priority above every job's."""
 AFTER_BORROWED: Final = 100
@@ -43,9 +43,9 @@ AFTER_BORROWED: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class Eviction:
-    """What would go on one node, what the new allocation gets, and the amounts that its score is made of.
+    """A preemption on one node: the victims, the new allocation's resources, and the usage that is scored.
 
-    `used` holds the new allocation too, and still the victims that go for room alone (R-614).
+    `used` includes the new allocation, and also the victims evicted only for CPU, memory or disk (R-614).
     """
 
     victims: tuple[Candidate, ...]
@@ -78,7 +78,7 @@ class Evictions:
         self._known[list(rows)] = False
 
     def select(self, *, alloc_name: str = "", penalty: Bools | None = None, only: Bools | None = None) -> Choice | None:
-        """The best row when its victims go; None when no row can be freed."""
+        """The best row after preemption; None if preemption makes the allocation fit on no row."""
         placer = self._placer
         mask = placer.feasible(alloc_name) & self._could_fit()
         if only is not None:
@@ -104,7 +104,7 @@ class Evictions:
         )  # fmt: skip
 
     def _evaluate(self, rows: Ints) -> None:
-        """Find out what these rows would cost. One of those that hold the same answers for all."""
+        """Compute the preemption cost of these rows, once for each set of rows with equal `_holdings`."""
         similar: dict[Hashable, list[int]] = {}
         for row in rows.tolist():
             similar.setdefault(self._holdings(row), []).append(row)
@@ -117,10 +117,10 @@ class Evictions:
                 self._cost[others] = self._cost[first]
 
     def _holdings(self, row: int) -> Hashable:
-        """All that the answer of a row depends on: its room, and who holds what there."""
+        """A key of everything that a row's result depends on: its capacity and its allocations."""
         overlay, view = self._placer.overlay, self._placer.overlay.view
         if not self._placer.ask.is_plain or overlay.holds_special(row):
-            return row  # ports, devices and cores are the row's own
+            return row  # ports, devices and cores are specific to the row
         allocs = [
             (alloc.namespace, alloc.job_id, alloc.job_version, alloc.task_group, id(alloc.allocated_resources))
             for alloc in overlay.allocs_on(row)
@@ -135,9 +135,9 @@ class Evictions:
         return parts
 
     def _could_fit(self) -> Bools:
-        """Rows with room if all that may be evicted went: most full nodes are ruled out without a closer look.
+        """Rows that would fit if all preemptible allocations were evicted; a cheap filter for most full nodes.
 
-        A row that refused, and has nothing to evict, would refuse again.
+        A row that was already rejected and has nothing to preempt is excluded too.
         """
         placer = self._placer
         view = placer.overlay.view
@@ -148,7 +148,7 @@ class Evictions:
         return fits & (lower.any(axis=0) | ~placer.refused())
 
     def on_row(self, row: int) -> Eviction | None:
-        """The victims on one row; an empty tuple of them when there is room without."""
+        """The preemption on one row, or None if impossible; `victims` is empty if the allocation already fits."""
         node = self._placer.overlay.view.nodes[row]
         assert node is not None
         found = self._search(node, self._placer.overlay.allocs_on(row))
@@ -208,7 +208,7 @@ class Evictions:
         return ranked
 
     def _candidates(self, allocs: list[Allocation]) -> list[Candidate]:
-        """Allocations of other jobs of which the importance is known."""
+        """The allocations of other jobs whose priority is known."""
         view, job = self._placer.overlay.view, self._placer.ask.job
         taken = taken_by_group(self._draft.evictions())
         found = []

@@ -28,7 +28,7 @@ SPARE_PENALTY: Final = 50.0
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """An allocation of another job on the node. `taken`: how many of its group the plan evicts already."""
+    """Another job's allocation on the node. `taken`: how many allocations of its group the plan already evicts."""
 
     alloc: Allocation
     priority: int
@@ -45,7 +45,7 @@ class Candidate:
 
     @property
     def network(self) -> AllocatedNetwork | None:
-        """The first network that it holds: the group's, else a task's."""
+        """The allocation's first network: the group's, or else a task's."""
         resources = self.alloc.allocated_resources
         if resources is None:
             return None
@@ -79,7 +79,7 @@ def victims_for_amounts(
 
 
 def _without_needless(picked: list[Candidate], free: Usage, wanted: Usage) -> tuple[Candidate, ...]:
-    """Drop victims that turned out not to be needed. Those farthest in size from the need are kept first (R-652)."""
+    """Drop unnecessary victims. Those whose size is farthest from the request remain victims first (R-652)."""
     capacity, kept = free, list[Candidate]()
     for item in sorted(picked, key=lambda item: -distance(wanted, item.usage)):
         kept.append(item)
@@ -109,7 +109,7 @@ def _difference(a: Usage, b: Usage) -> Usage:
 def victims_for_network(
     node: Node, in_use: PortsInUse, ask: NetworkResource, candidates: Sequence[Candidate], priority: int
 ) -> tuple[Candidate, ...]:
-    """Victims that free static ports and bandwidth, all on one network device; none when that is impossible."""
+    """Victims that free static ports and bandwidth, all on one network device; empty if that is impossible."""
     bandwidth = {network.device: network.mbits for network in node.node_resources.networks}
     by_device: dict[str, list[Candidate]] = {}
     blocked: dict[str, set[int]] = {}

@@ -22,7 +22,7 @@ from orch.scheduling.ranking.greedy import Candidates
 from orch.scheduling.ranking.score import WORST_SPREAD, SpreadRule, even_boost
 
 MAX_TABLE: Final = 1 << 16
-"""Up to so many combinations of values are numbered by a table, which is much faster than sorting."""
+"""Up to this many value combinations are numbered with a lookup table, which is much faster than sorting."""
 NO_ROWS: Final = np.empty(0, np.int64)
 NextFit: TypeAlias = Callable[[int], float | None]
 """The fit score of one more allocation on a row, after the last was placed; None without capacity."""
@@ -54,7 +54,7 @@ class _Class:
 
 @final
 class _Boosts:
-    """What one spread adds to the score, by value of its attribute; kept current use by use."""
+    """One spread's score contribution for each attribute value, updated after every placement."""
 
     __slots__ = ("_levels", "_rule", "scores", "use")
 
@@ -126,7 +126,7 @@ class Buckets:
         self._sums = total
         by_score = np.lexsort((heads.ties, -total))
         kind = bucket_of * 4 + parts
-        kind = kind.astype(np.min_scalar_type(int(kind.max(initial=0))))  # small numbers are sorted by radix
+        kind = kind.astype(np.min_scalar_type(int(kind.max(initial=0))))  # small integer types get a radix sort
         order = by_score[np.argsort(kind[by_score], kind="stable")]
         kinds = kind[order]
         cuts = [0, *(np.flatnonzero(np.diff(kinds)) + 1).tolist(), len(order)]
@@ -160,7 +160,7 @@ class Buckets:
         return found
 
     def _announce(self, bucket: int) -> None:
-        """Let the best rows of a bucket compete, with the score that they have now."""
+        """Push the best row of each of the bucket's classes onto the heap, with its current score."""
         values = self._values[bucket]
         boost = 0.0
         for boosts, value in zip(self._boosts, values, strict=False):
@@ -175,7 +175,7 @@ class Buckets:
                 heappush(self._competing, (-final, head[1], self._number, group.version, group))
 
     def _is_open(self, values: tuple[int, ...]) -> bool:
-        """Whether every value that has a limit may be used once more."""
+        """Whether every value is still below its limit."""
         pairs = zip(self._limits, values, strict=True)
         return all(value >= 0 and use[value] < limit for (use, limit), value in pairs)
 
@@ -227,7 +227,7 @@ class Buckets:
         return changed | self._use_limits(values)
 
     def _use_all(self, column: int, values: tuple[int, ...]) -> set[int]:
-        """The rest of `_use` once it is known that every bucket changed."""
+        """Finish `_use` once every bucket is known to have changed."""
         for boosts, value in zip(self._boosts[column:], values[column:], strict=False):
             if value >= 0:
                 boosts.add(value)
@@ -244,7 +244,7 @@ class Buckets:
 
 
 def _group_rows(columns: list[Ints]) -> tuple[Ints, list[tuple[int, ...]]]:
-    """Number the combinations of values that occur: the number of each row, and the values of each number."""
+    """Number the value combinations that occur; returns each row's combination and each combination's values."""
     sizes = [int(codes.max(initial=0)) + 2 for codes in columns]
     combined = np.zeros(len(columns[0]), np.int64)
     for codes, size in zip(columns, sizes, strict=True):

@@ -230,7 +230,7 @@ def _heads(placer: Placer, rows: Ints, fit: Floats) -> Candidates:
 
 
 def _later_fits(placer: Placer, rows: Ints, numbers: Ints) -> Floats:
-    """How well later new allocations fit on rows, one after the other; the second is number 1."""
+    """Fit scores of successive further allocations on the rows; number 1 is a row's second new allocation."""
     overlay, size = placer.overlay, placer.size
     if placer.hosts is not None:
         return np.full((len(rows), len(numbers)), NO_FIT)

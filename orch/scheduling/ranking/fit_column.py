@@ -35,7 +35,7 @@ class Size(Record):
 
 
 def score_fit(capacity: Ints, used: Ints | Sequence[Ints], *, spread: bool) -> Floats:
-    """How full nodes would be with `used`, 0 to 1: fuller is better, or emptier with `spread` (R-614)."""
+    """The bin packing score, 0 to 1, at usage `used`: fuller nodes win, or emptier nodes with `spread` (R-614)."""
     score, memory = _emptiness(capacity[0], used[0]), _emptiness(capacity[1], used[1])
     score += memory
     if spread:
@@ -56,7 +56,7 @@ def _emptiness(capacity: Ints, used: Ints) -> Floats:
 
 
 def score_one(capacity: Sequence[int], used: Sequence[int], *, spread: bool) -> float:
-    """`score_fit` of a single row, to the last bit."""
+    """`score_fit` for a single row, with a bit-identical result."""
     free_cpu, free_memory = 1.0 - used[0] / max(capacity[0], 1), 1.0 - used[1] / max(capacity[1], 1)
     cpu, memory = np.exp((free_cpu * LN_10, free_memory * LN_10)).tolist()
     total = cpu + memory

@@ -50,13 +50,13 @@ class Candidates:
 
 
 LaterFits: TypeAlias = Callable[[Ints, Ints], Floats]
-"""How well later new allocations fit: a line for each row, a column for each number (the second allocation is 1)."""
+"""Fit scores of further allocations, as a matrix of rows by numbers (number 1 is a row's second new allocation)."""
 
 
 def _later_scores(heads: Candidates, at: Ints, numbers: Ints, later_fits: LaterFits) -> Floats:
     """The final scores of later allocations on the selected rows; `NO_FIT` where they do not fit."""
     total = later_fits(heads.rows[at], numbers)
-    total -= (heads.same[at, None] + numbers + 1.0) / heads.count  # there is always one of the group before them
+    total -= (heads.same[at, None] + numbers + 1.0) / heads.count  # the group already has an allocation there
     if heads.liking is not None:
         total += heads.liking[at, None]
     total /= 2.0 if heads.liking is None else 3.0
@@ -84,7 +84,7 @@ def best_rows(first: Floats, start: int, count: int) -> Ints:
 
 @dataclass(frozen=True, slots=True)
 class _Steps:
-    """New allocations as columns: the place of their row, their number there, their score, the lowest up to it."""
+    """Candidate placements as columns: row position, number on that row, score, and the row's lowest score so far."""
 
     places: Ints
     numbers: Ints
@@ -92,7 +92,7 @@ class _Steps:
     lowest: Floats
 
     def best(self, ties: Ints, count: int) -> _Steps:
-        """The best of them in order: highest first, then by tie, then by number."""
+        """The best `count` placements, ordered by highest `lowest`, then by tie-breaker, then by number."""
         order = np.lexsort((self.numbers, ties[self.places], -self.lowest))[:count]
         return _Steps(self.places[order], self.numbers[order], self.finals[order], self.lowest[order])
 

@@ -67,7 +67,7 @@ class SpreadRule:
         return scores
 
     def boost_of(self, place: int, use: int) -> float:
-        """The score of one value of a targeted spread when it is used so often."""
+        """The score of one value of a targeted spread that already has `use` allocations."""
         wanted = float(self._by_value[place])
         return (wanted - (use + 1)) / wanted * self.weight if wanted else WORST_SPREAD
 
@@ -98,16 +98,17 @@ class SpreadRule:
 
 
 def even_boost(use: int, low: int, high: int) -> float:
-    """Score of a value that is used so often, where used values are used from `low` to `high` times."""
+    """The even-spread score of a value with `use` allocations, when values in use have from `low` to `high`."""
     if use != low:
         return (low - use) / low
     return WORST_SPREAD if low == high else (high - low) / low
 
 
 def spread_rules(overlay: Overlay, ask: Ask) -> tuple[SpreadRule, ...]:
-    """The job's and the group's spreads, each counting within the group.
+    """The job's and the group's spreads, each counting only the group's allocations.
 
-    Where both name one attribute, each folds values by its own targets, but the job's counts and weight hold (R-640).
+    If both have the same attribute, each maps values by its own targets, but the job's desired counts and weight
+    apply (R-640).
     """
     if not ask.spreads:
         return ()
@@ -170,7 +171,7 @@ class Neighbours:
 
 
 def as_column(counts: Mapping[int, int], size: int) -> Ints:
-    """Counts by row as a whole column."""
+    """Expand a mapping of row to count into a dense column."""
     column = np.zeros(size, np.int64)
     if counts:
         column[list(counts)] = list(counts.values())

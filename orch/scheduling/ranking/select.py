@@ -69,7 +69,7 @@ class Choice(Record):
 
 @dataclass(frozen=True, slots=True)
 class Shard:
-    """The part of the nodes that one of `of` schedulers prefers, so that they do not fight over the best node."""
+    """The subset of nodes that one of `of` schedulers prefers, so that they do not contend for the best node."""
 
     number: int
     of: int
@@ -298,7 +298,7 @@ class Placer:
         return parts
 
     def select(self, *, alloc_name: str = "", penalty: Bools | None = None, only: Bools | None = None) -> Choice | None:
-        """The best row for one more allocation; None when none will do."""
+        """The best row for one more allocation; None if it fits on no row."""
         choice = self._select(alloc_name, penalty, only)
         if (choice is None or (penalty is not None and penalty[choice.row])) and self.widen():
             choice = self._select(alloc_name, penalty, only)
@@ -328,7 +328,7 @@ class Placer:
         return Choice(row=row, node=node, grant=result, final=float(final[row]), scores=self.scores_of(parts, row))
 
     def first_best(self, final: Floats) -> int:
-        """The row with the highest score; among equals the first from the start of this evaluation."""
+        """The row with the highest score; ties go to the first row from this evaluation's starting row on."""
         start = self.start
         low = int(final[:start].argmax()) if start else start
         high = start + int(final[start:].argmax())
@@ -344,7 +344,7 @@ class Placer:
 
 
 def mean(parts: dict[str, Part]) -> Floats:
-    """Final score of every row: the mean of the parts that count there (R-6193). A single part is its own mean."""
+    """The final score of every row: the mean of the scorers that apply to that row (R-6193)."""
     if len(parts) == 1:
         return next(iter(parts.values())).values
     everywhere = sum(part.counts is None for part in parts.values())
