@@ -47,7 +47,7 @@ class ClassifiedAllocs(Record):
     followup_of: Mapping[str, str] = {}
     """The follow-up evaluation of each lost allocation."""
     is_blocked: bool = False
-    """Some lost allocations may still run on their silent node; until they must have ended, nothing is placed."""
+    """Lost allocations may still run on their unreachable node; nothing is placed until they must have stopped."""
 
 
 NO_ALLOCS: Final = ClassifiedAllocs()

@@ -16,7 +16,7 @@ class AllocSet(tuple[Allocation, ...]):
 
     @property
     def ids(self) -> frozenset[str]:
-        """Ids of the members."""
+        """The IDs of the allocations in the set."""
         return frozenset([alloc.id for alloc in self])
 
     def __sub__(self, others: Iterable[Allocation]) -> AllocSet:

@@ -85,7 +85,7 @@ class ReconcileResult(Record):
 
 
 class GroupResult(Record):
-    """What one group needs; `cluster.py` joins the groups."""
+    """The changes that one task group needs; `cluster.py` merges the results of all groups."""
 
     places: tuple[Placement, ...]
     destructive_updates: tuple[Replacement, ...]
@@ -145,7 +145,7 @@ class Changes:
         self._stop(canaries, because, client_status, NO_FOLLOWUPS)
 
     def place(self, placements: Sequence[Placement]) -> None:
-        """Place what is missing."""
+        """Record placements for missing allocations."""
         self._count("place", len(placements))
         self._places.extend(placements)
 
@@ -195,7 +195,7 @@ class Changes:
         self._followups.extend(evals)
 
     def count_reschedules(self, *, now: int = 0, later: int = 0) -> None:
-        """Count failures that are replaced now, and those that wait for their policy's delay."""
+        """Count failed allocations that are rescheduled now, and those that wait for the reschedule delay."""
         self._count("reschedule_now", now)
         self._count("reschedule_later", later)
 

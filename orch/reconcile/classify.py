@@ -68,11 +68,11 @@ class RuleInput(Record):
 
     @property
     def is_node_usable(self) -> bool:
-        """Not tainted, or draining only."""
+        """Whether the allocation's node is untainted, or only draining."""
         return not self.is_tainted or (self.node is not None and self.node.status == READY)
 
     def is_node(self, status: str) -> bool:
-        """Whether its node is tainted and has this status."""
+        """Whether the allocation's node is tainted and has this status."""
         return self.node is not None and self.node.status == status
 
 
@@ -159,7 +159,7 @@ NO_BUCKETS: Final = Buckets()
 
 
 def rule_for(alloc: Allocation, view: GroupView) -> Rule:
-    """The first rule of the table that holds."""
+    """The first rule in `RULES` that matches the allocation."""
     returns = alloc.client_status in (UNKNOWN, RUNNING, FAILED) and needs_to_reconnect(alloc)
     rule_input = RuleInput(
         alloc=alloc,

@@ -47,7 +47,7 @@ from orch.reconcile.view import ClusterReconcileInput
 
 
 class GroupOutcome(Record):
-    """What one group needs, the deployment with the group's part in it, and whether the group is done with it."""
+    """One group's changes, the deployment updated for the group, and whether the group's rollout is complete."""
 
     result: GroupResult
     rollout: Rollout
@@ -56,9 +56,9 @@ class GroupOutcome(Record):
 
 
 def reconcile_cluster(view: ClusterReconcileInput, *, explain: bool = False) -> ReconcileResult:
-    """Decide what a service or batch job needs; reads `view`, changes nothing.
+    """Compute the changes that a service or batch job needs. Does not modify `view`.
 
-    `explain` also fills `reasons`: for each allocation the rule that classified it, and what was decided.
+    `explain` also fills `reasons`: for each allocation, the rule that classified it and the decisions made.
     """
     rollout, updates = open_rollout(view.job, view.deployment)
     groups = groups_of(view, rollout)
@@ -169,7 +169,7 @@ def _joined(
     updates: tuple[DeploymentStatusUpdate, ...],
     reasons: tuple[Reason, ...],
 ) -> ReconcileResult:
-    """One result for the job out of those of its groups."""
+    """Merge the groups' results into the result for the job."""
     results = [outcome.result for outcome in outcomes.values()]
     in_place = attributes = disconnecting = reconnecting = NOTHING
     for result in results:

@@ -17,12 +17,12 @@ MIN_STOP_TIME: Final = 5 * SECOND
 
 
 def index_of(alloc: Allocation) -> int:
-    """The number in its name, `web.api[3]` gives 3; 0 for a name of another form (R-123)."""
+    """The index in the allocation's name, such as 3 for `web.api[3]`; 0 for a name of another form (R-123)."""
     return indexes_of((alloc,))[0]
 
 
 def indexes_of(allocs: Sequence[Allocation]) -> list[int]:
-    """The numbers in the names of allocations of one group."""
+    """The name indexes of allocations, which must all belong to one group."""
     if not allocs:
         return []
     start = len(allocs[0].job_id) + len(allocs[0].task_group) + 2
@@ -50,7 +50,7 @@ def doubles_last(allocs: Sequence[Allocation]) -> list[Allocation]:
 
 
 def is_older(alloc: Allocation, job: Job) -> bool:
-    """Whether it runs an older version, or one from before the job was purged and came back (R-103)."""
+    """Whether the allocation runs an older job version, or one from before a purge and re-registration (R-103)."""
     return alloc.job_version < job.version or alloc.job_create_index < job.create_index
 
 
@@ -78,7 +78,7 @@ def last_event_time(alloc: Allocation) -> int:
 
 
 def last_reschedule_failed(alloc: Allocation) -> bool:
-    """Whether its replacement found no node, so that it still waits for one (R-134)."""
+    """Whether the allocation's replacement could not be placed and still waits for a node (R-134)."""
     tracker = alloc.reschedule_tracker
     return tracker is not None and tracker.last_reschedule not in ("", "ok")
 
@@ -124,7 +124,7 @@ def is_expired(alloc: Allocation, group: TaskGroup | None, now: int) -> bool:
 
 
 def client_stop_time(alloc: Allocation, group: TaskGroup | None, now: int) -> int:
-    """When a silent node will have stopped it by itself (stop_on_client_after); NEVER: it will not (R-142)."""
+    """When an unreachable node will have stopped the allocation (`stop_on_client_after`), or NEVER (R-142)."""
     if group is None or group.disconnect is None or not group.disconnect.stop_on_client_after:
         return NEVER
     lost_at = next((state.time for state in alloc.alloc_states if _is_status(state) and state.value == LOST), now)

@@ -13,7 +13,7 @@ from orch.reconcile.group import GroupView
 from orch.reconcile.reschedule import Due
 
 BATCH_WINDOW: Final = 5 * SECOND
-"""Allocations due within this time of the first share its evaluation."""
+"""Allocations due within this time of the earliest allocation share its follow-up evaluation."""
 
 
 class FollowUps(Record):
@@ -40,7 +40,7 @@ def plan_timeouts(dues: Iterable[Due], view: GroupView) -> FollowUps:
 def _plan(
     dues: Iterable[Due], view: GroupView, purpose: str, first: tuple[str, str], later: tuple[str, str]
 ) -> FollowUps:
-    """One evaluation for each window; each text is (trigger, description)."""
+    """Create one evaluation per batch window. `first` and `later` are (trigger, description) pairs."""
     evals: list[Evaluation] = []
     eval_of: dict[str, str] = {}
     for due in sorted(dues, key=lambda due: (due.at, due.alloc.id)):

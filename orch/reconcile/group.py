@@ -1,4 +1,4 @@
-"""One task group of a service or batch job, as its steps see it."""
+"""One task group of a service or batch job, as input to the reconciler's steps."""
 
 from __future__ import annotations
 
@@ -36,19 +36,19 @@ class GroupView(Record):
 
     @property
     def job_id(self) -> str:
-        """Id of the job, in names of allocations."""
+        """The job ID used in allocation names."""
         return self.job.id if self.job is not None else ""
 
     def job_of(self, alloc: Allocation) -> Job | None:
-        """The job version that it runs; the current one where that version is not known any more."""
+        """The job version that the allocation runs; the current job if that version is no longer known."""
         return version_of(alloc, self.job, self.versions)
 
     def group_of(self, alloc: Allocation) -> TaskGroup | None:
-        """Its task group in the version that it runs."""
+        """The allocation's task group, in the job version that the allocation runs."""
         job = self.job_of(alloc)
         return job.group(alloc.task_group) if job is not None else None
 
     def is_of_batch_job(self, alloc: Allocation) -> bool:
-        """Whether its own version is a batch job (an id may come back with another type after a purge)."""
+        """Whether the allocation's job version is a batch job (a purged ID may be reused with another type)."""
         job = self.job_of(alloc)
         return job is not None and job.type == BATCH

@@ -25,7 +25,7 @@ class NameIndex(Record):
 
     @classmethod
     def of(cls, job_id: str, group: str, count: int, allocs: Sequence[Allocation]) -> NameIndex:
-        """The names that these allocations hold."""
+        """Build the index of the names that these allocations use."""
         if not allocs:
             return cls(job_id=job_id, group=group, count=count)
         indexes = indexes_of(allocs)
@@ -35,11 +35,11 @@ class NameIndex(Record):
         return cls(job_id=job_id, group=group, count=count, used=used, duplicates=duplicates)
 
     def holding(self, allocs: Sequence[Allocation]) -> NameIndex:
-        """An index of the same group in which only these allocations hold names."""
+        """A name index of the same group in which only the names of these allocations are in use."""
         return NameIndex.of(self.job_id, self.group, self.count, allocs)
 
     def take(self, wanted: int) -> tuple[tuple[str, ...], NameIndex]:
-        """Free names, lowest first; when none is free, names from 0 on are given twice (R-236)."""
+        """Take free names, lowest index first; when none is left, reuse names from index 0 on (R-236)."""
         if wanted <= 0:
             return (), self
         free = [index for index in range(self.count) if index not in self.used][:wanted]
@@ -49,9 +49,9 @@ class NameIndex(Record):
     def take_canaries(
         self, wanted: int, canaries: Collection[int], destructive: Collection[int]
     ) -> tuple[tuple[str, ...], NameIndex]:
-        """Names for canaries: of allocations that will be replaced, then free ones, then beyond the count (R-237).
+        """Take canary names: first of allocations to be replaced, then free names, then above the count (R-237).
 
-        `canaries` are the indexes of canaries that exist, `destructive` those of allocations to be replaced.
+        `canaries` are the indexes of existing canaries, `destructive` those of allocations to be replaced.
         """
         within = [index for index in range(self.count) if index not in canaries]
         to_replace = [index for index in within if index in destructive]

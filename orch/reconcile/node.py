@@ -50,15 +50,15 @@ class Gaps(Record):
 
     places: tuple[NodePlacement, ...] = ()
     outdated: AllocSet = NOTHING
-    """Finished sysbatch work of an older version: it runs again."""
+    """Terminal sysbatch allocations of an older job version, which run again."""
     done: AllocSet = NOTHING
-    """Finished sysbatch work of this version."""
+    """Terminal sysbatch allocations of the current job version."""
 
 
 def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> NodeReconcileResult:
-    """Decide what a system or sysbatch job needs; reads `view`, changes nothing.
+    """Compute the changes that a system or sysbatch job needs. Does not modify `view`.
 
-    `explain` also fills `reasons`: for each allocation the rule that decided about it.
+    `explain` also fills `reasons` with the rule that matched each allocation.
     """
     system = survey(view)
     concerned = system.ready | {alloc.node_id for alloc in system.live}
@@ -144,7 +144,7 @@ def newest_ended(ended: Iterable[Allocation]) -> Mapping[tuple[str, str], Alloca
 
 
 def count(verdicts: Mapping[str, AllocSet], places: Iterable[NodePlacement]) -> Mapping[str, DesiredUpdates]:
-    """What was decided for each group, as counts (R-322)."""
+    """Count the decisions per task group (R-322)."""
     decided = chain.from_iterable(
         [(alloc.task_group, counter) for alloc in verdicts.get(outcome, NOTHING)]
         for outcome, counter in COUNTERS.items()

@@ -29,7 +29,7 @@ class SystemAllocs(Record):
 
     view: NodeReconcileInput
     wanted: Mapping[str, TaskGroup]
-    """The names that every node should have, with their groups."""
+    """The allocation names that every node should run, with their task groups."""
     live: AllocSet
     ended: AllocSet
     ready: frozenset[str]
@@ -45,7 +45,7 @@ class NodeRuleInput(Record):
 
     alloc: Allocation
     is_wanted: bool
-    """Its name is one of those that every node should have."""
+    """Whether the allocation's name is among the names that every node should run."""
     is_outdated: bool
     is_sysbatch: bool
     is_expired: bool
@@ -98,7 +98,7 @@ RULES: Final = (
 
 
 def rule_for(alloc: Allocation, fleet: SystemAllocs) -> NodeRule:
-    """The first rule of the table that holds (R-311)."""
+    """The first rule in `RULES` that matches the allocation (R-311)."""
     view, node_id = fleet.view, alloc.node_id
     version = version_of(alloc, view.job, view.versions)
     rule_input = NodeRuleInput(

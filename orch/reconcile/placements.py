@@ -1,4 +1,4 @@
-"""What is placed: canaries, replacements of failed, lost and moving allocations, fresh ones (R-249 to R-258)."""
+"""Placements: canaries, replacements of failed, lost and migrating allocations, new allocations (R-249 to R-258)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from orch.reconcile.view import NO_UPDATES, UpdateDecisions
 
 
 def update_outdated(untainted: AllocSet, group: TaskGroup, view: GroupView, *, into: Changes) -> UpdateDecisions:
-    """Sort out which allocations get the new version in place, and which must be replaced for it (R-243)."""
+    """Split outdated allocations into in-place and destructive updates (R-243)."""
     if not untainted:
         return NO_UPDATES
     updates = view.decide_updates(group, untainted)
@@ -39,9 +39,9 @@ def needs_canaries(group: TaskGroup, progress: Progress, canaries: AllocSet, des
 def place_canaries(
     group: TaskGroup, canaries: AllocSet, destructive: AllocSet, kept: Kept, rollout: Rollout, *, into: Changes
 ) -> Kept:
-    """Place the canaries that the update block wants beyond those that exist (R-249).
+    """Place the canaries that the `update` block requires and that do not exist yet (R-249).
 
-    They take the names of allocations that will be replaced, so that after the promotion each name is there once.
+    Canaries take the names of allocations that will be replaced, so that names are unique after promotion.
     """
     if rollout.is_held or group.update is None:
         return kept
@@ -117,7 +117,7 @@ def replacement_of(
 
 
 def place_all(missing: Sequence[Placement], kept: Kept, stock: ClassifiedAllocs, *, into: Changes) -> None:
-    """Place all that is missing, and stop the failures that are due (R-254, nothing holds the group up)."""
+    """Place all missing allocations and stop those due for rescheduling (R-254, when nothing blocks the group)."""
     into.place(missing)
     moving = kept.migrating.ids | stock.silent.ids
     failed = stock.due.where(lambda alloc: alloc.id not in moving and alloc.client_status != UNKNOWN)
@@ -146,7 +146,7 @@ def place_urgent(
 
 
 def replace_outdated(destructive: AllocSet, group: TaskGroup, limit: int, *, into: Changes) -> None:
-    """Replace allocations by the new version, lowest index first, as many as may change now (R-210/22)."""
+    """Replace up to `limit` allocations with the new version, lowest index first (R-210/22)."""
     ordered = in_order(destructive)
     into.replace(
         [
@@ -158,9 +158,9 @@ def replace_outdated(destructive: AllocSet, group: TaskGroup, limit: int, *, int
 
 
 def migrate(migrating: AllocSet, view: GroupView, group: TaskGroup, *, is_canarying: bool, into: Changes) -> None:
-    """Stop what must leave its node, and place it elsewhere (R-258).
+    """Stop the migrating allocations and place replacements on other nodes (R-258).
 
-    A batch allocation that was drained, or stopped by hand, is not placed again here: its work is done, or its
+    A batch allocation that was drained or stopped manually is not replaced here: either its work is done, or its
     reschedule policy decides.
     """
     ordered = in_order(migrating)

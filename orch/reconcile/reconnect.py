@@ -1,4 +1,4 @@
-"""A node came back: for each of its allocations, which stays, the original or its replacement (R-222 to R-226)."""
+"""Chooses between each original allocation and its replacement when a node reconnects (R-222 to R-226)."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ class Reconnects(Record):
 
 
 def decide_reconnects(reconnecting: AllocSet, present: AllocSet, view: GroupView) -> Reconnects:
-    """Decide for every reconnecting allocation whether it stays, or one of its replacements (R-223).
+    """For each reconnecting allocation, keep either the original or one of its replacements (R-223).
 
-    `present` are all allocations of the group, in any state: replacements are found by following the links from
-    one to the next, and some on the way may have failed.
+    `present` holds all allocations of the group, in any state: replacements are found by following
+    `next_allocation`, and the chain may pass through failed allocations.
     """
     by_id = {alloc.id: alloc for alloc in present}
     stops: dict[str, Stop] = {}
@@ -55,7 +55,7 @@ def decide_reconnects(reconnecting: AllocSet, present: AllocSet, view: GroupView
 
 
 def replacements_of(original: Allocation, by_id: Mapping[str, Allocation]) -> tuple[Allocation, ...]:
-    """Its replacement, the replacement's replacement, and so on."""
+    """The chain of the original's replacements, following `next_allocation`."""
     found: dict[str, Allocation] = {}
     following = by_id.get(original.next_allocation)
     while following is not None and following.id not in found and following.id != original.id:
@@ -76,7 +76,7 @@ def reconnecting_updates(back: AllocSet, view: GroupView) -> AllocSet:
 
 
 def with_status_noted(alloc: Allocation, status: str, now: int) -> Allocation:
-    """A copy with one more entry in its history."""
+    """A copy of the allocation with `status` appended to `alloc_states`."""
     return replace(alloc, alloc_states=(*alloc.alloc_states, AllocState(value=status, time=now)))
 
 
@@ -89,7 +89,7 @@ def _may_return(alloc: Allocation, view: GroupView) -> bool:
 
 
 def choose(original: Allocation, other: Allocation, view: GroupView) -> Allocation:
-    """Which of the two stays (R-224). A newer version always wins; else the current group's strategy decides."""
+    """The allocation to keep (R-224). A newer version always wins; otherwise the current group's strategy decides."""
     if other.job_version > original.job_version or other.job_create_index > original.job_create_index:
         return other
     disconnect = view.group.disconnect if view.group is not None else None
@@ -114,7 +114,7 @@ def _longest_running(original: Allocation, other: Allocation, group: TaskGroup, 
 
 
 def _best_score(original: Allocation, other: Allocation) -> Allocation:
-    """The better node wins, but what runs is never given up for what does not."""
+    """Keep the higher placement score, but never give up a running original for a replacement that is not running."""
     score, other_score = _score(original), _score(other)
     is_better = other_score is not None and (score is None or other_score > score)
     is_safe = other.client_status == RUNNING or original.client_status != RUNNING
@@ -127,7 +127,7 @@ def _score(alloc: Allocation) -> float | None:
 
 
 def _start_time(alloc: Allocation, group: TaskGroup, now: int) -> int:
-    """When its leader task started last; without a leader, when the first of its tasks did before `now`."""
+    """When the leader task last started; without a leader task, the earliest such time of any task before `now`."""
     starts = {
         name: state.last_restart if state.restarts else state.started_at for name, state in alloc.task_states.items()
     }

@@ -1,4 +1,4 @@
-"""When a failed allocation is replaced: now, later, or not at all (R-213 to R-218)."""
+"""Decides whether a failed allocation is rescheduled now, later, or not at all (R-213 to R-218)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from orch.reconcile.group import GroupView
 CLOCK_SLACK: Final = 1 * SECOND
 """A reschedule that is due within this time is done at once, without a follow-up evaluation."""
 EVENTS_KEPT: Final = 5
-"""How many earlier attempts are remembered where their number is not limited."""
+"""How many earlier reschedule events the tracker keeps when attempts are unlimited."""
 
 STAYS: Final = "stays"
 GONE: Final = "gone"
@@ -96,7 +96,7 @@ def fate_of(alloc: Allocation, *, is_batch: bool) -> str:
 
 
 def _fate_in_batch(alloc: Allocation) -> str:
-    """Work that is done stays done; a drained slot counts as taken."""
+    """Completed batch work is not rerun, and a drained allocation keeps its slot."""
     if alloc.desired_transition.migrate_disable_placement:
         return STAYS
     if alloc.desired_transition.reschedule:
@@ -118,7 +118,7 @@ def _fate_in_service(alloc: Allocation) -> str:
 
 
 def when_due(alloc: Allocation, view: GroupView, *, is_disconnecting: bool) -> int | None:
-    """When it is to be replaced: `view.now` or a later time; None: not by this evaluation (R-215)."""
+    """When to reschedule the allocation: `view.now` or later; None if this evaluation does not (R-215)."""
     transition = alloc.desired_transition
     deployment = view.deployment
     if (
@@ -147,7 +147,7 @@ def when_due(alloc: Allocation, view: GroupView, *, is_disconnecting: bool) -> i
     return due if not alloc.followup_eval_id else None  # otherwise a follow-up evaluation already exists
 
 
-# --- the policy --------------------------------------------------------------------------------------------
+# --- reschedule policy -------------------------------------------------------------------------------------
 
 
 def next_time(alloc: Allocation, policy: ReschedulePolicy | None, *, is_batch: bool) -> int | None:
@@ -162,7 +162,7 @@ def next_time(alloc: Allocation, policy: ReschedulePolicy | None, *, is_batch: b
 
 
 def time_after(alloc: Allocation, policy: ReschedulePolicy | None, failed_at: int) -> int | None:
-    """When the policy replaces what failed at that time; None: it has no attempt left (R-215)."""
+    """When to reschedule an allocation that failed at `failed_at`; None if no attempt is left (R-215)."""
     if policy is None:
         return None
     delay = next_delay(alloc, policy)
@@ -174,14 +174,14 @@ def time_after(alloc: Allocation, policy: ReschedulePolicy | None, failed_at: in
 
 
 def attempts_used(alloc: Allocation, policy: ReschedulePolicy, failed_at: int) -> int:
-    """How many earlier attempts still count at that time; none where attempts are not limited."""
+    """The number of earlier attempts within the policy's interval before `failed_at`; 0 if attempts are unlimited."""
     if policy.attempts == 0:
         return 0
     return sum(failed_at - event.reschedule_time < policy.interval for event in _events(alloc))
 
 
 def next_delay(alloc: Allocation, policy: ReschedulePolicy | None) -> int:
-    """How long to wait before the next attempt: constant, doubled, or the sum of the last two (R-217)."""
+    """The delay before the next attempt: constant, exponential or Fibonacci (R-217)."""
     if policy is None:
         return 0
     events = _events(alloc)
@@ -210,7 +210,7 @@ def _events(alloc: Allocation) -> tuple[RescheduleEvent, ...]:
 
 
 def tracker_of_replacement(previous: Allocation, policy: ReschedulePolicy | None, now: int) -> RescheduleTracker:
-    """The attempts that a replacement placed `now` remembers: those that still count, and this one (R-218)."""
+    """The tracker for a replacement placed at `now`: the earlier attempts that still count, plus this one (R-218)."""
     events = _events(previous)
     if policy is not None and policy.attempts > 0:
         kept = tuple(event for event in events if now - event.reschedule_time <= policy.interval)
@@ -226,6 +226,6 @@ def tracker_of_replacement(previous: Allocation, policy: ReschedulePolicy | None
 
 
 def marked(previous: Allocation, outcome: str) -> Allocation:
-    """A copy whose tracker says how the search for its replacement went: `ok` or `no placement` (R-218, R-219)."""
+    """A copy whose tracker records the outcome of rescheduling: `ok` or `no placement` (R-218, R-219)."""
     tracker = previous.reschedule_tracker or RescheduleTracker()
     return replace(previous, reschedule_tracker=replace(tracker, last_reschedule=outcome))

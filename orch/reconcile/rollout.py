@@ -19,7 +19,7 @@ _HOLDING: Final = frozenset({status.PAUSED, status.PENDING, status.INITIALIZING,
 
 
 def is_held(deployment: Deployment | None) -> bool:
-    """Whether it neither replaces nor adds anything now; a failed one never will again (R-206)."""
+    """Whether the deployment's status blocks updates and placements; a failed deployment never resumes (R-206)."""
     return deployment is not None and deployment.status in _HOLDING
 
 
@@ -38,12 +38,12 @@ class Rollout(Record):
 
     @property
     def has_failed(self) -> bool:
-        """Whether it failed, and thereby blocks further changes of this version."""
+        """Whether the deployment failed, which blocks further changes for this job version."""
         return self.current is not None and self.current.status == status.FAILED
 
 
 class Progress(Record):
-    """What the deployment knows of one group. `is_known`: the group was part of it before this pass."""
+    """One group's deployment state. `is_known`: the group was in the deployment before this pass."""
 
     state: GroupDeployment
     is_known: bool
@@ -59,12 +59,12 @@ class Progress(Record):
         return replace(self, state=replace(self.state, desired_canaries=wanted))
 
     def joining_with(self, number: int) -> Progress:
-        """With the number of allocations that the deployment will wait for, unless that was settled before."""
+        """A copy with `desired_total` set to `number`, unless the group is already in the deployment."""
         return self if self.is_known else replace(self, state=replace(self.state, desired_total=number))
 
 
 def is_rolling(update: UpdateStrategy | None) -> bool:
-    """Whether the group rolls out step by step, with deployments (R-116: max_parallel above 0)."""
+    """Whether the group uses rolling updates with deployments (R-116: `max_parallel` above 0)."""
     return update is not None and not update.is_empty
 
 
@@ -94,7 +94,7 @@ def _status(deployment: Deployment, new_status: str, because: str) -> Deployment
 
 
 def progress_of(group: TaskGroup, rollout: Rollout) -> Progress:
-    """The group's state in the deployment, or the one with which it would join."""
+    """The group's state in the deployment, or its initial state if it has not joined yet."""
     known = rollout.current.task_groups.get(group.name) if rollout.current is not None else None
     if known is not None:
         return Progress(state=known, is_known=True)
@@ -102,7 +102,7 @@ def progress_of(group: TaskGroup, rollout: Rollout) -> Progress:
 
 
 def first_state(group: TaskGroup) -> GroupDeployment:
-    """The state with which a group joins a deployment."""
+    """A group's initial state in a deployment."""
     update = group.update
     if update is None or update.is_empty:
         return GroupDeployment()
@@ -114,9 +114,10 @@ def first_state(group: TaskGroup) -> GroupDeployment:
 
 
 def update_limit(group: TaskGroup, untainted: AllocSet, changing: int, rollout: Rollout) -> int:
-    """How many allocations may change at once where nothing is held up; `changing` is how many want to (R-250).
+    """How many allocations may be updated at once if nothing blocks the rollout (R-250).
 
-    Each change that is not yet healthy takes one place, and a single unhealthy one stops the rollout.
+    `changing` is how many need an update. Each allocation of the deployment whose health is still unknown counts
+    against `max_parallel`, and a single unhealthy allocation stops the rollout.
     """
     if group.update is None or group.update.is_empty or changing == 0:
         return group.count
@@ -161,13 +162,13 @@ def joined(view: GroupView, progress: Progress, present: AllocSet, rollout: Roll
 
 
 def with_group(deployment: Deployment, name: str, state: GroupDeployment) -> Deployment:
-    """A copy in which the group has this state."""
+    """A copy of the deployment with the group's state set."""
     groups: Mapping[str, GroupDeployment] = {**deployment.task_groups, name: state}
     return replace(deployment, task_groups=groups)
 
 
 def new_deployment(job: Job, deployment_id: str, priority: int, now: int) -> Deployment:
-    """A deployment of this job version, as yet without groups (R-172)."""
+    """A new deployment for this job version, without groups yet (R-172)."""
     return Deployment(
         id=deployment_id,
         namespace=job.namespace,
@@ -185,7 +186,7 @@ def new_deployment(job: Job, deployment_id: str, priority: int, now: int) -> Dep
 
 
 def is_group_complete(group: TaskGroup, rollout: Rollout) -> bool:
-    """Whether the deployment has nothing left to do for a group in which nothing changes any more (R-262)."""
+    """Whether the deployment is complete for a group that has no pending changes (R-262)."""
     state = rollout.current.task_groups.get(group.name) if rollout.current is not None else None
     if state is None:
         return True

@@ -15,7 +15,7 @@ from orch.reconcile.names import NameIndex
 
 
 class Kept(Record):
-    """What stays after the surplus was stopped, and the names that are still taken."""
+    """The allocations left after scaling down, and the names still in use."""
 
     untainted: AllocSet
     migrating: AllocSet

@@ -1,4 +1,4 @@
-"""Deployments of system jobs, seen from all nodes at once (R-310, R-313 to R-315)."""
+"""Deployments of system jobs, reconciled across all nodes (R-310, R-313 to R-315)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from orch.reconcile.rollout import cancelled, first_state, is_held, is_rolling, 
 from orch.reconcile.view import NodeReconcileInput
 
 HEALTH_SINCE: Final = (1, 11)
-"""The version of Nomad since which nodes report the health of system jobs."""
+"""The first Nomad version whose nodes report the health of system job allocations."""
 
 
 class SystemRollout(Record):
@@ -34,9 +34,9 @@ class SystemRollout(Record):
 
 
 def open_system_rollout(job: Job, deployment: Deployment | None, nodes: int) -> SystemRollout:
-    """See whether the deployment still counts for a job that concerns this many nodes (R-310).
+    """Keep, retire or cancel the deployment of a job that involves `nodes` nodes (R-310).
 
-    Without any node nothing is decided. The cancellation of a stopped job is repeated for each node, as in Nomad.
+    With no nodes, the deployment is unchanged. For a stopped job, the cancellation is repeated per node, as in Nomad.
     """
     if deployment is None or nodes == 0:
         return SystemRollout(current=deployment)
@@ -82,11 +82,10 @@ def join_rollout(
 
 
 def without_false_start(rollout: SystemRollout, view: NodeReconcileInput, kept: Iterable[Allocation]) -> SystemRollout:
-    """The rollout without a deployment that was made although this version runs already (R-315).
+    """Drop a deployment that was created although this job version is already running (R-315).
 
-    That happens where the cluster itself was upgraded while the version rolled out: deployments of system jobs came
-    with Nomad 1.11, and nodes of an older one cannot report health. The status update stays, as in Nomad; there is
-    no such deployment, so it says nothing.
+    This happens when the cluster is upgraded during a rollout: Nomad 1.11 introduced system job deployments, and
+    older nodes cannot report health. The status update is kept, as in Nomad, but has no effect without the deployment.
     """
     if view.deployment is not None or rollout.current is None:
         return rollout

@@ -22,7 +22,7 @@ def _renders_templates_again(policy: RestartPolicy | None) -> bool:
 
 
 def _networks(networks: Iterable[NetworkResource]) -> tuple[Any, ...]:
-    """What must be equal of networks: all but addresses, devices, and the numbers of dynamic ports."""
+    """The network fields to compare: all except addresses, devices and dynamic port numbers."""
     return tuple(
         (
             network.mode,
@@ -91,12 +91,12 @@ CONNECT_CHANGES: Final[Mapping[str, Callable[[Service], Any]]] = {
 
 
 def tasks_updated(new_job: Job, old_job: Job, group: str) -> bool:
-    """Whether allocations of the old version must be replaced to get the new one."""
+    """Whether the new job version requires a destructive update of the group."""
     return difference(new_job, old_job, group) is not None
 
 
 def difference(new_job: Job, old_job: Job, group: str) -> str | None:
-    """The first change of a group that needs new allocations, in words; None: all can be updated in place."""
+    """Describe the group's first change that requires a destructive update; None if an in-place update is enough."""
     new, old = new_job.group(group), old_job.group(group)
     if new is None or old is None:
         return "the group itself"

@@ -15,19 +15,19 @@ from orch.model.record import Record
 from orch.reconcile.allocs import NOTHING, AllocSet
 
 VersionKey: TypeAlias = tuple[int, int]
-"""(version, create_index) of a job: a job that was purged and came back starts again at version 0."""
+"""A job's (version, create_index): versions restart at 0 when a purged job is registered again."""
 
 Ids: TypeAlias = Callable[[str], str]
 """Returns the ID of a new record for a named purpose. The same purpose always gives the same ID."""
 
 
 class UpdateDecisions(Record):
-    """What a new job version means for allocations that run; those in neither set stay as they are."""
+    """How running allocations are updated to a new job version; allocations in neither set are unchanged."""
 
     in_place: AllocSet = NOTHING
     """The *updated* allocations, ready for the plan."""
     destructive: AllocSet = NOTHING
-    """Allocations that must be replaced, as they are now."""
+    """The allocations that must be replaced, unmodified."""
 
 
 NO_UPDATES: Final = UpdateDecisions()
@@ -41,12 +41,12 @@ nodes.
 
 
 class ClusterReconcileInput(Record):
-    """One service or batch job as a whole, for `reconcile_cluster`.
+    """The input of `reconcile_cluster`: one service or batch job.
 
-    `job` is None when it was purged; `job_id` and `namespace` name it then. `is_batch` says which scheduler
-    runs. `deployment` is the job's newest one, in whatever status (None for batch jobs). `versions` holds the
-    versions that allocations carry; where one is missing, the current job stands in. `tainted` holds the nodes
-    that are draining, down, disconnected or gone (None), and no others: `tainted_nodes` makes it.
+    `job` is None if the job was purged; `job_id` and `namespace` still identify it. `is_batch` selects the scheduler.
+    `deployment` is the job's latest deployment, in any status (None for batch jobs). `versions` holds the job versions
+    that allocations run; the current job is used for a missing version. `tainted`, built by `tainted_nodes`, holds
+    exactly the nodes that are draining, down, disconnected or deregistered (None).
     """
 
     eval: Evaluation
@@ -64,11 +64,10 @@ class ClusterReconcileInput(Record):
 
 
 class NodeReconcileInput(Record):
-    """One system or sysbatch job as a whole, for `reconcile_nodes`.
+    """The input of `reconcile_nodes`: one system or sysbatch job.
 
-    `ready` are the nodes that may run the job (pool and datacenter fit), `not_ready` the ids of the pool's
-    nodes that take nothing new. `allocs` are all of the job's, ended ones too. `deployment` is None for
-    sysbatch jobs.
+    `ready` holds the nodes that may run the job (pool and datacenter match), `not_ready` the IDs of the pool's nodes
+    that accept no new allocations. `allocs` includes terminal allocations. `deployment` is None for sysbatch jobs.
     """
 
     job: Job
@@ -93,7 +92,7 @@ def tainted_nodes(allocs: Iterable[Allocation], node: Callable[[str], Node | Non
 
 
 def version_of(alloc: Allocation, job: Job | None, versions: Mapping[VersionKey, Job]) -> Job | None:
-    """The job version that it runs; the current job where that version is not known any more."""
+    """The job version that the allocation runs; the current job if that version is no longer known."""
     return versions.get((alloc.job_version, alloc.job_create_index), job)
 
 
@@ -111,7 +110,7 @@ def versions_by_key(jobs: Iterable[Job]) -> dict[VersionKey, Job]:
 
 
 def ids_from(seed: str) -> Ids:
-    """Ids in the form of a UUID, drawn from a seed that must be new for every attempt at an evaluation."""
+    """A generator of UUID-formatted IDs. `seed` must differ for every attempt at an evaluation."""
 
     def new_id(purpose: str) -> str:
         digest = hashlib.blake2b(purpose.encode(), key=seed.encode()[:64], digest_size=16).hexdigest()
