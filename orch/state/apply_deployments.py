@@ -1,4 +1,4 @@
-"""Commands about deployments."""
+"""Applies deployment commands."""
 
 from __future__ import annotations
 

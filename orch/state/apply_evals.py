@@ -1,4 +1,4 @@
-"""Commands about evaluations."""
+"""Applies evaluation commands."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from orch.state.tables import Tables
 
 
 def write_eval(evaluation: Evaluation, view: Snapshot, *, into: Tables) -> None:
-    """Store an evaluation; one that placed everything cancels the job's blocked ones (R-155)."""
+    """Store an evaluation. If it completed with no failed placement, cancel the job's blocked evaluations (R-155)."""
     existing = view.eval(evaluation.id)
     if evaluation.queued_allocations:
         summary = view.job_summary(evaluation.namespace, evaluation.job_id)

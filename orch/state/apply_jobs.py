@@ -1,4 +1,4 @@
-"""Commands about jobs."""
+"""Applies job commands."""
 
 from __future__ import annotations
 
@@ -82,14 +82,14 @@ def _write_launch(namespace: str, job_id: str, launch: int, view: Snapshot, *, i
 
 
 def record_launch(command: PeriodicLaunch, view: Snapshot, *, into: Tables) -> None:
-    """Remember when a periodic job was launched last."""
+    """Record a periodic job's latest launch time."""
     _write_launch(command.namespace, command.job_id, command.launch, view, into=into)
 
 
 def deregister_job(command: JobDeregister, view: Snapshot, *, into: Tables) -> None:
     """Stop or purge a job.
 
-    The evaluation is kept even when there is no such job (R-107): allocations that outlived it are then stopped.
+    The evaluation is stored even if the job does not exist (R-107), so that leftover allocations are stopped.
     """
     rejection: UserError | None = None
     try:
@@ -119,7 +119,7 @@ def _stop_job(command: JobDeregister, view: Snapshot, *, into: Tables) -> None:
 
 
 def deregister_jobs(command: JobBatchDeregister, view: Snapshot, *, into: Tables) -> None:
-    """Stop or purge several jobs, all or none."""
+    """Stop or purge several jobs atomically."""
     for ref in command.jobs:
         one = JobDeregister(namespace=ref.namespace, job_id=ref.id, purge=ref.purge, submit_time=command.submit_time)
         _stop_job(one, view, into=into)
@@ -129,7 +129,7 @@ def deregister_jobs(command: JobBatchDeregister, view: Snapshot, *, into: Tables
 
 
 def mark_stability(command: JobStability, view: Snapshot, *, into: Tables) -> None:
-    """Mark a job version as one to go back to, or not."""
+    """Mark a job version as stable or unstable."""
     set_stable(command.namespace, command.job_id, command.job_version, command.stable, view, into=into)
 
 

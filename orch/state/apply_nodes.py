@@ -1,4 +1,4 @@
-"""Commands about nodes and node pools."""
+"""Applies node and node pool commands."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def deregister_nodes(command: NodeBatchDeregister, view: Snapshot, *, into: Tabl
 
 
 def update_status(command: NodeUpdateStatus, view: Snapshot, *, into: Tables) -> None:
-    """A node became ready, down, disconnected or initializing (R-185)."""
+    """Set a node's status: ready, down, disconnected or initializing (R-185)."""
     existing = _known(command.node_id, view)
     missed = existing.last_missed_heartbeat_index
     if existing.status not in UNREACHABLE and command.status in UNREACHABLE:
@@ -185,14 +185,14 @@ def _eligibility(existing: Node, drain: DrainStrategy | None, mark_eligible: boo
 
 
 def update_eligibility(command: NodeUpdateEligibility, view: Snapshot, *, into: Tables) -> None:
-    """Whether a node may receive new allocations."""
+    """Set a node's scheduling eligibility."""
     write_eligibility(command.node_id, command.eligibility, command.updated_at, command.node_event, view, into=into)
 
 
 def write_eligibility(
     node_id: str, eligibility: str, updated_at: int, event: NodeEvent | None, view: Snapshot, *, into: Tables
 ) -> None:
-    """Raises: Conflict when a draining node should become eligible (R-181)."""
+    """Store a node's eligibility. Raises: Conflict if a draining node would become eligible (R-181)."""
     existing = _known(node_id, view)
     if existing.drain_strategy is not None and eligibility == states.ELIGIBLE:
         raise Conflict("a draining node cannot become eligible: cancel the drain first")
@@ -215,7 +215,7 @@ def record_events(command: UpsertNodeEvents, view: Snapshot, *, into: Tables) ->
 
 
 def _with_events(node: Node, new: Iterable[NodeEvent], index: int) -> tuple[NodeEvent, ...]:
-    """The node's events with new ones. Without any it is the same tuple, so that its JSON need not be made again."""
+    """The node's events plus `new`. With no new events, returns the same tuple, so its cached JSON stays valid."""
     marked = tuple(replace(event, create_index=index) for event in new)
     return (*node.events, *marked)[-MAX_NODE_EVENTS:] if marked else node.events
 

@@ -1,4 +1,4 @@
-"""The command that places, changes and stops allocations: the accepted part of a plan."""
+"""Applies the accepted part of a plan: places, updates and stops allocations."""
 
 from __future__ import annotations
 

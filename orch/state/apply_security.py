@@ -1,4 +1,4 @@
-"""Commands about variables, ACL policies and tokens."""
+"""Applies variable, ACL policy and ACL token commands."""
 
 from __future__ import annotations
 

@@ -21,9 +21,9 @@ from orch.state.pieces import FORMAT, Head, Piece, read_pieces
 from orch.state.store import StateStore
 
 PIECE: Final = 250
-"""How many rows one part holds. Other threads wait while a part is encoded: half a millisecond."""
+"""Rows per snapshot part. Encoding a part blocks other threads for about half a millisecond."""
 DOCUMENTS: Final = frozenset({"jobs", "job_version", "kept_version"})
-"""Tables whose rows are trees, which take up to a hundred times as long."""
+"""Tables whose rows are nested documents, which take up to a hundred times as long to encode."""
 DOCUMENT_PIECE: Final = 5
 
 
@@ -71,7 +71,7 @@ def load(parts: Iterable[bytes]) -> StateStore:
 
 
 def digest(store: StateStore) -> str:
-    """A checksum of the whole state, whatever the order in which its rows came: equal logs give equal ones."""
+    """A checksum of the whole state, independent of row insertion order: equal logs give equal checksums."""
     total = hashlib.blake2b(digest_size=16)
     view = store.snapshot()
     total.update(pack((view.index, [view.table_index(name) for name in view.table_names()])))

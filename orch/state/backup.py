@@ -25,7 +25,7 @@ class BadBackup(OrchError):
 
 
 class SavedState(NamedTuple):
-    """What a file holds. `meta` is its `meta.json`: ID, Size, Index, Term, Version, Product."""
+    """The contents of a snapshot file. `meta` is its `meta.json`: ID, Size, Index, Term, Version, Product."""
 
     meta: Mapping[str, Any]
     parts: tuple[bytes, ...]

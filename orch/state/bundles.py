@@ -15,7 +15,7 @@ from orch.state.snapshot import Snapshot
 def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job: Job | None = None) -> EvalBundle:
     """Gather the evaluation's job as of this index: versions, allocations, deployments, volumes.
 
-    `job`: a version that is not stored, to see what would become of it.
+    `job`: an unstored job version to use instead, for a dry run.
     """
     key = (evaluation.namespace, evaluation.job_id)
     job = job or _current(view, key)
@@ -56,7 +56,7 @@ def _older_versions(view: Snapshot, key: tuple[str, str], needed: set[int]) -> t
 
 
 def _volumes(view: Snapshot, job: Job | None) -> tuple[HostVolume, ...]:
-    """Dynamic host volumes that some group of the job asks for by name."""
+    """The dynamic host volumes that any group of the job requests by name."""
     if job is None:
         return ()
     sources = {

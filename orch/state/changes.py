@@ -36,7 +36,7 @@ COUNTED: Final = ("nodes", "allocs")
 
 @final
 class ChangeLog:
-    """The newest changes by table: index and key."""
+    """The most recent changes of each table, as (index, key) pairs."""
 
     def __init__(self, *, since: int, limit: int = MAX_CHANGES, marks: int = 0) -> None:
         """`marks` is the sum of the marks of all nodes and non-terminal allocations at `since`."""
@@ -46,7 +46,7 @@ class ChangeLog:
         self._marks = marks
 
     def record(self, index: int, changes: Iterable[Change]) -> None:
-        """Remember the rows that a command changed."""
+        """Record the rows that a command changed."""
         changed: dict[str, int] = {}
         for table, key, before, after in changes:
             recent = self._recent.get(table.name)
@@ -62,7 +62,7 @@ class ChangeLog:
                 self._since = max(self._since, recent.popleft()[0])
 
     def covers(self, index: int) -> bool:
-        """Whether all changes after that index are remembered."""
+        """Whether the log still holds all changes after `index`."""
         return index >= self._since
 
     def after(self, table: str, index: int) -> list[Any]:
@@ -142,7 +142,7 @@ def view_parts(view: Snapshot, pieces: Mapping[str, Iterable[Iterable[Any]]], ch
 
 
 def _joined(parts: Iterable[ViewDelta]) -> ViewDelta:
-    """All parts of a view as one."""
+    """Merge the parts of a view into one full `ViewDelta`."""
     every = list(parts)
     names = ("nodes", "allocs", "jobs", "pools")
     return replace(
@@ -152,7 +152,7 @@ def _joined(parts: Iterable[ViewDelta]) -> ViewDelta:
 
 
 def _facts(jobs: Iterable[Job], live: Iterable[Allocation], view: Snapshot) -> tuple[JobFacts, ...]:
-    """Facts of the jobs, and of the older versions that live allocations carry."""
+    """`JobFacts` for the jobs, and for the older job versions that live allocations run."""
     known = {(job.namespace, job.id, job.version): job for job in jobs}
     for alloc in live:
         key = (alloc.namespace, alloc.job_id, alloc.job_version)

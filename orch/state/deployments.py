@@ -1,4 +1,4 @@
-"""Writing deployments: their status, and the counts that follow from their allocations."""
+"""Writes deployments: their status, and the counts derived from their allocations."""
 
 from __future__ import annotations
 
@@ -161,7 +161,7 @@ def _count_changes(before: Allocation, after: Allocation) -> tuple[int, int, int
 
 
 def _with_canaries(group: GroupDeployment, allocs: Iterable[Allocation]) -> tuple[str, ...]:
-    """The group's canaries with those among the allocations."""
+    """The group's placed canaries plus the canaries among `allocs`."""
     known = group.placed_canaries
     return known + tuple(
         alloc.id

@@ -35,7 +35,7 @@ TYPES: Final[Mapping[type[Command], str]] = {
     commands.HostVolumeRegister: "HostVolumeRegistered",
     commands.HostVolumeDelete: "HostVolumeDeleted",
 }
-"""Type of all events of one command. Commands that are not here have no public event, but for `PAIRED`."""
+"""The event type of each command. Unlisted commands have no public events, except for the tables in `PAIRED`."""
 
 
 PLANNED: Final = TYPES[commands.ApplyPlanResults]
@@ -89,11 +89,11 @@ PAIRED: Final[Mapping[str, tuple[str, str]]] = {
     "acl_auth_methods": ("ACLAuthMethodUpserted", "ACLAuthMethodDeleted"),
     "acl_binding_rules": ("ACLBindingRuleUpserted", "ACLBindingRuleDeleted"),
 }
-"""Tables whose events are named by what happened to the row, whatever the command."""
+"""Tables whose event type depends on whether the row was upserted or deleted, not on the command."""
 
 
 def events_of(command: Command, index: int, changes: list[Change]) -> tuple[Event, ...]:
-    """One event for each row that changed, with its last form; rows without a topic have none."""
+    """One event per changed row, with the row's final value; tables without a topic produce no events."""
     latest: dict[tuple[Table[Any, Any], Any], Change] = {}
     for change in changes:
         if change[0].name in TOPICS:

@@ -62,7 +62,7 @@ class KeyLog(Generic[K, R]):
         return held
 
     def before(self, key: K, record: R | None) -> None:
-        """A row will change that was `record` until now (None: there was none)."""
+        """Call before a row changes; `record` is its current value, or None if the row is new."""
         if self._holds:
             for place in self._holds:
                 held = place()

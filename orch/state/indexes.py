@@ -1,4 +1,4 @@
-"""Secondary indexes of a table: the same records by other values than their key."""
+"""Secondary indexes: look up a table's records by values other than the primary key."""
 
 from __future__ import annotations
 
@@ -27,24 +27,24 @@ class Follower(Protocol):
     """An index that a table notifies of each write."""
 
     def follow(self, key: Any, before: Any, after: Any, index: int) -> None:
-        """Keep in step with one write."""
+        """Update the index for one write."""
 
     def add(self, keys: Sequence[Any], records: Sequence[Any], index: int) -> None:
-        """Keep in step with many new records."""
+        """Update the index for a batch of inserted records."""
 
     def exchange(self, keys: Sequence[Any], before: Sequence[Any], after: Sequence[Any], index: int) -> None:
-        """Keep in step with many records that took the place of others."""
+        """Update the index for a batch of replaced records."""
 
     def fill(self, modified: int) -> None:
         """Rebuild from the table's rows."""
 
     def check(self) -> None:
-        """Compare with the table, row by row (an invariant: a difference is a bug)."""
+        """Assert that the index matches the table, row by row."""
 
 
 @final
 class Index(Generic[V, K, R]):
-    """Records of a table by some value of theirs; records whose value is empty are left out."""
+    """Indexes a table's records by a derived value; records with an empty value are left out."""
 
     __slots__ = ("_keys", "_modified", "_of", "_table")
 
@@ -55,7 +55,7 @@ class Index(Generic[V, K, R]):
         self._modified: dict[V, int] = {}
 
     def find(self, value: V) -> tuple[R, ...]:
-        """All records of that value, in the order of the table's keys under it."""
+        """All records with this value, in the order in which the index holds their keys."""
         rows = self._table.rows
         return tuple([rows[key] for key in self._keys.get(value, ())])
 
@@ -64,7 +64,7 @@ class Index(Generic[V, K, R]):
         return len(self._keys.get(value, ()))
 
     def values(self) -> Iterator[V]:
-        """All values that some record has."""
+        """All distinct indexed values."""
         return iter(self._keys)
 
     def modified(self, value: V) -> int:

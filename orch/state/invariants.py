@@ -41,7 +41,7 @@ def _check_jobs(view: Snapshot) -> None:
 
 
 def _check_summary(view: Snapshot, name: str, groups: object, members: tuple[Allocation, ...]) -> None:
-    """Counts that allocations can leave again agree with the allocations that are there."""
+    """Assert that the summary's running and unknown counts are at least the number of such allocations."""
     assert isinstance(groups, dict)
     for group, counted in groups.items():
         assert isinstance(counted, GroupSummary)

@@ -1,4 +1,4 @@
-"""Writing a job: its versions, summary, scaling policies and submission move together."""
+"""Writes a job together with its versions, summary, scaling policies and submission."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def _next_version(job: Job, existing: Job, view: Snapshot, *, keep_version: bool
 
 
 def _extend_summary(job: Job, view: Snapshot, *, into: Tables) -> None:
-    # Groups that the job lost stay counted: their allocations are still there.
+    # Groups removed from the job stay in the summary: their allocations still exist.
     summary = view.job_summary(job.namespace, job.id)
     missing = [group.name for group in job.task_groups if summary is None or group.name not in summary.summary]
     if summary is None:
@@ -156,7 +156,7 @@ def _write_policies(job: Job, view: Snapshot, *, into: Tables) -> None:
 
 
 def _policies(job: Job) -> list[ScalingPolicy]:
-    """The job's scaling policies with their targets; those of a stopped job are off (R-107)."""
+    """The job's scaling policies with their targets; a stopped job's policies are disabled (R-107)."""
     found = []
     for group in job.task_groups:
         places = {"Namespace": job.namespace, "Job": job.id, "Group": group.name}
@@ -172,7 +172,7 @@ def _aimed(policy: ScalingPolicy, places: Mapping[str, str], job: Job) -> Scalin
 
 
 def preserve(job: Job, existing: Job, *, counts: bool, resources: bool) -> Job:
-    """The new job with the counts or the tasks' resources that the existing one has, where both know the name."""
+    """The new job with the existing job's group counts or task resources, for groups and tasks that both have."""
     groups = tuple(
         group if old is None else _preserve_group(group, old, counts=counts, resources=resources)
         for group in job.task_groups

@@ -97,11 +97,11 @@ ROWS: Final[Mapping[str, Any]] = {
     "overflow_offers": tuple[Offer, ...],
     "receipts": tuple[IdempotencyRecord, ...],
 }
-"""What the rows of each table are."""
+"""The row type of each table."""
 
 
 class Head(msgspec.Struct, frozen=True):
-    """The first part."""
+    """The first part of a snapshot: its header."""
 
     format: int
     index: int
@@ -111,7 +111,7 @@ class Head(msgspec.Struct, frozen=True):
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
-    """Some rows of one table. `shared` are resources of allocations, `uses` the place in it by row (-1: none)."""
+    """Rows of one table. `shared`: deduplicated allocation resources; `uses`: each row's index into it, or -1."""
 
     table: str
     rows: msgspec.Raw

@@ -19,7 +19,7 @@ from orch.state.status import count_started
 from orch.state.tables import Tables
 
 BLOCK = attrgetter("namespace", "job_id", "job_version", "job_create_index", "task_group", "deployment_id")
-"""What the allocations of a block have in common."""
+"""The fields that all allocations of a block share."""
 
 
 def place_allocs(allocs: Sequence[Allocation], view: Snapshot, *, into: Tables) -> list[Allocation]:
@@ -101,7 +101,7 @@ def _sticky_volumes(alloc: Allocation, view: Snapshot) -> list[VolumeRequest]:
 
 
 def _claim_volumes(alloc: Allocation, sticky: list[VolumeRequest], view: Snapshot, *, into: Tables) -> None:
-    """Keep the sticky volumes of a new allocation for it and its successors (R-535)."""
+    """Claim a new allocation's sticky volumes for the allocation and its replacements (R-535)."""
     node = view.node(alloc.node_id)
     if node is None:
         return

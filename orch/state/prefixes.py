@@ -13,7 +13,7 @@ from orch.state.snapshot import Snapshot
 ID_LENGTH: Final = 36
 MAX_HYPHENS: Final = 4
 GROUPS: Final = (0, 8, 12, 16, 20, 32)
-"""Between which digits of an id there are hyphens."""
+"""The digit offsets of the hyphen-separated groups of a UUID."""
 
 LOOKUPS: Final[Mapping[str, Callable[[Snapshot], Any]]] = {
     "nodes": methodcaller("nodes"),

@@ -24,14 +24,14 @@ from orch.state.steps import Steps
 MAX_OBJECTS: Final = 20
 """Maximum number of objects scanned per type (Nomad: `limit_query`)."""
 MAX_RESULTS: Final = 100
-"""How many matches of a kind are shown (Nomad: `limit_results`)."""
+"""The maximum number of matches returned per context (Nomad: `limit_results`)."""
 STEP: Final = 2_000
 """Objects scanned per step."""
 MIN_TEXT: Final = 2
 
 
 class Kind(NamedTuple):
-    """How objects of one context are found: all of them, and the text that names one."""
+    """How to search one context: functions that list its objects and return an object's name."""
 
     records: Callable[[Snapshot], Iterable[Any]]
     name: Callable[[Any], str]
@@ -58,11 +58,11 @@ ALL: Final = tuple(context for context in KINDS if context != "quotas")
 """The contexts of `all`, in Nomad's order. Quotas join them only in a cluster that has quotas."""
 
 BY_PREFIX: Final = frozenset({"evals", "deployment", "scaling_policy", "volumes"})
-"""Contexts without names of their own: a fuzzy search finds them by prefix."""
+"""Contexts whose objects have no names; a fuzzy search matches them by prefix."""
 
 
 MaySee = Callable[[str, Any], bool]
-"""Whether an object of a context may be shown."""
+"""Whether the caller may see an object of a context."""
 
 
 def _anything(context: str, record: Any) -> bool:
@@ -144,11 +144,11 @@ def _first_records(
         )
 
     def order(record: Any) -> tuple[str, str]:
-        # Ids are unique in the cluster, names only in their namespace.
+        # IDs are unique in the cluster, names only within their namespace.
         return ("" if kind.is_id else getattr(record, "namespace", ""), kind.name(record))
 
     first: list[Any] = []
-    left = iter(list(kind.records(view)))  # those of now: others come and go meanwhile
+    left = iter(list(kind.records(view)))  # a copy: the table changes during the search
     while step := list(islice(left, STEP)):
         first = heapq.nsmallest(MAX_OBJECTS + 1, [*first, *filter(is_wanted, step)], key=order)
         yield
@@ -177,13 +177,13 @@ def search_fuzzy(
         matches.update({name: found[:MAX_RESULTS] for name, found in ranked.items()})
         truncated.update(name for name, found in ranked.items() if len(found) > MAX_RESULTS)
         if more:
-            # Where the last object that was looked at still matched, the next ones may too.
+            # If the last object examined still matched, later objects may match too.
             truncated.update(_rank(text.lower(), context, records[-1:]))
     return FuzzyFound(matches, frozenset(truncated))
 
 
 def _rank(text: str, context: str, records: Iterable[Any]) -> dict[str, tuple[Match, ...]]:
-    """Matches by context: those first that hold the text nearer to their start, then the shorter ones."""
+    """Matches by context, ordered by the position of the text in the name, then by name length."""
     found: dict[str, list[tuple[int, int, Match]]] = {}
     for record in records:
         for kind, match in _named_parts(context, record):
@@ -194,7 +194,7 @@ def _rank(text: str, context: str, records: Iterable[Any]) -> dict[str, tuple[Ma
 
 
 def _named_parts(context: str, record: Any) -> Iterator[tuple[str, Match]]:
-    """All names that an object brings into the search, with the context of each."""
+    """All searchable names of an object, each with its context."""
     if context == "jobs":
         yield from _job_parts(record)
     elif context == "nodes":
@@ -227,7 +227,7 @@ CONFIGURED: Final = {
     "raw_exec": ("commands", "command"),
     "java": ("classes", "class"),
 }
-"""What a task runs, by driver: the context, and the key of its configuration."""
+"""For each driver, the search context and the config key that names what the task runs."""
 
 
 def _task_parts(task: Task, inside: tuple[str, ...]) -> Iterator[tuple[str, Match]]:

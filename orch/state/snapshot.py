@@ -94,7 +94,7 @@ class Snapshot:
         return iter(self._tables.nodes.rows.values())
 
     def nodes_by_pool(self, name: str) -> tuple[Node, ...]:
-        """Nodes of one pool by id; all nodes are in the pool `all`."""
+        """The nodes of one pool, sorted by ID; the pool `all` contains every node."""
         found = tuple(self.nodes()) if name == "all" else self._tables.nodes_by_pool.find(name)
         return tuple(sorted(found, key=lambda node: node.id))
 
@@ -119,7 +119,7 @@ class Snapshot:
         return self._tables.jobs_by_parent.find((namespace, job_id))
 
     def dispatched_job(self, namespace: str, job_id: str, token: str) -> Job | None:
-        """The child of a parameterized job that was launched with an idempotency token."""
+        """The child of a parameterized job that was dispatched with this idempotency token."""
         return next(iter(self._tables.jobs_by_token.find((namespace, job_id, token))), None) if token else None
 
     def job_version(self, namespace: str, job_id: str, version: int) -> Job | None:
@@ -220,7 +220,7 @@ class Snapshot:
         return iter(self._tables.allocs.rows.values())
 
     def allocs_by_job(self, namespace: str, job_id: str, any_create_index: bool = True) -> tuple[Allocation, ...]:
-        """The job's allocations; without `any_create_index` only those of its present incarnation (R-806)."""
+        """The job's allocations; without `any_create_index`, only those with the job's current create index (R-806)."""
         found = self._tables.allocs_by_job.find((namespace, job_id))
         job = self.job(namespace, job_id)
         if any_create_index or job is None:
@@ -231,7 +231,7 @@ class Snapshot:
         return self._tables.allocs_by_node.find(node_id)
 
     def allocs_by_eval(self, eval_id: str) -> tuple[Allocation, ...]:
-        """Allocations that the evaluation placed or changed last, oldest first."""
+        """Allocations that were placed or last updated by the evaluation, oldest first."""
         return _oldest_first(self._tables.allocs_by_eval.find(eval_id))
 
     def allocs_by_deployment(self, deployment_id: str) -> tuple[Allocation, ...]:
@@ -281,7 +281,7 @@ class Snapshot:
         return self._tables.host_volumes_by_node.find(node_id)
 
     def host_volume_claims(self, namespace: str, job_id: str) -> tuple[HostVolumeClaim, ...]:
-        """Sticky volumes that belong to allocation names of the job."""
+        """The job's claims on sticky volumes."""
         return self._tables.claims_by_job.find((namespace, job_id))
 
     def csi_volume(self, namespace: str, volume_id: str) -> CSIVolume | None:
@@ -310,7 +310,7 @@ class Snapshot:
     def csi_plugins(self) -> Iterator[CSIPlugin]:
         return iter(self._tables.csi_plugins.rows.values())
 
-    # --- the cluster's own ---
+    # --- cluster-wide records ---
 
     def scheduler_config(self) -> SchedulerConfig | None:
         """None until a configuration is stored."""

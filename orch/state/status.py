@@ -31,10 +31,10 @@ BIN: Final[Mapping[str, str]] = {
 """The summary counter for each client status."""
 
 GROUP: Final = attrgetter("namespace", "job_id", "job_create_index", "task_group")
-"""The task group that an allocation is of, in which incarnation of its job."""
+"""The key of an allocation's task group, including the job's create index."""
 
 LEAVES: Final = frozenset({allocs.PENDING, allocs.RUNNING, allocs.LOST, allocs.UNKNOWN})
-"""Client statuses that an allocation can be counted out of; what completed or failed stays counted (R-803)."""
+"""Client statuses whose count drops when an allocation leaves them; complete and failed counts never do (R-803)."""
 
 
 def job_status(job: Job, view: Snapshot, *, evals_deleted: bool = False) -> str:
@@ -78,7 +78,7 @@ def refresh_job(key: JobKey, view: Snapshot, *, forced: str = "", evals_deleted:
 
 
 def count_child(job: Job, before: str, after: str, view: Snapshot, *, into: Tables) -> None:
-    """Move a job from one count to another in the summary of its parent, if it has one (R-109)."""
+    """Move a child job from one status count to another in its parent's summary, if it has a parent (R-109)."""
     parent = view.job_summary(job.namespace, job.parent_id) if job.parent_id else None
     if parent is None or before == after:
         return
@@ -102,7 +102,7 @@ def count_started(born: Sequence[Allocation], view: Snapshot, *, into: Tables) -
 
 
 def count_changes(changes: Iterable[tuple[Allocation, Allocation]], view: Snapshot, *, into: Tables) -> None:
-    """Move allocations, given as they were and as they are, from one count to another in their jobs' summaries."""
+    """Update the job summaries for allocation status changes, given as (before, after) pairs."""
     moves: dict[tuple[str, str, int, str], list[tuple[Allocation, Allocation]]] = {}
     for before, after in changes:
         if before.client_status != after.client_status:
@@ -115,7 +115,7 @@ def count_changes(changes: Iterable[tuple[Allocation, Allocation]], view: Snapsh
 
 
 def _counts_of(alloc: Allocation, view: Snapshot) -> tuple[JobSummary | None, GroupSummary | None]:
-    """Where an allocation is counted. Those of a job that was purged and made again do not count in the new one."""
+    """The summaries that count the allocation; None if its job was purged, even if it was registered again."""
     summary = view.job_summary(alloc.namespace, alloc.job_id)
     if summary is None or summary.create_index != alloc.job_create_index:
         return None, None

@@ -125,7 +125,7 @@ HANDLERS: Final[Mapping[type[Command], Callable[..., None]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """The state at one index: when each table was written last, and its rows."""
+    """The state pinned at one index: each table's last write index and rows."""
 
     index: int
     marks: dict[str, int]
@@ -217,7 +217,7 @@ class StateStore:
         self.offset, self.restored = other.offset, other.restored
 
     def snapshot(self) -> Snapshot:
-        """The state as it is, to read; valid until the next `apply`."""
+        """A read-only view of the current state; valid until the next `apply`."""
         return self._view
 
     def lasting(self) -> Snapshot:
@@ -229,7 +229,7 @@ class StateStore:
         return view_delta(self._view, self._changes, from_index)
 
     def covers(self, index: int) -> bool:
-        """Whether it is still known what changed after that index."""
+        """Whether the change log still holds all changes after `index`."""
         return 0 < index <= self.index and self._changes.covers(index)
 
     def view_parts(self) -> Iterator[ViewDelta]:
@@ -271,7 +271,7 @@ class StateStore:
         offset: int = 0,
         restored: int = 0,
     ) -> StateStore:
-        """The store that `export` was called on."""
+        """Rebuild a store from the result of `export`."""
         store = cls.__new__(cls)
         store._tables = Tables()
         store._tables.journal.index = index
@@ -285,7 +285,7 @@ class StateStore:
         return store
 
     def _begin_changes(self) -> ChangeLog:
-        """A log of changes for a state that was read."""
+        """An empty change log for a restored state."""
         marks = sum(map(mark_of, self._view.nodes())) + sum(map(mark_of, self._view.allocs()))
         return ChangeLog(since=self._view.index, marks=marks)
 

@@ -85,7 +85,7 @@ class Journal:
 
 @final
 class Table(Rows[K, R]):
-    """Records by key with their indexes. Each write is noted in the journal."""
+    """Records by primary key, with secondary indexes. Every write is recorded in the journal."""
 
     __slots__ = ("_followers", "_journal", "_keys", "key_of")
 
@@ -97,7 +97,7 @@ class Table(Rows[K, R]):
         self._keys = KeyLog(self.rows)
 
     def by(self, of: Callable[[R], V | None]) -> Index[V, K, R]:
-        """A new index of this table."""
+        """Add a secondary index to the table."""
         index = Index(self, of)
         self._followers.append(index)
         return index
@@ -113,11 +113,11 @@ class Table(Rows[K, R]):
         self._followers.append(follower)
 
     def hold(self) -> Hold[K, R]:
-        """The rows as they are now, to read while the table is written."""
+        """Pin the current rows, so that they can be read while the table is being written."""
         return self._keys.hold()
 
     def check(self) -> None:
-        """Compare the indexes with the rows."""
+        """Assert that the indexes match the rows."""
         self._keys.check()
         for follower in self._followers:
             follower.check()
@@ -136,7 +136,7 @@ class Table(Rows[K, R]):
             follower.follow(key, before, record, journal.index)
 
     def put_new(self, records: Sequence[R]) -> None:
-        """Insert records of which the table has none yet: faster than one after the other."""
+        """Insert records whose keys are all new; faster than separate `put` calls."""
         journal = self._journal
         keys = list(map(self.key_of, records))
         self._keys.before_new(keys)
@@ -147,7 +147,7 @@ class Table(Rows[K, R]):
             follower.add(keys, records, journal.index)
 
     def put_changed(self, records: Sequence[R]) -> None:
-        """Replace records that the table has, each once: faster than one after the other."""
+        """Replace existing records, each key at most once; faster than separate `put` calls."""
         journal, rows = self._journal, self.rows
         keys = list(map(self.key_of, records))
         earlier = [rows[key] for key in keys]
@@ -160,7 +160,7 @@ class Table(Rows[K, R]):
             follower.exchange(keys, earlier, records, journal.index)
 
     def delete(self, key: K) -> None:
-        """Remove a record; nothing happens when there is none."""
+        """Remove a record if it exists."""
         before = self.rows.get(key)
         if before is None:
             return
@@ -201,7 +201,7 @@ class Table(Rows[K, R]):
 
 
 class Tables:
-    """All tables of one cluster. Written by the functions of `apply_*` alone, which get it as `into`."""
+    """All tables of one cluster. Only the functions in `apply_*` write to them, through their `into` parameter."""
 
     def __init__(self) -> None:
         journal = self.journal = Journal()
