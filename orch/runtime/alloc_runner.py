@@ -152,7 +152,7 @@ class AllocRunner:
         self._finished.set_result(None)
 
     def destroy(self) -> None:
-        """Remove everything of a finished allocation from this host."""
+        """Remove all of a terminal allocation's resources and state from this host."""
         for task in self._runners.values():
             task.destroy()
         with hold_prepare_lock():
@@ -160,7 +160,7 @@ class AllocRunner:
         self._shared.database.put_later(Write("alloc", self.alloc.id, None), Write("run", self.alloc.id, None))
 
     def report(self) -> Allocation:
-        """The allocation as this node sees it, for the servers."""
+        """The allocation with its client-side state, to report to the servers."""
         with self.state.lock:
             status, description = self.state.status
             return replace(

@@ -51,7 +51,7 @@ MAX_REMOVERS: Final = MAX_STARTERS
 CLEAN_UP_TIMEOUT: Final = 30.0
 SHUTDOWN_TIMEOUT: Final = 120.0
 ORPHAN_PERIOD: Final = 300.0
-"""Seconds between two searches for tasks that no allocation owns."""
+"""Seconds between scans for orphaned tasks, which no allocation owns."""
 
 
 class Admission(Protocol):
@@ -194,7 +194,7 @@ class Client:
         for consul in self._shared.consuls.values():
             consul.upkeep.when_changed(changed)
 
-    # --- the servers' side ---------------------------------------------------------------------------------
+    # --- server sync ---------------------------------------------------------------------------------------
 
     def recover(self) -> None:
         """Restore the allocations of the previous agent from the node database."""
@@ -249,7 +249,7 @@ class Client:
         removed = set(wanted.removed)
         if wanted.full:
             removed |= self._runners.keys() - {alloc.id for alloc in wanted.allocs}
-        removed = (removed & self._runners.keys()) - self._removing  # the servers repeat what they wait for
+        removed = (removed & self._runners.keys()) - self._removing  # the servers repeat pending removals
         self._removing |= removed
         for alloc_id in removed:
             pool = self._shared.workers if self._is_unfinished(alloc_id) else self._removers  # a stop may take long
@@ -411,7 +411,7 @@ class Client:
         runner = self._runners.get(alloc_id)
         return runner.report() if runner and alloc_id not in self._removing else None
 
-    # --- the users' side -----------------------------------------------------------------------------------
+    # --- user requests -------------------------------------------------------------------------------------
 
     def _acknowledge(self, ended: tuple[Allocation, ...]) -> None:
         for report in ended:
@@ -423,7 +423,7 @@ class Client:
         return list(self._runners.values())
 
     def runner(self, alloc_id: str) -> AllocRunner:
-        """One allocation of this node.
+        """The runner of an allocation on this node.
 
         Raises: NotFound.
         """

@@ -1,4 +1,4 @@
-"""Settings of a node, and what its parts share."""
+"""A node's configuration, and the objects that its components share."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from orch.runtime.vault.host import VaultHost
 
 @dataclass(frozen=True, kw_only=True)
 class ClientConfig:
-    """Settings of a node. `data_dir` must stay the same over restarts: identity, allocations, running tasks."""
+    """A node's configuration. `data_dir` holds the identity, allocations and task state, so keep it across restarts."""
 
     data_dir: Path
     name: str = ""

@@ -47,7 +47,7 @@ DEFAULT_META: Final = {
 
 
 def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta: Mapping[str, str | None]) -> Node:
-    """Probe drivers and devices, and put everything into one record."""
+    """Fingerprint drivers and devices, and build the node record."""
     config = shared.config
     drivers = probe_drivers(shared)
     network_attributes, more_networks = network_facts(shared.networks.cni)

@@ -31,11 +31,11 @@ from orch.runtime.workers import guarded
 
 START_TIMEOUT: Final = 60.0
 MAX_STARTING: Final = 16
-"""Starts under way at the same time; more would only wait for each other."""
+"""Maximum concurrent task starts; more would only contend with each other."""
 MAX_WINDOWS_TASKS: Final = 400
 """`select` on Windows takes 512 sockets, and every supervisor needs a socket."""
 MAX_SPARE: Final = 16
-"""Supervisors without a task that are kept for the next ones."""
+"""Maximum idle supervisors kept for reuse."""
 RESPONSE_TIMEOUT: Final = 10.0
 ASK_AGAIN: Final = 0.1
 """Seconds before reconnecting to a supervisor that closed its connection."""
@@ -148,7 +148,7 @@ class Supervisors:
             raise DriverError(f"a Windows node runs at most {MAX_WINDOWS_TASKS} tasks at a time", recoverable=True)
         directory = self._run_directory(task_id)
         try:
-            os.mkdir(directory, 0o700)  # noqa: PTH102  # every task waits for this
+            os.mkdir(directory, 0o700)  # noqa: PTH102  # on every task's start path
         except FileExistsError:
             _remove_run_directory(directory)
             os.mkdir(directory, 0o700)  # noqa: PTH102
@@ -227,7 +227,7 @@ class Supervisors:
         self._request(task_id, {"op": "signal", "signal": number})
 
     def stop(self, task_id: str, number: int, timeout: float) -> None:
-        """Send a signal, and kill everything of the task `timeout` seconds later. Returns at once."""
+        """Send a signal, and kill all of the task's processes after `timeout` seconds. Returns at once."""
         with contextlib.suppress(DriverError):  # the task has already exited
             self._request(task_id, {"op": "stop", "signal": number, "timeout": timeout})
 
@@ -313,7 +313,7 @@ class _Spares:
         self._is_closed = False
 
     def add(self, connection: socket.socket) -> None:
-        """Keep a supervisor, or let it go if there are enough."""
+        """Keep an idle supervisor, or release it if the pool is full or closed."""
         if self._is_closed or len(self._free) >= MAX_SPARE:
             connection.close()
         else:
@@ -335,7 +335,7 @@ class _Spares:
             return connection, _read_response(connection)
 
     def close(self) -> None:
-        """Let all of them go."""
+        """Release all idle supervisors."""
         self._is_closed = True
         while self._free:
             self._free.pop().close()

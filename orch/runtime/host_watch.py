@@ -66,7 +66,7 @@ def _timeless(drivers: Mapping[str, DriverInfo]) -> Mapping[str, DriverInfo]:
 
 
 def _differences(known: Picture, found: Picture) -> list[str]:
-    """What changed, for the log."""
+    """Describe the driver and device changes, for the log."""
     drivers = [
         f"driver {name}: {info.health_description or 'changed'}"
         for name, info in found[0].items()

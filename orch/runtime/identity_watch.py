@@ -22,7 +22,7 @@ RETRY: Final = 5 * SECOND
 
 @final
 class IdentityWatch:
-    """Watches one task while it runs. `renew` writes a new token of one of its identities."""
+    """Renews a running task's workload identities. `renew` writes a new token for one identity."""
 
     def __init__(
         self,

@@ -29,7 +29,7 @@ MEASURED_CPU: Final = ("System Mode", "User Mode", "Percent", "Throttled Periods
 
 @final
 class Operations:
-    """Requests about one node; `client` does the work."""
+    """Handles API requests for one node by delegating to `client`."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -173,7 +173,7 @@ class Operations:
         }  # fmt: skip
 
     def metadata(self) -> dict[str, Any]:
-        """The node's metadata: from its configuration, changed at run time, and both together."""
+        """The node's metadata: static (from the configuration), dynamic (set at run time), and merged."""
         static = {**DEFAULT_META, **self._client.static_meta}
         dynamic = self._client.dynamic_meta
         merged = {key: value for key, value in {**static, **dynamic}.items() if value is not None}

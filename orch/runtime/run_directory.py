@@ -13,7 +13,7 @@ from orch.runtime.supervisor.kill import kill_cgroup
 
 
 def read_state(folder: Path) -> dict[str, Any]:
-    """What the supervisor recorded at the start; empty if it is unreadable."""
+    """The state that the supervisor recorded at task start; empty if unreadable."""
     try:
         state = json.loads((folder / "state.json").read_text())
     except (OSError, ValueError):
@@ -22,7 +22,7 @@ def read_state(folder: Path) -> dict[str, Any]:
 
 
 def has_supervisor(state: Mapping[str, Any]) -> bool:
-    """Whether the process that holds the task still lives."""
+    """Whether the task's supervisor process is still alive."""
     return is_alive({**state, "pid": state.get("supervisor", 0), "start": state.get("supervisor_start", 0)})
 
 
@@ -32,9 +32,9 @@ def is_supervised(directory: Path) -> bool:
 
 
 def is_alive(state: Mapping[str, Any]) -> bool:
-    """Whether the recorded main process still runs: same pid, same start time, same boot of the host.
+    """Whether the recorded main process still runs: same PID, start time and boot ID.
 
-    What a daemon holds has no such process.
+    A task run by a container daemon has no recorded main process.
     """
     return (
         bool(state)

@@ -23,7 +23,7 @@ class RunState(Record):
 
 
 def task_id(alloc_id: str, task: str) -> str:
-    """The id under which drivers know a task; the same for all its starts on a node."""
+    """The ID by which drivers know a task; stable across the task's restarts on a node."""
     return f"{alloc_id}.{task}"
 
 

@@ -72,7 +72,7 @@ class TaskCoordinator:
         self._services.register(name)
 
     def task_start_failed(self, name: str, event: TaskEvent | None, *, recoverable: bool) -> None:
-        """A task could not be started."""
+        """Report that a task failed to start."""
         self.state.step(lambda machine, now: machine.task_start_failed(name, event, now, recoverable=recoverable))
 
     def task_exited(self, name: str, result: ExitResult) -> None:

@@ -24,5 +24,5 @@ class Workers(ThreadPoolExecutor):
     """An executor that logs exceptions instead of leaving them in an unread future."""
 
     def submit(self, fn: Callable[..., Any], /, *arguments: Any, **named: Any) -> Future[Any]:
-        """Do the work in a thread; the result is None if it fails."""
+        """Run `fn` in a worker thread; the result is None if it fails."""
         return super().submit(guarded, fn, *arguments, **named)

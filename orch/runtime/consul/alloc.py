@@ -57,7 +57,7 @@ class AllocConsul:
         with self._lock:
             self._orders[task] = execute
         if any(one.identity is not None for one in mine):
-            self._shared.workers.submit(execute)  # to log in may take long
+            self._shared.workers.submit(execute)  # the Consul login may be slow
         else:
             execute()
 

@@ -22,12 +22,12 @@ from orch.runtime.health.probes import DEFAULT_TIMEOUT, MAX_OUTPUT
 ASK_AGAIN: Final = SECOND // 2
 """Retry delay for a script result that the agent rejected, possibly because the check is not registered yet."""
 SCRIPT_STATES: Final = {0: "passing", 1: "warning"}
-"""By exit code; all others are critical."""
+"""Script check status by exit code; any other code is critical."""
 
 
 @dataclass(frozen=True, slots=True)
 class Watched:
-    """A check of a registered service. `task`: in which one it runs and which one it restarts, "" for all."""
+    """A check of a registered service. `task`: the task that the check runs in and restarts; "" for all tasks."""
 
     id: str
     owner: str
@@ -35,14 +35,14 @@ class Watched:
     task: str
     check: ServiceCheck
     counts: bool
-    """Whether deployments wait for its service."""
+    """Whether the check's service counts toward deployment health."""
     consul: Consul
     token: str = ""
 
 
 @final
 class AllocConsulChecks:
-    """The checks between `watch` and `forget`."""
+    """An allocation's Consul checks, tracked from `watch` until `forget`."""
 
     def __init__(self, alloc_id: str, shared: Shared, hooks: ServiceHooks) -> None:
         self._alloc_id = alloc_id
@@ -139,4 +139,4 @@ class AllocConsulChecks:
 
 
 def _nothing() -> None:
-    """A timer that was cancelled does nothing."""
+    """The action of a cancelled timer."""

@@ -1,4 +1,4 @@
-"""Consul's functions in templates: what they take, and what they give, is as in consul-template."""
+"""Consul template functions, with the same arguments and results as in consul-template."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class ConsulFunctions:
         self._miss = miss
 
     def all(self) -> dict[str, Function]:
-        """By their names."""
+        """The template functions by name."""
         pairs, services = "[]*dependency.KeyPair", "[]*dependency.HealthService"
         return {
             "key": go("string -> string", self._key),
@@ -98,7 +98,7 @@ class ConsulFunctions:
     # --- keys ------------------------------------------------------------------------------------------------------
 
     def _value(self, written: str, kind: str = "kv.get") -> str | None:
-        """A key's value; None for none."""
+        """The key's value, or None if the key does not exist."""
         if not written:
             return None
         asked = _read("kv.get", written)
@@ -202,7 +202,7 @@ class ConsulFunctions:
         except OrchError:
             return False
 
-    # --- certificates of the mesh ----------------------------------------------------------------------------------
+    # --- service mesh certificates ---------------------------------------------------------------------------------
 
     def _ca_roots(self, *_: str) -> Slice:
         found, _known = self._ask("connect.caroots", "agent/connect/ca/roots")
@@ -212,7 +212,7 @@ class ConsulFunctions:
         )
 
     def _ca_leaf(self, *words: str) -> Struct | None:
-        """Certificate and key with which a service takes part in the mesh."""
+        """A service's leaf certificate and private key for the service mesh."""
         if not words or not words[0]:
             return None
         found, _ = self._ask(f"connect.caleaf({words[0]})", f"agent/connect/ca/leaf/{words[0]}")
@@ -275,7 +275,7 @@ _CHECK: Final = ("Node", "CheckID", "Name", "Status", "Notes", "Output", "Servic
 
 
 def _status(checks: Iterable[Mapping[str, Any]]) -> str:
-    """Of an instance as a whole: the worst of its checks."""
+    """The aggregate status of a service instance: the worst status of its checks."""
     found = set()
     for check in checks:
         if check["CheckID"] == NODE_MAINTENANCE or check["CheckID"].startswith(SERVICE_MAINTENANCE):

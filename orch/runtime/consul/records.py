@@ -53,7 +53,7 @@ def is_canary(alloc: Allocation) -> bool:
 
 
 def service_body(alloc: Allocation, service: Service, service_id: str, place: Place) -> dict[str, Any]:
-    """The service without its checks."""
+    """The body of a Consul service registration, without its checks."""
     address, port = place
     canary = is_canary(alloc)
     meta = service.canary_meta if canary and service.canary_meta else service.meta
@@ -78,7 +78,7 @@ def service_body(alloc: Allocation, service: Service, service_id: str, place: Pl
 
 
 def _tagged(text: str, port: int) -> dict[str, Any]:
-    """`ADDRESS` or `ADDRESS:PORT`; the service's own port if there is none."""
+    """Parse `ADDRESS` or `ADDRESS:PORT`; the port defaults to the service's port."""
     host, colon, number = text.rpartition(":")
     if colon and number.isdecimal() and (":" not in host or host.startswith("[")):
         return {"Address": host.strip("[]"), "Port": int(number)}

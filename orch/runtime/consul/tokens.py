@@ -85,7 +85,7 @@ class TaskTokens:
             self._shared.workers.submit(_log_out, cluster, token)
 
     def _login(self, task: Task, group: TaskGroup) -> tuple[str, ConsulCluster | None]:
-        """Where the task logs in; None if it has no identity for that."""
+        """The name and the Consul cluster that the task logs in to; None if it has no workload identity for it."""
         name, cluster = self._cluster(task, group)
         return name, cluster if any(one.name == f"consul_{name}" for one in task.identities) else None
 

@@ -113,7 +113,7 @@ class Upkeep:
 
     def drop(self, alloc_id: str, task: str | None) -> None:
         """Deregister the services of a task, or of the whole allocation if `task` is None."""
-        if not self._rows:  # most tasks end without any
+        if not self._rows:  # most tasks have no Consul services
             return
         with self._condition:
             self._change(self._leaving(lambda one: one.alloc_id == alloc_id and task in (None, one.task)))
@@ -150,7 +150,7 @@ class Upkeep:
         }
 
     def _change(self, rows: Mapping[str, Registration]) -> None:
-        """Remember new rows; call it under the lock."""
+        """Store new or changed registrations. The caller must hold the lock."""
         if rows:
             self._rows = {**self._rows, **rows}
             self._store.put_later(*(Write(self._kind, key, row) for key, row in rows.items()))
@@ -165,7 +165,7 @@ class Upkeep:
                 self._store.put_later(Write(self._kind, row.id, None))
                 self._condition.notify_all()
 
-    # --- its thread ------------------------------------------------------------------------------------------------
+    # --- background thread -----------------------------------------------------------------------------------------
 
     def _run(self) -> None:
         was_there = True
@@ -242,7 +242,7 @@ class Upkeep:
             if not is_current(row.body, found) or wanted - present:
                 self.consul.write("agent/service/register", self._as_it_stood(row.body), token=row.token)
             for old in present - wanted:
-                if old.startswith(CHECK_PREFIX):  # others may have checks of their own there
+                if old.startswith(CHECK_PREFIX):  # leave checks that others registered
                     self.consul.write(f"agent/check/deregister/{old}", token=row.token)
             self._rejections.pop(row.id, None)
         except UserError as problem:

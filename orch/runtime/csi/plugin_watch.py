@@ -21,7 +21,7 @@ SOON: Final = 200 * MILLISECOND
 
 @final
 class StorageWatch:
-    """Watches one plugin while its task runs."""
+    """Monitors one CSI plugin while its task runs."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class StorageWatch:
         return f"{self._alloc_id}/storage/{self._task.name}"
 
     def start(self) -> None:
-        """The task runs."""
+        """Start monitoring; called once the plugin's task is running."""
         driver = self._shared.drivers.get(self._task.driver)
         self._shared.storage.begin(self._alloc_id, self._task, has_own_root=driver is not None and driver.has_own_root)
         self._wait_for_health()

@@ -43,7 +43,7 @@ IS_DONE: Final = frozenset({"DeleteVolume", "DeleteSnapshot", "ControllerUnpubli
 
 
 class StoragePlugin(Protocol):
-    """A running plugin of the Container Storage Interface."""
+    """A running CSI plugin."""
 
     def look(self, *, is_controller: bool, is_node: bool) -> StorageFacts:
         """Probe the plugin and read its capabilities. Raises: OrchError while it is not ready."""
@@ -86,7 +86,7 @@ class StoragePlugins:
         self.on_change: Callable[[], None] = lambda: None
         """Called when a plugin's health must be reported to the servers."""
 
-    # --- the task's side -------------------------------------------------------------------------------------------
+    # --- plugin task -----------------------------------------------------------------------------------------------
 
     def given(self, alloc_id: str, task: Task, *, has_own_root: bool) -> DeviceReservation:
         """The environment and mounts of a plugin task; empty for other tasks."""
@@ -209,7 +209,7 @@ class StoragePlugins:
     # --- for users of plugins -----------------------------------------------------------------------------------------
 
     def base(self, plugin_id: str) -> Path:
-        """Where a plugin mounts volumes, by the host's path."""
+        """The host directory under which a plugin mounts volumes."""
         return self._directory / "plugins" / quote(plugin_id, safe="")
 
     def infos(self, part: str) -> dict[str, CSIInfo]:

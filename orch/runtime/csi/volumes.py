@@ -88,7 +88,7 @@ class StorageVolumes:
         self._volume_locks: dict[tuple[str, str], threading.Lock] = {}
         self._boot = processes.boot_id()
 
-    # --- the beginning of an allocation ----------------------------------------------------------------------
+    # --- allocation setup ------------------------------------------------------------------------------------
 
     def mount(
         self, alloc: Allocation, group: TaskGroup, cancellation: threading.Event, tell: Tell
@@ -132,7 +132,6 @@ class StorageVolumes:
             pause = min(pause * 1.5, LONGEST_PAUSE)
 
     def _stage_and_publish(self, alloc_id: str, name: str, grant: VolumeGrant) -> MountedVolume:
-        """Stage and publish."""
         plugin = self._plugins.find(grant.plugin_id, NODE)
         use = f"{'ro' if grant.read_only else 'rw'}-{grant.attachment_mode}-{grant.access_mode}"
         is_staged = plugin.info.node_info is not None and plugin.info.node_info.requires_node_stage_volume
@@ -174,7 +173,7 @@ class StorageVolumes:
     def _ask(self, volume: MountedVolume, method: str, request: Mapping[str, Any]) -> None:
         self._plugins.ask(volume.plugin_id, method, request)
 
-    # --- the end of an allocation ----------------------------------------------------------------------------
+    # --- allocation teardown ---------------------------------------------------------------------------------
 
     def unmount(self, alloc_id: str) -> None:
         """Unmount an allocation's volumes. Failures are retried later. Idempotent."""
@@ -245,7 +244,7 @@ class StorageVolumes:
             if _key(other.alloc_id, other.name) != _key(volume.alloc_id, volume.name)
         )
 
-    # --- details ---------------------------------------------------------------------------------------------
+    # --- helpers ---------------------------------------------------------------------------------------------
 
     def _remember(self, volume: MountedVolume) -> None:
         self._store.put(Write(KIND, _key(volume.alloc_id, volume.name), volume))

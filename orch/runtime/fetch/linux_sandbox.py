@@ -37,7 +37,7 @@ EXECUTE, WRITE_FILE, READ_FILE, READ_DIR = 1, 2, 4, 8
 REFER, TRUNCATE = 1 << 13, 1 << 14
 ABI_1_ACCESS: Final = (1 << 13) - 1
 SCOPES: Final = 3
-"""No abstract sockets and no signals beyond this process and its children."""
+"""Landlock scopes: block abstract sockets and signals outside this process and its children."""
 
 
 def confine(directory: Path) -> Path:

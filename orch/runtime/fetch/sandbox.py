@@ -12,7 +12,7 @@ from typing import Final
 from orch.platform import LINUX
 
 LATE_CODECS: Final = ("idna", "cp437", "latin-1")
-"""Encodings of host names and archives, which Python loads when they are first used."""
+"""Codecs for host names and archives, which Python imports lazily."""
 
 
 def enter(directory: Path, max_file_size: int) -> Path:
@@ -26,7 +26,7 @@ def enter(directory: Path, max_file_size: int) -> Path:
         _, highest = resource.getrlimit(resource.RLIMIT_FSIZE)
         size = max_file_size if highest == resource.RLIM_INFINITY else min(max_file_size, highest)
         resource.setrlimit(resource.RLIMIT_FSIZE, (size, size))
-        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # writing then fails with a reason
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # an oversized write then raises an error
     if sys.platform == "linux" and LINUX:
         from orch.runtime.fetch.linux_sandbox import confine
 

@@ -20,7 +20,7 @@ PERIOD: Final = 60_000_000_000
 TIMER: Final = "host/disks"
 MIB: Final = 1024 * 1024
 MAX_FILES: Final = 200_000
-"""Files that are counted of one allocation; more would keep the disk busy for the sake of a message."""
+"""Maximum files counted per allocation; a longer scan would keep the disk busy just for a message."""
 
 
 @final

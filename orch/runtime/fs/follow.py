@@ -34,7 +34,7 @@ class Piece(NamedTuple):
 def follow_file(
     files: AllocFiles, path: str, *, offset: int = 0, origin: Origin = "start", follow: bool = True
 ) -> Iterator[Piece]:
-    """A file from `offset` on (counted from its start or end); with `follow` until it is deleted."""
+    """Read a file from `offset`, relative to `origin`; with `follow`, continue until the file is deleted."""
     with files.reading(path) as handle:
         at = _begin(os.fstat(handle).st_size, offset, origin)
         while True:
@@ -101,7 +101,7 @@ def _read_log(files: AllocFiles, path: str, at: int) -> Iterator[Piece]:
 
 
 def _sizes(files: AllocFiles, name: str) -> dict[int, int]:
-    """Sizes of the output's files by their number, the oldest first."""
+    """The sizes of a stream's log files by file number, oldest first."""
     try:
         found = files.list(LOGS)
     except NotFound:

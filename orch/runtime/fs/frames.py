@@ -59,7 +59,7 @@ class Framer:
         return min(self._next_flush, self._next_heartbeat)
 
     def send(self, file: str, offset: int, data: bytes = b"", event: str = "") -> list[Frame]:
-        """Add a piece of a file, or an event; the frames that are full or must not wait."""
+        """Add file data or an event; returns the frames that are full or must be sent at once."""
         frames: list[Frame] = []
         if self._open is not None and (self._open.file, self._open.event) != (file, event):
             frames.append(self._cut())
@@ -74,7 +74,7 @@ class Framer:
         return frames
 
     def tick(self, now: int) -> list[Frame]:
-        """Time passed: flush what waited long enough, and show life."""
+        """Return the frames due at `now`: buffered data whose window has passed, and heartbeats."""
         frames: list[Frame] = []
         while self.deadline <= now:
             if self._next_flush <= self._next_heartbeat:
@@ -88,7 +88,7 @@ class Framer:
         return frames
 
     def close(self) -> list[Frame]:
-        """The rest of the data."""
+        """Flush the remaining data."""
         return [self._cut()] if self._data else []
 
     def _cut(self) -> Frame:

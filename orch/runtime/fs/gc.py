@@ -56,7 +56,7 @@ class Limits(NamedTuple):
 
 
 class DiskUse(NamedTuple):
-    """How full a file system is, in percent of its bytes and of the files that it can hold."""
+    """File system usage, in percent of bytes and of inodes."""
 
     bytes: float
     inodes: float

@@ -39,7 +39,7 @@ class HostVolumes:
         return {f"plugins.host_volume.{name}.version": version for name, version in versions.items()}
 
     def by_name(self) -> Mapping[str, ClientHostVolume]:
-        """What tasks can mount."""
+        """The host volumes that tasks can mount, by name."""
         return {volume.name: volume for volume in self._known.values()}
 
     def create(self, wish: HostVolumeRequest) -> str:

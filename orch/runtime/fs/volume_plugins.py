@@ -63,7 +63,7 @@ class VolumePlugins:
         return path
 
     def delete(self, wish: HostVolumeRequest) -> None:
-        """Have a volume removed with its data. Raises: OrchError."""
+        """Run the plugin to delete a volume and its data. Raises: OrchError."""
         self._run(wish.plugin, "delete", {**self._variables(wish), "DHV_CREATED_PATH": wish.path})
 
     def _variables(self, request: HostVolumeRequest) -> dict[str, str]:

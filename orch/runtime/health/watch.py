@@ -57,7 +57,7 @@ class HealthWatch:
         self.check()
 
     def status(self, alloc: Allocation) -> AllocDeploymentStatus | None:
-        """The deployment status with what is known here, which may still be about the deployment before."""
+        """The locally determined deployment status if it is for the current deployment, else the allocation's."""
         with self._lock:
             known = self._status if alloc.deployment_id == self._deployment else None
         return known or alloc.deployment_status

@@ -24,7 +24,7 @@ PLUGIN_DIRS: Final = "/opt/cni/bin:/usr/libexec/cni:/usr/lib/cni"
 CONFIG_DIR: Final = "/opt/cni/config"
 INTERFACE: Final = "eth0"
 TIMEOUT: Final = 30.0
-"""Seconds that one plugin may take."""
+"""The timeout of one plugin call, in seconds."""
 MODE: Final = "cni/"
 
 PortMap = Mapping[str, tuple[str, int, int]]
@@ -103,7 +103,7 @@ class CniNetworks:
         record.unlink(missing_ok=True)
 
     def _described(self) -> dict[str, dict[str, Any]]:
-        """Descriptions by name: `.conflist` files, and `.conf` and `.json` files of a single plugin."""
+        """CNI configurations by network name: `.conflist` files, and single-plugin `.conf` and `.json` files."""
         found: dict[str, dict[str, Any]] = {}
         for path in sorted(self._config_dir.glob("*")):
             if path.suffix not in (".conflist", ".conf", ".json"):

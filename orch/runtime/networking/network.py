@@ -43,14 +43,14 @@ HOST_MODES: Final = ("", "host")
 
 
 class Made(NamedTuple):
-    """The network of an allocation: for its drivers, and for the servers."""
+    """An allocation's network: `spec` for the drivers, `status` for the servers."""
 
     spec: NetworkSpec
     status: NetworkStatus | None
 
 
 def port_map(alloc: Allocation) -> PortMap:
-    """Host address, host port and inner port by label."""
+    """Host address, host port and mapped port by label."""
     resources = alloc.allocated_resources
     ports = resources.shared.ports if resources else ()
     return {port.label: (port.host_ip, port.value, port.to if port.to > 0 else port.value) for port in ports}
@@ -233,7 +233,7 @@ class Networks:
         raise OSError(f"every address of {self._subnet} is taken; enlarge the node option bridge_network_subnet")
 
     def _write(self, name: str, text: str) -> str:
-        """A file for tasks with a root of their own."""
+        """Write a file for tasks that have their own root file system; returns its path."""
         self._files.mkdir(parents=True, exist_ok=True)
         self._files.parent.chmod(0o711)
         (self._files / name).write_text(text)
@@ -263,7 +263,7 @@ def _cable(alloc_id: str) -> str:
 
 
 def _own_sandbox(alloc_id: str) -> Sandbox:
-    """A namespace that belongs to no driver."""
+    """A network namespace that no driver owns."""
     if not (NAMESPACES / _name(alloc_id)).exists():
         _namespaces().create(_name(alloc_id))
     return Sandbox(namespace=str(NAMESPACES / _name(alloc_id)), owner="")
@@ -407,7 +407,7 @@ def _rules(
 
 
 def _rules_of(alloc_id: str) -> list[tuple[str, tuple[str, ...]]]:
-    """The rules that carry the allocation's mark, as the system lists them."""
+    """The iptables rules tagged with the allocation's ID, as `iptables -S` lists them."""
     found = []
     for table in ("nat", "filter"):
         listed = _iptables(table, "-S", check=False)

@@ -33,7 +33,7 @@ from .wire import Message, receive
 READ_SIZE: Final = 1 << 16
 RETRY_DELAY: Final = 0.25
 DAEMON_TIMEOUT: Final = 600.0
-"""Seconds without the daemon after which the container counts as lost."""
+"""Seconds that the daemon may be unreachable before the container counts as lost."""
 MAX_REPEATED: Final = 1 << 20
 """Bytes of terminal output that are read again to find the resume position. Longer output resumes by time, which
 is less exact."""
@@ -106,7 +106,7 @@ class Follower:
                 if self._has_output and not self._has_ended:
                     with contextlib.suppress(Ended):
                         self._copy_output(live=True)
-                    if self._goes_on():  # and only its output broke off, for the daemon was restarted
+                    if self._goes_on():  # only the log stream broke, because the daemon restarted
                         self._serve(RETRY_DELAY)
                         continue
                 ended = self._outcome()
@@ -192,7 +192,7 @@ class Follower:
 
     def _copy_frames(self, connection: socket.socket, rest: bytes, *, live: bool) -> None:
         buffer = bytearray(rest)
-        before, seen = self._last, self._seen_lines  # the daemon repeats the lines of the time at which we stopped
+        before, seen = self._last, self._seen_lines  # the daemon resends lines with the last timestamp read
         while True:
             at = 0
             while len(buffer) - at >= 8:
@@ -216,7 +216,7 @@ class Follower:
             buffer += data
 
     def _find_process(self) -> None:
-        """Get hold of the container's main process; that of a daemon elsewhere is not of this host."""
+        """Open a pidfd for the container's main process, if that process is on this host."""
         self._let_process_go()
         state = self._read_json("GET", "json")["State"]
         self._has_ended = not state.get("Running")
@@ -239,7 +239,7 @@ class Follower:
             self._process = -1
 
     def _goes_on(self) -> bool:
-        """Whether the container runs; False also if that cannot be seen from here."""
+        """Whether the container is running; also False if its process is not visible from this host."""
         return self._process >= 0 and not self._has_ended and not select.select([self._process], [], [], 0)[0]
 
     def _outcome(self) -> dict[str, Any]:

@@ -62,7 +62,7 @@ def read_control(path: str) -> bytes:
 
 
 def write_control(path: str, text: str) -> bool:
-    """Write to a control file that must already be there."""
+    """Write to an existing control file; returns whether the write succeeded."""
     try:
         handle = os.open(path, os.O_WRONLY)
     except OSError:

@@ -38,7 +38,7 @@ class RotatingFile:
         self._open()
 
     def write(self, data: bytes) -> None:
-        """Append `data`, going to the next file as often as needed."""
+        """Append `data`, rotating files as often as needed."""
         done = 0
         rest = memoryview(data)
         while rest:

@@ -35,7 +35,7 @@ from .wire import Message, receive
 PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18
 KILL_AGAIN: Final = 0.05
-"""Seconds between two tries to kill what a task left behind."""
+"""Seconds between attempts to kill a task's leftover processes."""
 OUTPUT_TIMEOUT: Final = 2.0
 """Seconds to wait for the end of output after every process of the task is gone."""
 
@@ -102,7 +102,7 @@ class Supervisor:
             for handle in (wakeup, notify):
                 os.close(handle)
 
-    # --- start and end -------------------------------------------------------------------------------------
+    # --- start and exit ------------------------------------------------------------------------------------
 
     def _has_started(self) -> bool:
         """Start the task; a failure is reported to the requester."""
@@ -149,7 +149,7 @@ class Supervisor:
         return write
 
     def _adopt_detached(self, launcher: int) -> int:
-        """The launcher (a container runtime) leaves the task to us and writes its pid to a file."""
+        """Adopt the task that the launcher (a container runtime) detached; returns the PID from its PID file."""
         _, status = os.waitpid(launcher, 0)
         if status != 0:
             text = _read(self._spec.get("error_file", "")).strip()
@@ -326,6 +326,6 @@ class Supervisor:
 
 
 def _outcome(status: int) -> dict[str, Any]:
-    """Exit code as a shell gives it: 128 + signal for a process that was killed."""
+    """The exit code as a shell reports it: 128 + signal for a process killed by a signal."""
     code = os.waitstatus_to_exitcode(status)
     return {"exit_code": code, "signal": 0} if code >= 0 else {"exit_code": 128 - code, "signal": -code}

@@ -20,7 +20,7 @@ Message = dict[str, Any]
 
 
 def send(connection: socket.socket, message: Message, files: Sequence[int] = ()) -> None:
-    """Send one message, with open files for the other side."""
+    """Send one message, passing the file descriptors in `files` to the peer."""
     data = json.dumps(message, separators=(",", ":")).encode()
     sockets.send(connection, _LENGTH.pack(len(data)) + data, files)
 

@@ -34,9 +34,9 @@ REQUEST_TIMEOUT: Final = 10.0
 POLL_INTERVAL: Final = 30.0
 """Seconds between an idle zygote's checks that its socket still exists."""
 MAX_TASKS: Final = 200
-"""Tasks that one supervisor holds, one after the other. What each leaves in memory is never collected."""
+"""Maximum tasks that one supervisor runs in sequence, since their leftover memory is never garbage-collected."""
 IDLE_TIMEOUT: Final = 60.0
-"""Seconds that a supervisor without a task waits for the next one."""
+"""Seconds that an idle supervisor waits for its next task."""
 
 
 def main(folder: str) -> None:
@@ -78,7 +78,7 @@ def _settle(directory: str) -> None:
     os.closerange(3, max(map(int, os.listdir("/proc/self/fd" if LINUX else "/dev/fd"))) + 1)
     reset_inherited_state()
     for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: None)  # ignoring would be inherited by tasks, a handler is not
+        signal.signal(number, lambda *_: None)  # tasks would inherit SIG_IGN, but not a handler
     signal.signal(signal.SIGCHLD, _reap_supervisors)
 
 

@@ -16,7 +16,7 @@ _ITEMS: Final = "*dependency.NomadVarItems"
 
 
 def variable(namespace: str, path: str, items: Mapping[str, str] | None) -> Table:
-    """The items of a variable, each a value with `Key` and `Value`; nil for none."""
+    """A variable's items, each with `Key` and `Value`; a nil map if `items` is None."""
     if items is None:
         return _items({}, is_nil=True)
     metadata = variable_metadata(namespace, path)

@@ -70,7 +70,7 @@ def vault_functions(secrets: Callable[[], VaultSecrets], into: Rendering) -> Fun
 
 
 def _request(name: str, words: tuple[str, ...]) -> tuple[str, dict[str, str]]:
-    """The path, and the data that is to be written there."""
+    """Parse a template function's arguments into a Vault path and the data to write."""
     if not words or not words[0].strip(" /"):
         raise TemplateError(f"{name} needs a Vault path, such as secret/data/app")
     wrong = next((word for word in words[1:] if "=" not in word), None)

@@ -22,7 +22,7 @@ class VaultHost:
 
     def __init__(self, vaults: Mapping[str, Vault]) -> None:
         self.clusters = vaults
-        """By the names that jobs give them."""
+        """The Vault clusters, by the names that jobs use."""
         self._problems: dict[str, str] = {}
         self.attributes: Mapping[str, str] = {}
 

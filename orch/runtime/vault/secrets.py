@@ -25,7 +25,7 @@ MAX_DELAY: Final = 15 * SECOND
 
 
 class Failure(NamedTuple):
-    """Why something could not be read, and when to try again."""
+    """Why a secret could not be read, and when to retry."""
 
     error: OrchError
     tries: int

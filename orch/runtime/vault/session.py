@@ -129,14 +129,14 @@ class VaultSession:
 
     @property
     def next_look(self) -> int | None:
-        """When to renew the token, in ns since the epoch: at about half of what is left; None: never."""
+        """When to renew the token (ns since the epoch): at about half its remaining TTL; None for never."""
         if not self.login.is_renewable or not self.login.until:
             return None
         now = time.time_ns()
         return now + int((self.login.until - now) * random.uniform(0.4, 0.55))
 
     def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> VaultResponse:
-        """One request with the task's token. Raises: OrchError."""
+        """Send one request with the task's token. Raises: OrchError."""
         return self.vault.ask(method, path, body, token=self.login.token, namespace=self.config.namespace)
 
     def need(self) -> None:
@@ -209,7 +209,7 @@ class VaultSessions:
         self._sessions: dict[str, VaultSession] = {}
 
     def of(self, task: str) -> VaultSession | None:
-        """None for a task that has no `vault` block, or did not start yet."""
+        """The task's Vault session; None if the task has no `vault` block or has not started yet."""
         return self._sessions.get(task)
 
     def open(self, task: Task, owner: tuple[int, int], mode: int) -> VaultSession | None:

@@ -23,7 +23,7 @@ CHANGED: Final = "the task has a new Vault token"
 
 @final
 class VaultWatch:
-    """Watches one task while it runs."""
+    """Renews one task's Vault token while the task runs."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class VaultWatch:
         if is_new and not may_end:
             if config.change_mode in ("", "restart"):
                 self._restart(events.restart_signaled(CHANGED))
-                return  # the next start has a watch of its own
+                return  # the restarted task gets a new watch
             if config.change_mode == "signal":
                 self._signal(driver, handle, config.change_signal)
         self._plan(self._session.next_look)
@@ -89,7 +89,7 @@ class VaultWatch:
         if problem != self._reported:
             self._reported = problem
             self._note(events.hook_message(f"Failed to renew the Vault token; retrying: {problem}"))
-        self._plan(time.time_ns() + int(self._delay * random.uniform(0.5, 1.0)))  # not all tasks at the same time
+        self._plan(time.time_ns() + int(self._delay * random.uniform(0.5, 1.0)))  # jitter spreads the retries
         self._delay = min(2 * self._delay, MAX_DELAY)
 
     def _signal(self, driver: Driver, handle: TaskHandle, signal: str) -> None:
