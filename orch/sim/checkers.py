@@ -37,7 +37,7 @@ class Checkers:
         """Term and checksum of every entry that any server considered committed."""
         self.last_committed = 0
         self.acknowledged = 0
-        """The highest index that a client has seen the effect of, by a write or by a read."""
+        """The highest index whose effect a client has observed, through a write or a read."""
         self._commit_term = 0
         """The latest term in which anything was committed."""
         self._leaders: dict[int, int] = {}

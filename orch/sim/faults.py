@@ -113,7 +113,7 @@ class Nemesis:
         self._lies_in_wait = True
 
     def on_new_leader(self, server: Server) -> None:
-        """Cut a new leader off before its first entry leaves it, so that its log alone has a newer term."""
+        """Isolate a new leader before it replicates its first entry, so that only its log has the newer term."""
         if self._lies_in_wait and not self._world.is_healing:
             self._lies_in_wait = False
             self._isolate(server)
@@ -289,7 +289,7 @@ class Nemesis:
             self._lost.add(victim)
 
     def _retire(self) -> None:
-        """Switch removed servers off, once an entry proposed after their removal is committed."""
+        """Shut down removed servers once an entry proposed after their removal is committed."""
         leader = self._world.leader()
         if leader is None or not self._is_settled(leader.core.member.conf):
             return

@@ -27,7 +27,7 @@ Options = TypeVar("Options", bound=AnyOptions)
 
 
 MOST_FAULTS: Final = 64
-"""Faults beyond these are not tried one by one."""
+"""How many of a run's first faults shrinking tries to skip."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class Kind(Generic[Options]):
     simpler: Callable[[Options], Iterator[Options]]
     """Simplified variants of the options, the largest simplification first."""
     skip: Callable[[Options, frozenset[int]], Options]
-    """The same options without some of the faults."""
+    """Returns the options with the given faults skipped."""
     mutants: tuple[Mutant, ...]
-    """Bugs that its checkers must find."""
+    """Injected bugs that the checkers must find."""
 
     def violation_of(self, options: Options) -> Violation | None:
         """Run once, and return the violation, if any."""

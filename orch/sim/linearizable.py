@@ -25,11 +25,11 @@ class Operation:
     ended: float | None
     kind: Literal["write", "read", "swap"]
     value: Hashable = None
-    """What was written, or read."""
+    """The value written or read."""
     expected: Hashable = None
-    """A swap writes only over this value."""
+    """The value that a compare-and-swap expects."""
     done: bool = True
-    """Whether a swap found what it expected."""
+    """Whether a compare-and-swap found the expected value."""
     client: str = ""
 
     def __str__(self) -> str:
@@ -102,7 +102,7 @@ def _link(operations: Sequence[Operation]) -> tuple[list[int], list[int]]:
         for number, operation in enumerate(operations)
         if operation.ended is not None
     ]
-    moments.sort()  # at one instant calls come first: their operations overlap
+    moments.sort()  # at equal times, calls sort before returns, so the operations overlap
     following, before = [0] * (2 * len(operations) + 3), [0] * (2 * len(operations) + 3)
     last = 0
     for _, _, item in moments:

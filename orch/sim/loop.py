@@ -44,7 +44,7 @@ class Endless(Exception):
 
 @final
 class VirtualLoop(asyncio.BaseEventLoop):
-    """Runs callbacks in the order of their time. `run_until` is the only way to run it."""
+    """An event loop in virtual time. `run_until` is the only way to run it."""
 
     def __init__(self, rng: Random) -> None:
         super().__init__()
@@ -54,7 +54,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._soon: deque[asyncio.Handle] = deque()
         self._later: list[tuple[float, int, asyncio.TimerHandle]] = []
         self._dead: list[asyncio.Task[Any]] = []
-        """Kept, so that nothing of a dead process is cleaned up while others live."""
+        """Tasks of dead processes, referenced so that they are not finalized while other processes run."""
         self.ran = 0
         """How many callbacks were run."""
 
@@ -121,7 +121,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._soon.extend(held or ())
 
     def run_until(self, end: float, *, limit: int = 2**62) -> None:
-        """Run all that happens up to this time. Raises: Endless when that takes more than `limit` callbacks."""
+        """Run all callbacks due up to `end`. Raises: Endless if that takes more than `limit` callbacks."""
         asyncio.events._set_running_loop(self)
         limit += self.ran
         try:

@@ -33,14 +33,14 @@ CHANGES = ("transfer", "membership", "replace", "retire")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """All that varies between runs. Times are in milliseconds of virtual time."""
+    """The parameters of one run. Times are in milliseconds of virtual time."""
 
     seed: int
     servers: int
     faults: tuple[str, ...]
     """Names from FAULTS and CHANGES that may happen in this run."""
     skipped: frozenset[int] = frozenset()
-    """Numbers of the faults that do not happen, to find out which ones matter."""
+    """The numbers of the faults to skip, to find out which faults matter."""
     fault_every_ms: int
     duration_ms: int
     tick_ms: int
@@ -57,7 +57,7 @@ class Options:
     snapshot_every: int
     """Entries applied between two snapshots."""
     keep_entries: int
-    """Entries kept behind a snapshot."""
+    """Trailing log entries kept after a snapshot."""
     write_every_ms: int
     read_every_ms: int
     batch: int
@@ -75,7 +75,7 @@ class Options:
 
 
 def draw_options(seed: int) -> Options:
-    """The options of run `seed`."""
+    """Draw the options for the run with this seed."""
     rng = Random(f"options/{seed}")
     check_quorum = rng.random() < 0.8
     possible = (*FAULTS, *CHANGES)

@@ -34,7 +34,7 @@ def always(value: object) -> Callable[[Any], Any]:
 
 
 def then(action: Callable[..., None]) -> Callable[[Any], Any]:
-    """The function does its work, and then something wrong."""
+    """A mutation that runs `action` after the original function."""
 
     def make(original: Callable[..., Any]) -> Callable[..., Any]:
         def mutated(*args: Any, **kwargs: Any) -> Any:
@@ -48,7 +48,7 @@ def then(action: Callable[..., None]) -> Callable[[Any], Any]:
 
 
 def first(action: Callable[..., None]) -> Callable[[Any], Any]:
-    """The function does something wrong, and then its work."""
+    """A mutation that runs `action` before the original function."""
 
     def make(original: Callable[..., Any]) -> Callable[..., Any]:
         def mutated(*args: Any, **kwargs: Any) -> Any:
@@ -61,7 +61,7 @@ def first(action: Callable[..., None]) -> Callable[[Any], Any]:
 
 
 def instead(function: Callable[..., Any]) -> Callable[[Any], Any]:
-    """Another function takes its place."""
+    """A mutation that replaces the original function with `function`."""
     return lambda _: function
 
 

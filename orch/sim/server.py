@@ -62,7 +62,7 @@ class Server:
         self.is_stalled = False
         """Whether the disk is unresponsive."""
         self.ticked_at = 0
-        """The time of its last tick."""
+        """The time of the server's last tick."""
         self.disk = world.disks[server]
         self._options = options
         self._rng = rng
@@ -102,7 +102,7 @@ class Server:
         return response
 
     def read(self) -> None:
-        """A client's read, which must see all that clients have seen before."""
+        """A client's read, which must observe everything that any client has observed before."""
         self._reads += 1
         name = b"%d" % self._reads
         if self.core.read_index(name) is None:

@@ -42,7 +42,7 @@ class Story:
                 yield f"{when:8.3f}  {text}"
 
     def picture(self, title: str, end: float) -> str:
-        """An SVG with a row for each process, and a mark wherever a fault struck."""
+        """An SVG timeline with a row for each process and a mark for each fault."""
         scale = (WIDTH - LEFT - 10) / max(end, 1e-9)
         rows = [row for at, name in enumerate(self._states) for row in self._row(name, TOP + at * ROW, end, scale)]
         bottom = TOP + len(self._states) * ROW

@@ -68,7 +68,7 @@ class World:
         self._trace = 0
         self._writes = 0
         self._goal = 0
-        """The entry that all servers must reach after healing; a new one, so that writes must work."""
+        """The index that all servers must reach after healing; a new entry, which proves that writes work."""
         state = first_state(tuple(range(1, options.servers + 1)))
         for server in range(1, options.servers + 1):
             self.add_server(server, state.snapshot)
@@ -170,7 +170,7 @@ class World:
             self.after(self.options.tick_ms, self._tick, server)
 
     def catch_up(self, server: Server) -> None:
-        """Tick as often as the clock says, however long the process was stopped."""
+        """Deliver all ticks that are due, however long the process was paused."""
         while server.ticked_at + self.options.tick_ms <= self.now:
             server.ticked_at += self.options.tick_ms
             server.tick()

@@ -26,7 +26,7 @@ from orch.sim.starvation import has_reservation
 from orch.state.snapshot import Snapshot
 
 REMEMBERED: Final = 5_000
-"""Commands whose events are kept to compare them with those of slower servers."""
+"""How many commands' events are kept for comparison with the events of lagging servers."""
 LENIENCE: Final = 20 * SECOND
 """How late a leader may handle a deadline, once it has been leader for this long."""
 
@@ -42,14 +42,14 @@ class ClusterCheckers:
 
     def __init__(self) -> None:
         self.index = 0
-        """The last command that any server has applied."""
+        """The highest index that any server has applied."""
         self.placed = 0
         self.trace = 0
-        """A checksum over all that was written: the same for the same seed, in every process."""
+        """A checksum of all events; the same for a given seed in every process."""
         self._events: dict[int, tuple[Event, ...]] = {}
 
     def on_applied(self, server: int, index: int, events: tuple[Event, ...], state: Snapshot, *, now: int) -> None:
-        """A server applied a command."""
+        """Check a command that a server has just applied."""
         if index <= self.index:
             known = self._events.get(index)
             if known and events and known != events:  # a snapshot install reports its last entry without events
@@ -197,7 +197,8 @@ def _check_moves(events: Sequence[Event], state: Snapshot, now: int) -> None:
             for one in state.allocs_by_job(alloc.namespace, alloc.job_id, any_create_index=False)
             if one.task_group == group.name
             and not one.is_terminal
-            and (not one.desired_transition.migrate or one.id in forced)  # chosen before another node's time was up
+            # Forced migrations count as staying: `alloc` was chosen before the other node's drain deadline.
+            and (not one.desired_transition.migrate or one.id in forced)
         ]
         if len(staying) < group.count - group.migrate.max_parallel:
             raise Violation("drain pace", f"{_name(alloc)} is migrating, and only {len(staying)} of its group remain")
@@ -216,7 +217,7 @@ def _check_launch(child: Job) -> None:
 
 
 def _replaces_running(alloc: Allocation, state: Snapshot) -> bool:
-    """Whether an allocation that is not healthy yet took the place of one of an older version."""
+    """Whether the allocation is not yet healthy and replaced an allocation of an older job version."""
     health = alloc.deployment_status
     if alloc.is_terminal or _is_canary(alloc) or (health is not None and health.healthy):
         return False
@@ -302,7 +303,7 @@ def _unsettled_job(job: Job, state: Snapshot, now: int) -> str:
         return f"{job.id} is stopped, and {_name(live[0])} runs" if live else ""
     newest = state.latest_deployment(job.namespace, job.id)
     if job.type not in (SERVICE, BATCH) or (newest is not None and newest.status == "failed"):
-        return ""  # a failed deployment is left as it stands
+        return ""  # a failed deployment does not converge
     for group in job.task_groups:
         members = [one for one in live if one.task_group == group.name]
         if len(members) > group.count:

@@ -21,7 +21,7 @@ class ClusterNemesis:
         self._is_over = False
 
     def begin(self) -> None:
-        """Wait for the first fault."""
+        """Schedule the first fault."""
         self._next(Random(f"fault/{self._cluster.options.seed}"))
 
     def heal(self) -> None:

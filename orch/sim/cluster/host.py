@@ -53,16 +53,16 @@ class Run:
 
     @property
     def is_finished(self) -> bool:
-        """Whether nothing of it runs any more."""
+        """Whether all of the allocation's tasks have finished."""
         return self._machine.is_finished
 
     @property
     def is_running(self) -> bool:
-        """Whether a process of it exists."""
+        """Whether any of the allocation's tasks has a running process."""
         return bool(self._running)
 
     def begin(self) -> None:
-        """Start its tasks."""
+        """Start the allocation's tasks."""
         self.has_begun = True
         self._watch_health()
         self._step(AllocMachine.begin)
@@ -98,7 +98,7 @@ class Run:
             self._step(lambda machine, now, task=task: machine.task_start_failed(task, None, now, recoverable=True))  # type: ignore[misc]
         for task in running:
             self._step(lambda machine, now, task=task: machine.task_exited(task, POWER_CUT, now))  # type: ignore[misc]
-        self._set_timer()  # a restart that was waited for is due all the same
+        self._set_timer()  # a pending restart still happens
 
     def report(self) -> Allocation:
         """The allocation as this machine sees it."""
@@ -197,7 +197,7 @@ class Run:
 
 @final
 class Host:
-    """A machine: its tasks, and what its agents need of a runtime (`orch.runtime.client.Client`)."""
+    """A simulated machine: runs tasks, and stands in for `orch.runtime.client.Client` for its agents."""
 
     has_left = False
     """A simulated machine never leaves gracefully."""
@@ -217,19 +217,19 @@ class Host:
         self._updates: dict[str, Allocation | None] = {}
         self._wake = asyncio.Event()
 
-    # --- for its tasks ----------------------------------------------------------------------------------------------
+    # --- task support -----------------------------------------------------------------------------------------------
 
     def serial(self) -> int:
-        """A number that no task had before."""
+        """A new serial number, unique among this machine's tasks."""
         self._serial += 1
         return self._serial
 
     def later(self, seconds: float, action: Callable[..., None], *args: object) -> asyncio.TimerHandle:
-        """Do something unless the power fails before."""
+        """Schedule `action`; a power failure cancels it."""
         return self._loop.call_later(seconds, action, *args, context=self.power.context)
 
     def start_seconds(self) -> float:
-        """How long the next task takes to start: mostly little."""
+        """A random start delay for the next task, usually short."""
         return self.rng.random() * (10.0 if self.rng.random() < 0.02 else 0.5)
 
     def is_unlucky(self, share: float | None) -> bool:
@@ -257,9 +257,9 @@ class Host:
             if run.has_begun:
                 run.lose_power()
             else:
-                self._begin(alloc_id)  # it was waiting for those whose place it takes
+                self._begin(alloc_id)  # it was waiting for the allocations that it replaces
 
-    # --- what an agent needs ----------------------------------------------------------------------------------------
+    # --- agent interface --------------------------------------------------------------------------------------------
 
     async def report_to(self, agent: NodeAgent) -> None:
         """Send batched updates to the servers for the lifetime of this agent."""

@@ -39,14 +39,14 @@ class Users:
 
     def __init__(self, cluster: Cluster, rng: Random) -> None:
         self.histories: dict[str, list[Operation]] = defaultdict(list)
-        """What was done to each job, as its users saw it; the value is that of its metadata `v`."""
+        """Each job's history of operations as users observed it; the value is the job's metadata `v`."""
         self.tokens: dict[str, bool] = {}
         """Idempotency tokens of dispatches, and whether each dispatch got a response."""
         self._cluster = cluster
         self._rng = rng
         self._serial = 0
         self._first = ["template-0", "periodic-0", "system-0", "service-2"]
-        """Jobs that are submitted before others, since much depends on them."""
+        """Jobs that are submitted first, because much of the workload depends on them."""
         self._is_over = False
         self.active = 0
 
@@ -225,7 +225,7 @@ class Users:
         except (NoLeader, Timeout):
             raise
         except OrchError:
-            return  # such as a job that is not there
+            return  # for example, the job does not exist
 
 
 def _version(server: Server, job_id: str) -> str:
@@ -236,7 +236,7 @@ def _version(server: Server, job_id: str) -> str:
 def describe_job(job_id: str, value: str, rng: Random) -> Mapping[str, Any]:
     """A random job document. The random fields change from one version to the next."""
     kind = job_id.partition("-")[0]
-    draws = Random(job_id)  # what stays the same
+    draws = Random(job_id)  # for the fields that are equal in all versions
     task: dict[str, Any] = {
         "Name": "t",
         "Driver": "raw_exec",

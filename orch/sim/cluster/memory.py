@@ -19,7 +19,7 @@ from orch.storage.wal import WriteAheadLog
 
 @contextmanager
 def shared_memory() -> Iterator[None]:
-    """Encode each job once, and decode the same bytes to the same job; collect garbage when all is over."""
+    """Cache job encoding and decoding, so that equal bytes give the same object; collect garbage on exit."""
     plain: dict[int, tuple[Document, Any]] = {}
     known: dict[tuple[type, bytes], Any] = {}
     to_plain, from_plain = codec._to_plain, codec._from_plain

@@ -53,7 +53,7 @@ def _share_jobs(self: EvalBroker, evaluation: Any, queue: str) -> None:
 
 
 def _take_none(original: Callable[..., None]) -> Callable[..., None]:
-    """Only what is new since the election counts."""
+    """A new leader does not restore existing evaluations, and queues only those created after the election."""
 
     def mutated(self: LeaderQueues[BrokerProxy], snapshot: Any, *, now: int) -> None:
         taken, self._take = self._take, lambda *_: None  # type: ignore[method-assign]

@@ -49,26 +49,26 @@ class Network:
         self._actors: dict[str, _Actor] = {}
         self._arrivals: dict[tuple[str, str], float] = {}
         self.cut: frozenset[tuple[str, str]] = frozenset()
-        """Pairs of hosts, from and to, between which nothing gets through."""
+        """Directed (source, destination) pairs of hosts between which all messages are dropped."""
         self.calls: Counter[str] = Counter()
         self.on_restart: Callable[[str], None] = lambda name: None
         """Called with the name of a hung actor that is to be restarted."""
 
     def add(self, name: str, receiver: Receiver, process: Process, host: str) -> None:
-        """Make an actor reachable; it replaces an earlier one of that name."""
+        """Make an actor reachable, replacing any earlier actor with that name."""
         self._actors[name] = _Actor(process, receiver, host, {})
 
     def died(self, name: str) -> None:
         """An actor's process died: its pending calls fail after a delay."""
         actor = self._actors.get(name)
         if actor is None:
-            return  # nobody calls it
+            return  # the actor receives no calls
         asked, actor.asked = actor.asked, {}
         for response, method in asked.items():
             self._loop.call_later(0.05 + self._rng.random(), _went_away, response, name, method)
 
     def seen_from(self, host: str) -> Peers:
-        """The same actors as a host reaches them."""
+        """The actors as reached from `host`."""
         return _View(self, host)
 
     def servers(self) -> tuple[str, ...]:
@@ -76,7 +76,7 @@ class Network:
         return tuple(name for name in self._actors if name.startswith("server"))
 
     def delay(self) -> float:
-        """How long the next message takes."""
+        """A random latency for the next message."""
         delay = self._latency * (0.5 + self._rng.random())
         return delay * 100 if self._rng.random() < SLOW_TAIL else delay
 

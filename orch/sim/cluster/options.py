@@ -24,7 +24,7 @@ BROKER_FAULTS: Final = ("crash_broker", "hang_broker")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterOptions:
-    """All that varies between runs. Times are in seconds of virtual time."""
+    """The parameters of one run. Times are in seconds of virtual time."""
 
     seed: int
     servers: int = 3
@@ -34,29 +34,29 @@ class ClusterOptions:
     """Whether each scheduler prefers its own nodes, so that plans seldom conflict."""
     faults: tuple[str, ...]
     skipped: frozenset[int] = frozenset()
-    """Numbers of the faults that do not happen, to find out which ones matter."""
+    """The numbers of the faults to skip, to find out which faults matter."""
     fault_every: float
     """Mean time between two faults."""
     duration: float
-    """Time with faults; healing comes after it."""
+    """How long faults are injected; the healing phase follows."""
     request_every: float
-    """Mean time between two requests of users."""
+    """Mean time between two user requests."""
     thinking: float
-    """How long schedulers may take for a plan."""
+    """The maximum time that a scheduler takes to compute a plan."""
     disk_seconds: float
     """Disk write latency."""
     latency: float
     loss: float
     """Share of calls whose request or response is lost."""
     clock_skew: float
-    """How far the wall clocks of processes may be apart."""
+    """The maximum wall-clock skew of a process."""
 
     def __str__(self) -> str:
         return " ".join(f"{name}={value}" for name, value in asdict(self).items() if name != "skipped")
 
 
 def draw_cluster_options(seed: int) -> ClusterOptions:
-    """The options of run `seed`."""
+    """Draw the options for the run with this seed."""
     rng = Random(f"cluster/{seed}")
     faults = tuple(name for name in FAULTS if rng.random() < 0.5)
     broker_rng = Random(f"broker/{seed}")

@@ -77,9 +77,9 @@ class ClusterRun:
         self._complaints = Complaints()
         self._violation: Violation | None = None
         self._last_alive: dict[str, float] = {}
-        """When the agent of each machine was seen last."""
+        """When each machine's agent was last seen alive."""
         self._idle: dict[str, float] = {}
-        """Deliveries that no scheduler works on, by their tokens, and since when."""
+        """Since when each dequeued evaluation, by token, has had no scheduler processing it."""
         self._leader_state: tuple[object, float] = (None, 0.0)
         """The leader, and since when it has been undisturbed."""
 

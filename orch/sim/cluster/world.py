@@ -49,7 +49,7 @@ BEGIN: Final = 1_800_000_000 * SECOND
 
 @final
 class VirtualClock(Clock):
-    """A wall clock that is off by some seconds, as clocks are."""
+    """A virtual wall clock with a constant skew."""
 
     def __init__(self, loop: VirtualLoop, skew: float = 0.0) -> None:
         self._loop = loop
@@ -73,7 +73,7 @@ class SeededIds(Ids):
 
 @dataclass(slots=True)
 class Running:
-    """One process with the actor in it."""
+    """A simulated process and its actor."""
 
     process: Process
     actor: Any
@@ -106,7 +106,7 @@ class Cluster:
         self._server_names = tuple(f"server-{number}" for number in range(1, options.servers + 1))
 
     def begin(self) -> None:
-        """Start everything."""
+        """Start all brokers, servers, schedulers and nodes."""
         for number, name in enumerate(self._server_names, 1):
             self.start(broker_name(number))
             self.start(name)
@@ -135,7 +135,7 @@ class Cluster:
         if self._story is not None:
             self._story.mark(self.loop.time(), name, state)
 
-    # --- who runs ---------------------------------------------------------------------------------------------------
+    # --- actor lookup -----------------------------------------------------------------------------------------------
 
     def running(self, kind: str) -> list[str]:
         """Names of the running actors with this prefix."""
@@ -159,7 +159,7 @@ class Cluster:
         return self._actors[name].process
 
     def servers(self) -> list[Server]:
-        """All servers that run."""
+        """All running servers."""
         return [self._actors[name].actor for name in self.running("server") if self._actors[name].actor is not None]
 
     def leader(self) -> Server | None:
@@ -168,11 +168,11 @@ class Cluster:
         return max(leaders, key=lambda server: server.replica.core.status().term, default=None)
 
     def at_work(self) -> set[str]:
-        """Tokens of all evaluations that a scheduler works on."""
+        """The tokens of all evaluations that schedulers are processing."""
         schedulers = [self._actors[name].actor for name in self.running("scheduler")]
         return {token for scheduler in schedulers if scheduler is not None for token in scheduler.open}
 
-    # --- starts and ends --------------------------------------------------------------------------------------------
+    # --- starting and stopping --------------------------------------------------------------------------------------
 
     def start(self, name: str) -> None:
         """Start an actor, as Ray does after its process has died."""
@@ -212,7 +212,7 @@ class Cluster:
     def _end(self, running: Running) -> None:
         self.loop.kill(running.process)
         if isinstance(running.actor, Server):
-            running.actor.replica._log.close()  # what was not synced is lost
+            running.actor.replica._log.close()  # unsynced writes are lost
 
     def _start_server(self, name: str, running: Running) -> None:
         number = int(name.partition("-")[2])
@@ -245,7 +245,7 @@ class Cluster:
         host = self.hosts[name]
         running.actor = agent = NodeAgent(name, self.ask_from(name), clock=host.clock)
         self.network.add(name, agent, running.process, name)
-        agent.start(cast(Client, host), lock=-1)  # it dies, it never closes anything
+        agent.start(cast(Client, host), lock=-1)  # the agent only crashes, so it never closes the lock
         self.loop.create_task(host.report_to(agent))
 
     async def within(self, name: str, look: Callable[[Server], Any], *, timeout: float) -> Any:
