@@ -51,7 +51,7 @@ class RaftConfig:
     max_apply_bytes: int = 16 * MIB
     """Maximum size of the committed entries that were passed to the shell and are not yet applied."""
     max_entry_bytes: int = 8 * MIB
-    """The largest single proposal."""
+    """The maximum size of a single proposal."""
     max_uncommitted_bytes: int = 64 * MIB
     """Maximum size of uncommitted proposals. Further proposals are rejected."""
     max_waiting_reads: int = 10_000

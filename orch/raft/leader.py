@@ -256,7 +256,7 @@ class Leadership:
     # Leadership transfer.
 
     def transfer(self, successor: int) -> Rejection | None:
-        """Bring `successor` up to date, then let it campaign at once."""
+        """Transfer leadership: bring `successor` up to date, then tell it to campaign at once."""
         progress = self._progress.get(successor)
         if progress is None or successor in self._conf.learners:
             return Rejection(

@@ -25,7 +25,7 @@ def entry_bytes(entries: Sequence[Entry]) -> int:
 
 
 def data_bytes(entries: Sequence[Entry]) -> int:
-    """The application's data in `entries`."""
+    """The total size of the entries' data, in bytes."""
     return sum(len(entry.data) for entry in entries)
 
 
@@ -160,7 +160,7 @@ class RaftLog:
         self._received_is_taken = self.received is not None
 
     def saved_to(self, index: int, term: int) -> None:
-        """Entries up to (term, index) are on disk. Ignored if they were replaced meanwhile."""
+        """Record that entries up to (term, index) are on disk. Ignored if they were replaced meanwhile."""
         if index > self.saved and self.matches(index, term):
             self.saved = index
             self.saving = max(self.saving, index)
@@ -240,7 +240,7 @@ class RaftLog:
         return any(entry.kind is not EntryKind.NORMAL for entry in pending)
 
     def has_conf_change_ahead(self) -> bool:
-        """Whether any entry that is not applied, committed or not, changes the membership."""
+        """Whether any unapplied entry, committed or not, changes the membership."""
         ahead = self._entries[max(self.applied - self.base, 0) :]
         return any(entry.kind is not EntryKind.NORMAL for entry in ahead)
 

@@ -103,7 +103,7 @@ def describe(conf: ConfState) -> str:
 
 
 class _Draft:
-    """The sets of one change while its steps are applied in order."""
+    """The mutable voter and learner sets while the steps of one change are applied in order."""
 
     def __init__(self, conf: ConfState) -> None:
         self.voters = set(conf.voters)

@@ -66,7 +66,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """State up to `meta.index`. `data` is the application's: the state itself, or a reference to its file."""
+    """The state up to `meta.index`. `data` is opaque to Raft: the state itself, or a reference to its file."""
 
     meta: SnapshotMeta
     data: bytes = b""
@@ -172,7 +172,7 @@ class Message(msgspec.Struct, frozen=True, gc=False, array_like=True):
     snapshot: Snapshot | None = None
     vote: int = NOBODY
     responses: tuple[Message, ...] = ()
-    """STORAGE_APPEND, STORAGE_APPLY: to be delivered when the work is done, and not before."""
+    """STORAGE_APPEND, STORAGE_APPLY: messages to deliver only after the work is done."""
 
 
 class Role(IntEnum):
@@ -192,7 +192,7 @@ class SoftState(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class ReadState(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A read named `context` is linearizable once the state has applied `index`."""
+    """The read identified by `context` is linearizable once the state machine has applied `index`."""
 
     index: int
     context: bytes
@@ -274,7 +274,7 @@ def decode_message(data: bytes) -> Message:
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """The data of an entry of kind CONF_CHANGE or CONF_CHANGE_V2."""
+    """Encode the data of a CONF_CHANGE or CONF_CHANGE_V2 entry."""
     return b"" if change == ConfChange() else _encoder.encode(change)
 
 

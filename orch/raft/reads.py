@@ -24,7 +24,7 @@ class WaitingRead:
 
 
 class ReadRounds:
-    """The rounds of one leader in one term."""
+    """The heartbeat rounds that confirm reads, for one leader in one term."""
 
     def __init__(self, own_id: int) -> None:
         self._own_id = own_id
