@@ -122,7 +122,7 @@ def _shown_mounts(shown: Sequence[str], rootfs: Path) -> list[dict[str, Any]]:
     mounts = []
     for name in shown:
         host = Path(name)
-        if host.is_symlink():  # on newer systems /bin leads to usr/bin
+        if host.is_symlink():  # on newer systems /bin links to usr/bin
             inside = rootfs / name.lstrip("/")
             if not inside.is_symlink():
                 inside.parent.mkdir(parents=True, exist_ok=True)

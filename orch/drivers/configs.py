@@ -1,4 +1,4 @@
-"""Checks the `config` blocks of a job file against orch's own drivers, before any node sees them."""
+"""Validates a job file's `config` blocks against the built-in drivers, before the job reaches a node."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CONFIGS: Final[Mapping[str, Mapping[str, Field]]] = {
     "qemu": QEMU,
     "mock_driver": MOCK,
 }
-"""What each driver's block may hold. Drivers that come as plugins check their own, on the node."""
+"""The fields of each driver's `config` block. Plugin drivers validate their own config, on the node."""
 
 
 def config_warnings(job: Mapping[str, Any]) -> Iterator[Problem]:

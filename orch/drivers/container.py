@@ -113,7 +113,7 @@ class ContainerDriver(WatchedDriver):
             text = "Windows containers are not supported: switch the daemon to Linux containers"
             return DriverInfo(detected=True, healthy=False, health_description=text)
         with contextlib.suppress(DriverError):
-            _ = self._images  # removes what an earlier agent pulled
+            _ = self._images  # also removes images that an earlier agent pulled
         prefix = f"driver.{self.name}"
         attributes = {
             prefix: "1",
@@ -327,7 +327,7 @@ class ContainerDriver(WatchedDriver):
             return ContainerSession(self._client, _container(handle), list(command), tty=tty)
 
     def reap(self, node_id: str, *, grace: float = REAP_GRACE) -> tuple[str, ...]:
-        """Remove containers of this node that no task owns any more; their ids. Other nodes may use the same daemon."""
+        """Remove this node's orphaned containers and return their IDs. Other nodes may share the daemon."""
         known = set(self._supervisors.known())
         removed = []
         for found in self._client.containers(

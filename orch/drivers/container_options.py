@@ -23,7 +23,7 @@ CFS_PERIOD: Final = 100_000
 LEAST_QUOTA: Final = 1000
 """The kernel's smallest CFS quota, in microseconds."""
 OTHER_TASK: Final = "task:"
-"""Network mode that names another task of the allocation."""
+"""The prefix of a network mode that names another task of the allocation."""
 DEFAULT_LOGGING: Final = {"type": "json-file", "config": {"max-file": "2", "max-size": "2m"}}
 READABLE_LOGS: Final = ("", "json-file", "local", "journald", "k8s-file")
 
@@ -188,7 +188,7 @@ def _network(task: TaskConfig) -> dict[str, Any]:
 
 
 def _endpoint(config: Mapping[str, Any]) -> dict[str, Any]:
-    """The container's own addresses and names in its network."""
+    """The container's network endpoint settings: addresses and aliases."""
     addresses = {"IPv4Address": config.get("ipv4_address"), "IPv6Address": config.get("ipv6_address")}
     endpoint = {
         "Aliases": list(config.get("network_aliases") or ()),

@@ -1,4 +1,4 @@
-"""A command inside a container, with open input and output, over one connection to the daemon."""
+"""An interactive exec session in a container, over one connection to the daemon."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def download(
             raise ConnectionError("the daemon closed the connection")
         has_failed = int(status.split()[1]) >= 400
         while next(lines, b"").strip():
-            continue  # the rest of the head
+            continue  # skip the remaining headers
         for line in filter(bytes.strip, lines):
             message = json.loads(line)
             yield {"error": message.get("message", "")} if has_failed else message

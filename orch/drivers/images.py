@@ -31,14 +31,15 @@ IN_USE: Final = 409
 """The status with which a daemon rejects the removal of an image that a container uses."""
 MIB: Final = 1024 * 1024
 LOGIN: Final = {"username": "username", "password": "password", "email": "email", "server_address": "serveraddress"}
-"""Keys of an `auth` block, and what the daemon calls them."""
+"""Maps the keys of an `auth` block to the daemon's field names."""
 SCHEMES: Final = ("https://", "http://", "docker://")
 
 
 @final
 class Images:
-    """Images of one container daemon. Only what was pulled here is ever removed again, if need be by a later agent,
-    for which `ledger` holds the names.
+    """The images of one container daemon.
+
+    Only images that orch pulled are ever removed. `ledger` stores their names, so that a later agent can remove them.
     """
 
     def __init__(
@@ -80,7 +81,7 @@ class Images:
         return found
 
     def release(self, name: str) -> None:
-        """A task does not need the image any more. It may be one of an earlier agent, which was not counted here."""
+        """Release a task's reference to the image. A task started by an earlier agent may hold no counted reference."""
         with self._guard:
             self._users[name] = max(self._users[name] - 1, 0)
             is_unused = not self._users[name] and name in self._pulled.names
@@ -101,17 +102,17 @@ class Images:
         try:
             self._client.remove_image(name)
         except APIError as error:
-            if error.status_code == IN_USE:  # by a task that was not counted here: it is released later
+            if error.status_code == IN_USE:  # by an uncounted task, which releases the image later
                 with self._guard:
                     self._pulled.note(name)
-        except requests.RequestException:  # the daemon is away
+        except requests.RequestException:  # the daemon is unreachable
             with self._guard:
                 self._pulled.note(name)
             self._remove_later(name)
 
     def _find(self, name: str) -> str | None:
         names = [name]
-        if "/" not in name or not any(mark in name.partition("/")[0] for mark in ".:"):  # else it names a registry
+        if "/" not in name or not any(mark in name.partition("/")[0] for mark in ".:"):  # no registry in the name
             names.append(f"localhost/{name}")  # podman's name for images that were built on this host
         for known in names:
             with contextlib.suppress(ImageNotFound, NotFound):
@@ -152,7 +153,7 @@ class Images:
         if not problem:
             with self._guard:
                 self._pulled.note(name)
-        elif not is_here:  # an image that is here will do when the registry is away
+        elif not is_here:  # if the pull fails, a local copy of the image is enough
             raise DriverError(
                 f"cannot pull the image {name}: {problem}", recoverable="not found" not in problem.lower()
             )
@@ -208,7 +209,7 @@ class _Progress:
         self._layers: dict[str, tuple[int, int]] = {}
 
     def note(self, step: Mapping[str, Any]) -> None:
-        """One message of the daemon."""
+        """Process one pull progress message from the daemon."""
         detail = step.get("progressDetail") or {}
         if step.get("status") == "Downloading" and detail.get("total"):
             self._layers[str(step.get("id"))] = int(detail.get("current", 0)), int(detail["total"])
@@ -225,7 +226,7 @@ def image_name(config: Mapping[str, Any]) -> str:
 
 
 def split_image(name: str) -> tuple[str, str]:
-    """Repository and tag (or digest) of an image's name; `latest` if it has none."""
+    """Split an image name into repository and tag (or digest); the tag defaults to `latest`."""
     if "@" in name:
         repository, _, digest = name.partition("@")
         return repository, digest

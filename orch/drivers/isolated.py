@@ -170,7 +170,7 @@ class IsolatedDriver(SupervisedDriver):
         return (*modes, *caps, *work_dir_problems(config.get("work_dir", "")))
 
     def command(self, task: TaskConfig) -> list[str]:
-        """Program and arguments as the task sees them."""
+        """The program and its arguments, with the program's path as seen inside the task."""
         return [self.find_inside(task.config["command"], task), *(task.config.get("args") or ())]
 
     def find_inside(self, command: str, task: TaskConfig) -> str:
@@ -279,7 +279,7 @@ class IsolatedDriver(SupervisedDriver):
 
 @final
 class JavaDriver(IsolatedDriver):
-    """Runs a jar or a class; the heap follows the task's memory."""
+    """Runs a jar or a class; the heap size is derived from the task's memory."""
 
     name = "java"
     fields = JAVA

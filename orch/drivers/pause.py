@@ -32,7 +32,7 @@ def pause_program(machine: str) -> bytes:
 
 
 def pause_archive() -> bytes:
-    """The root of the image, as a tar archive."""
+    """The pause image's root file system, as a tar archive."""
     program = pause_program(platform.machine())
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:

@@ -34,7 +34,7 @@ LIMITS: Final = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPRO
 
 @final
 class PodmanDriver(ContainerDriver):
-    """Containers of a podman service."""
+    """Runs containers through a Podman service."""
 
     fields = PODMAN
     api_version = API_VERSION
@@ -81,7 +81,7 @@ class PodmanDriver(ContainerDriver):
         write_control(f"{group}/cpuset.cpus", cpuset)
 
     def _request(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
-        """Podman raises limits to its own defaults unless all are given, which not every host allows."""
+        """Set every ulimit: Podman raises unset limits to its own defaults, which not every host allows."""
         request = container_request(task, self._policy, cpuset)
         host = request["HostConfig"]
         given = {limit["Name"] for limit in host.get("Ulimits", ())}
@@ -98,7 +98,7 @@ class PodmanDriver(ContainerDriver):
 
 def _limit(name: str) -> dict[str, Any]:
     soft, hard = resource.getrlimit(LIMITS[name])
-    if name == "nproc":  # podman lowers its own limit to this, and cannot give more than it has
+    if name == "nproc":  # Podman lowers its own limit to pid_max and cannot grant more
         highest = int(Path("/proc/sys/kernel/pid_max").read_text())
         soft, hard = min(soft, highest), min(hard, highest)
     return {"Name": name, "Soft": soft, "Hard": hard}

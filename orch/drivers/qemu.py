@@ -29,7 +29,7 @@ from orch.runtime.executor import Supervisors
 assert sys.platform == "linux"
 
 SOCKETS: Final = Path("/run/orch-qemu")
-"""Paths of sockets must be short."""
+"""A short directory, because Unix socket paths are limited in length."""
 EMULATORS: Final = ("qemu-system-x86_64", "qemu-system-aarch64")
 PROBE_TIMEOUT: Final = 10
 MIN_MEMORY_MB: Final = 128

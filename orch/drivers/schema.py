@@ -207,14 +207,14 @@ _CONVERT: Final[dict[str, Callable[[Any], Any]]] = {
 
 
 def merged(value: Any) -> dict[str, Any]:
-    """A map that a job file may write as one block or as several."""
+    """Merge a map that a job file may write as one block or as several."""
     if isinstance(value, Mapping):
         return dict(value)
     return {key: item for block in value or () for key, item in block.items()}
 
 
 def blocks(value: Any) -> tuple[Mapping[str, Any], ...]:
-    """Blocks that a job file may write once or several times."""
+    """Normalize a block that a job file may write once or several times to a tuple."""
     return (value,) if isinstance(value, Mapping) else tuple(value or ())
 
 

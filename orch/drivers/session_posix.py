@@ -26,7 +26,7 @@ READ_SIZE: Final = 64 * 1024
 
 @final
 class SupervisedSession:
-    """A command that a task's supervisor runs; input and output are pipes, or one terminal."""
+    """An exec session run by a task's supervisor, over pipes or a pseudo-terminal."""
 
     def __init__(self, supervisors: Supervisors, task_id: str, spec: dict[str, Any]) -> None:
         self._tty: bool = spec["tty"]

@@ -18,7 +18,7 @@ _SCALARS: Final[Mapping[str, Callable[[Any], Any]]] = {"string": to_string, "num
 
 
 def read_fields(spec: Any) -> dict[str, Field]:
-    """The keys that a description allows, for `schema.check_config`."""
+    """The fields that a plugin's config spec allows, for `schema.check_config`."""
     return {name: _field(inner) for name, inner in spec.object.attributes.items()}
 
 
@@ -67,7 +67,7 @@ def complete(spec: Any, value: Any) -> Any:
 
 
 def _literal(text: str) -> Any:
-    """A value that the plugin's author wrote down: `true`, `"5m"`, `{ enabled = true }`."""
+    """Evaluate an HCL literal from a plugin's config spec: `true`, `"5m"`, `{ enabled = true }`."""
     expression, _ = parse_expression(Source("a plugin's default", text))
     return plain(evaluate(expression, Scope(names={}), into=Diagnostics()))
 

@@ -1,4 +1,4 @@
-"""A plugin that brings devices."""
+"""The adapter for device plugins."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _KINDS = {"int_val": "int_", "float_val": "float_", "string_val": "string", "boo
 
 @final
 class PluginDevice:
-    """Passes everything on to a plugin."""
+    """A device provider that delegates every call to a plugin."""
 
     def __init__(self, plugin: PluginProcess, settings: Mapping[str, Any] | None = None) -> None:
         self._plugin = plugin

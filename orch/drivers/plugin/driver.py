@@ -1,4 +1,4 @@
-"""A plugin as a task driver."""
+"""The adapter for task driver plugins."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ HEALTHY, UNDETECTED = 2, 0
 SUCCESS, RETRY = 0, 1
 EXITED: Final = 2
 OWN_ROOTS: Final = (1, 2)
-"""Kinds of isolation in which tasks see /alloc, /local and /secrets: a changed root, an image."""
+"""The file system isolation modes in which tasks see /alloc, /local and /secrets: chroot and image."""
 LAST_OUTPUT: Final = 5.0
 """Seconds to wait for the last output after a task's exit."""
 COLLECT: Final = """
@@ -113,7 +113,7 @@ class PluginDriver:
         events = self._plugin.stream(schema.DRIVER, "TaskEvents", schema.make("Nothing"), "TaskEvent", None)
 
         def listen() -> None:
-            with contextlib.suppress(grpc.RpcError):  # it was cancelled, or the plugin has none
+            with contextlib.suppress(grpc.RpcError):  # cancelled, or the plugin has no event stream
                 for event in events:
                     if event.task_id == task_id:
                         tell(event.message)

@@ -59,7 +59,7 @@ def load_plugins(
 
 
 def _read_settings(directory: Path) -> dict[str, tuple[Sequence[str], Mapping[str, Any]]]:
-    """`args` and `config` by the name of the program."""
+    """Each plugin's `args` and `config`, by executable name."""
     settings: dict[str, tuple[Sequence[str], Mapping[str, Any]]] = {}
     for path in sorted(directory.glob("*.hcl")):
         body, problems = parse_hcl(path.read_bytes(), str(path))

@@ -1,4 +1,4 @@
-"""A plugin's program: started once, found again by the next node process, called over its socket."""
+"""A plugin process: started once, reattached to by the next node process, and called over its socket."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ COOKIE: Final = "e4327c2e01eabfd75a8a67adb114fb34a757d57eee7728d857a8cec6e91a725
 APP_PROTOCOL: Final = "2"
 API_VERSION: Final = "v0.1.0"
 PORTS: Final = (14000, 14512)
-"""On the loopback address, for plugins that listen there; the same as Nomad's."""
+"""The port range for plugins that listen on loopback; the same as Nomad's."""
 log: Final = logging.getLogger("orch.drivers")
 START_TIMEOUT: Final = 30.0
 CALL_TIMEOUT: Final = 60.0
@@ -56,7 +56,7 @@ class PluginProcess:
         self._settings: Any = None
 
     def introduce(self, settings: Mapping[str, Any] | None) -> str:
-        """Give the plugin its settings, also whenever it had to be started again; its name. Raises: DriverError."""
+        """Configure the plugin, now and after each restart, and return its name. Raises: DriverError."""
         info = self.call(schema.BASE, "PluginInfo", schema.make("Nothing"), "PluginInfo")
         described = self.call(schema.BASE, "ConfigSchema", schema.make("Nothing"), "ConfigSchema").spec
         if problems := check_config(settings or {}, read_fields(described)):
@@ -119,7 +119,7 @@ class PluginProcess:
                 self._end()
 
     def _connected(self) -> grpc.Channel:
-        """A channel to the running plugin, which is started if need be, or if its program has changed since."""
+        """A channel to the plugin. Starts the plugin if it is not running, or on reattach if its executable changed."""
         with self._lock:
             is_running = self._is_running()
             if self._channel is None or not is_running:

@@ -16,7 +16,7 @@ SHARED_NETWORK: Final = 1
 
 
 def task_message(task: TaskConfig, spec: Any, pipes: tuple[str, str]) -> Any:
-    """A task for `StartTask`; `spec` describes its configuration, `pipes` take its output."""
+    """The `StartTask` message for a task. `spec` is the config spec; `pipes` receive the task's output."""
     return schema.make(
         "TaskConfig",
         id=task.id,

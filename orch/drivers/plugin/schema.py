@@ -1,6 +1,6 @@
-"""Messages of the plugin protocol: names, kinds and numbers of their fields, as one table (`integrations.messages`).
+"""The plugin protocol's messages: field names, types and numbers in one table (`integrations.messages`).
 
-Only the numbers travel, so one package holds what are several in Nomad.
+Only field numbers go over the wire, so one package holds the messages of several Nomad packages.
 """
 
 from __future__ import annotations
@@ -105,10 +105,10 @@ _find: Final = read_table("orch/plugins.proto", PACKAGE, _TABLE)
 
 
 def kind(name: str) -> Any:
-    """The class of a message."""
+    """The message class with this name."""
     return _find(name)
 
 
 def make(name: str, /, **fields: Any) -> Any:
-    """A message with these fields."""
+    """Build the named message from these fields."""
     return kind(name)(**fields)

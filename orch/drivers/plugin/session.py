@@ -1,4 +1,4 @@
-"""A command beside a plugin's task, with open input and output."""
+"""An interactive exec session in a plugin driver's task."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orch.model.errors import DriverError
 
 @final
 class PluginSession:
-    """A command over two streams of messages."""
+    """An exec session over a bidirectional message stream."""
 
     def __init__(self, plugin: PluginProcess, setup: Any) -> None:
         self._input: queue.SimpleQueue[Any] = queue.SimpleQueue()
