@@ -131,7 +131,7 @@ def _amazon(url: str) -> Attributes:
     for key, prefix in AMAZON.items():
         try:
             value = _get(f"{url}/latest/meta-data/{key}", token).strip()
-        except OSError:  # not every instance has everything
+        except OSError:  # not every instance has every key
             continue
         found[f"{prefix}platform.aws.{key.replace('/', '.')}"] = value
     return found

@@ -150,7 +150,7 @@ def _numa_nodes(root: Path) -> dict[int, int]:
 
 
 def _numa_nodes_of_devices(root: Path) -> dict[str, int]:
-    """NUMA node of each device on the PCI bus that tasks could hold."""
+    """The NUMA node of each PCI device that can be assigned to tasks."""
     found = {}
     for directory in sorted((root / "sys/bus/pci/devices").glob("*")):
         node = _read(directory / "numa_node")
