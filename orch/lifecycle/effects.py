@@ -24,7 +24,7 @@ class Abort(_Effect):
 
 
 class Stop(_Effect):
-    """Send the signal ("" for the driver's own), kill after `timeout` ns; `task_exited` is reported then."""
+    """Send the signal ("": the driver's default) and kill after `timeout` ns; then report `task_exited`."""
 
     task: str
     signal: str

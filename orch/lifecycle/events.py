@@ -43,7 +43,7 @@ def setup_failure(error: str) -> TaskEvent:
 
 
 def failed_validation(error: str) -> TaskEvent:
-    """The driver does not accept the task's configuration."""
+    """The driver rejected the task's configuration."""
     details = {"validation_error": error}
     return TaskEvent(type="Failed Validation", validation_error=error, display_message=error, details=details)
 
@@ -72,7 +72,7 @@ def artifact_failure(error: str) -> TaskEvent:
 
 
 def template_message(message: str) -> TaskEvent:
-    """What the task's templates wait for."""
+    """Reports what the task's templates are waiting for."""
     return TaskEvent(type="Template", display_message=message)
 
 

@@ -64,7 +64,7 @@ class Script(NamedTuple):
 
     start_after: int = 50 * MILLISECOND
     run_for: int = 5 * SECOND
-    """For batch jobs; services run until they are stopped."""
+    """How long batch allocations run; services run until they are stopped."""
     failures: int = 0
 
 
@@ -91,7 +91,7 @@ def fake_node(number: int, *, pool: str = "default", node_class: str = "") -> No
 
 
 def _address(number: int) -> NodeNetworkAddress:
-    """The node's own address, which ports are given on."""
+    """The node's address, on which ports are allocated."""
     first = ipaddress.IPv4Address("10.0.0.0")
     return NodeNetworkAddress(family="ipv4", alias="default", address=str(first + number))
 
@@ -160,7 +160,7 @@ class FakeNodes:
         part, tasks = self._part(job, alloc.task_group)
         played = _Played(alloc.node_id, part, tasks, deployment_id=alloc.deployment_id)
         self._played[alloc.id] = played
-        if alloc.client_status == RUNNING:  # known to the servers, but this process is new
+        if alloc.client_status == RUNNING:  # it was running before this process started
             played.status, played.started_at = RUNNING, now
             self._plan_end(alloc.id, played, now)
             return

@@ -186,7 +186,7 @@ class OverdueRestart:
         self._quiet_until = now + self._grace
 
     def observe(self, status: str, now: int) -> bool:
-        """Whether the task must be restarted, since the check is `passing`, `warning` or `critical`."""
+        """Whether the task must be restarted after this check status: `passing`, `warning` or `critical`."""
         if status in self._fine:
             self._failing_since = None
             return False

@@ -84,7 +84,7 @@ class RestartTracker:
         self._reports = msgspec.structs.replace(self._reports, exit=result)
 
     def start_failed(self, *, recoverable: bool) -> None:
-        """The task could not be started."""
+        """Record that the task failed to start."""
         self._reports = msgspec.structs.replace(self._reports, start_error_recoverable=recoverable)
 
     def restart_asked(self) -> None:
@@ -100,7 +100,7 @@ class RestartTracker:
         self._reports = msgspec.structs.replace(self._reports, killed=True)
 
     def decide(self, *, now: int, fraction: float) -> Decision:
-        """What to do now. `fraction` in [0, 1) is drawn by the caller and spreads restarts over the jitter."""
+        """Decide whether and when to restart. `fraction` is a random number in [0, 1) that sets the jitter."""
         reports, self._reports = self._reports, _Reports()
         decision = self._decide(reports, now, fraction)
         self.reason = decision.reason
