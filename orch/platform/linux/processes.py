@@ -51,7 +51,7 @@ def boot_id() -> str:
 
 
 def descendants(pid: int) -> list[int]:
-    """All processes below `pid`, parents first."""
+    """All descendants of `pid`, parents first."""
     found = _children(pid)
     for process in found:
         found += _children(process)
