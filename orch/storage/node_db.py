@@ -35,7 +35,7 @@ CREATE TABLE IF NOT EXISTS quarantine (kind TEXT, key TEXT, value BLOB, reason T
 
 @final
 class NodeDatabase:
-    """Records by kind and key. `put` returns when the rows are on the disk."""
+    """Records by kind and key. `put` returns once the rows are durable."""
 
     def __init__(self, path: Path) -> None:
         self.notices: tuple[str, ...] = ()

@@ -80,7 +80,7 @@ class _Memory:
         return max((entry.index for entry in drain.entries), default=0)
 
     def _skip_to(self, snapshot: SnapshotMeta) -> None:
-        """Drop what the snapshot covers, and all entries if it does not belong to their history."""
+        """Drop the entries that the snapshot covers, or all entries if the snapshot conflicts with the log."""
         if snapshot == self.snapshot:
             return
         self.snapshot = snapshot

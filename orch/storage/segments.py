@@ -13,14 +13,14 @@ from orch.storage.data_dir import disk_error
 from orch.storage.frames import Damage, Frames, read_frames
 
 MAGIC: Final = b"orch log 1\n\x00\x00\x00\x00\x00"
-"""Start of each segment; the number is the version of the format."""
+"""The header of each segment; the number is the format version."""
 SPARE: Final = "spare"
 LEAST_SHARE: Final = 4
 """On a nearly full disk segments shrink, down to this fraction of their usual size."""
 
 
 class Segment(NamedTuple):
-    """A file of the log. `last_index` is the highest entry in it."""
+    """One file of the log. `last_index` is the highest entry index in the file."""
 
     path: Path
     number: int

@@ -72,7 +72,7 @@ class SnapshotStore:
         return meta
 
     def indexes(self) -> tuple[int, ...]:
-        """Last entries that the stored snapshots cover, oldest first."""
+        """The last log index of each stored snapshot, oldest first."""
         return tuple(sorted(int(path.stem) for path in self._directory.glob("*.snapshot") if path.stem.isdigit()))
 
     def meta(self, index: int) -> SnapshotMeta:
@@ -99,7 +99,7 @@ class SnapshotStore:
                 yield chunk
 
     def prune(self, keep: int = KEPT) -> None:
-        """Delete all but the newest."""
+        """Delete all but the newest `keep` snapshots."""
         for index in self.indexes()[:-keep]:
             self._path(index).unlink(missing_ok=True)
 
@@ -155,7 +155,7 @@ def _body(meta: SnapshotMeta, parts: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _check(path: Path) -> SnapshotMeta:
-    """Read the whole file once and compare its checksum."""
+    """Read the whole file once and verify its checksum."""
     try:
         with path.open("rb") as file:
             size = os.fstat(file.fileno()).st_size - _TAIL.size
