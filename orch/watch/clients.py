@@ -85,7 +85,7 @@ def _health(update: Allocation, stored: Allocation) -> AllocDeploymentStatus | N
 
 
 def merge(updates: Sequence[AllocClientUpdate]) -> tuple[AllocClientUpdate, ...]:
-    """Reports of many nodes as one command, with one evaluation for each job; nothing when there are none."""
+    """Merge the nodes' allocation updates into one command with one evaluation per job; empty without updates."""
     if len(updates) <= 1:
         return tuple(updates)
     evals: dict[tuple[str, str], Evaluation] = {}

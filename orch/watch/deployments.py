@@ -224,7 +224,7 @@ def _is_equivalent(before: Allocation | None, after: Allocation) -> bool:
 
 
 def _has_new_health(snapshot: Snapshot, deployment: Deployment, allocs: tuple[Allocation, ...]) -> bool:
-    """Whether an allocation became healthy that no evaluation of the job has seen yet."""
+    """Whether an allocation became healthy after the latest state that any evaluation of the job has seen."""
     seen = max(
         (
             evaluation.snapshot_index or evaluation.create_index

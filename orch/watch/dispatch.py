@@ -1,4 +1,4 @@
-"""Launches a parameterized job with a payload and metadata."""
+"""Dispatches a parameterized job with a payload and metadata."""
 
 from __future__ import annotations
 

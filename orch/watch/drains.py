@@ -30,7 +30,7 @@ DEADLINE_WINDOW: Final = 5 * SECOND
 """Deadlines within this window are handled together, at the last deadline (R-762)."""
 RETRY_DELAY: Final = 10 * SECOND
 MAX_IDS: Final = 7281
-"""Allocations and evaluations in one command: keeps a log entry well under a megabyte."""
+"""Maximum allocations and evaluations per command; keeps a log entry well under a megabyte."""
 
 JobKey = tuple[str, str]
 
@@ -87,7 +87,7 @@ class Drainer:
             self._nodes[node.id] = node.drain_strategy
             self._changed_nodes[node.id] = None
 
-    # --- time --------------------------------------------------------------------------------------------------
+    # --- timers ------------------------------------------------------------------------------------------------
 
     def next_wake(self) -> int | None:
         """When `tick` must be called next; 0 means at once."""
@@ -137,7 +137,7 @@ class Drainer:
                 self._jobs[alloc.namespace, alloc.job_id] = None
                 self._changed_jobs[alloc.namespace, alloc.job_id] = None
 
-    # --- the pace of jobs ----------------------------------------------------------------------------------------
+    # --- migration rate per job ----------------------------------------------------------------------------------
 
     def _move_jobs(self, snapshot: Snapshot, now: int) -> None:
         """Find the changed jobs that can spare allocations."""
@@ -248,7 +248,7 @@ class Drainer:
 def batches(
     marks: dict[str, DesiredTransition], evaluations: list[Evaluation], *, limit: int
 ) -> Iterator[AllocUpdateDesiredTransition]:
-    """Split into commands of at most `limit` ids; all marks come before the evaluations that must see them."""
+    """Split into commands of at most `limit` IDs; all transitions precede the evaluations that must see them."""
     ids = list(marks)
     while ids or evaluations:
         now_ids, ids = ids[:limit], ids[limit:]

@@ -29,11 +29,11 @@ from orch.watch.nodes import deregister
 
 PAUSE: Final = 20 * MILLISECOND
 MAX_ALLOCS: Final = 2_000
-"""Allocations of one slice; only a single record may have more."""
+"""Maximum allocations per slice; exceeded only by a single record with more."""
 MAX_WAIT: Final = 10 * SECOND
 """How long the next slice waits for the previous slice's deletions to be applied."""
 MAX_IDS: Final = 7281
-"""Ids in one command: keeps a log entry well under a megabyte."""
+"""Maximum IDs per command; keeps a log entry well under a megabyte."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,7 +50,7 @@ class Heartbeats:
     def __init__(self, *, rng: Rng, policy: HeartbeatPolicy | None = None) -> None:
         self._rng = rng
         self._policy = policy or HeartbeatPolicy()
-        self._deadlines: TimerHeap[str] = TimerHeap()  # in time without `_deaf`
+        self._deadlines: TimerHeap[str] = TimerHeap()  # on a clock that excludes `_deaf`
         self._deaf = 0
         self._awake: int | None = None
         """Time of the leader's last tick."""

@@ -1,4 +1,4 @@
-"""How many allocations of a job may leave their draining nodes now."""
+"""Computes how many of a job's allocations may migrate off draining nodes now."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ class PeriodicLauncher:
         return self._next.next_time()
 
     def tick(self, snapshot: Snapshot, *, now: int) -> tuple[JobRegister, ...]:
-        """Launch what is due."""
+        """Launch the periodic jobs that are due."""
         launches = []
         while (due := self._next.next_time()) is not None and (key := self._next.take(now)) is not None:
             job = snapshot.job(*key)
@@ -111,7 +111,7 @@ class PeriodicLauncher:
             )
         launch = now
         while snapshot.job(namespace, _child_id(job, launch)) is not None:
-            launch += SECOND  # the ids of two launches differ by their second
+            launch += SECOND  # a child's ID contains its launch time in seconds
         return self._launch(job, launch, now)
 
     def _launch(self, job: Job, launch: int, now: int) -> JobRegister:

@@ -41,7 +41,7 @@ def ends_deployment(alloc: Allocation, group: GroupDeployment, job: Job | None, 
 
 
 def has_attempt_left(alloc: Allocation, policy: ReschedulePolicy | None, *, now: int) -> bool:
-    """Whether the policy would replace the allocation once more (R-217)."""
+    """Whether the reschedule policy allows the allocation another attempt (R-217)."""
     if policy is None or not policy.is_enabled:
         return False
     tracker = alloc.reschedule_tracker
