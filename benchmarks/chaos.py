@@ -74,7 +74,7 @@ class Users:
         return found[0]
 
     def do_something(self) -> None:
-        """One request."""
+        """Send one random request."""
         live = sorted(self.wanted.keys() - self.stopped)
         what = self._rng.choice((self.submit, self.submit, self.change, self.scale, self.stop, self.drain, self.tell))
         if what in (self.submit, self.drain):

@@ -31,7 +31,7 @@ def variable_of(job_id: str) -> str:
 
 
 def document(kind: str, number: int, count: int) -> dict[str, Any]:
-    """A job of that kind. Its tasks carry their version in a variable."""
+    """A job document of the given kind. Its tasks carry their version in the environment variable `VERSION`."""
     job_id = f"{kind}-{number}"
     group: dict[str, Any] = {"Name": "g", "Count": 1 if kind in ("system", "periodic") else count}
     group["Tasks"] = [_task(kind, job_id)]

@@ -38,7 +38,7 @@ def tell(**facts: object) -> None:
 
 
 async def measure_writes(folder: Path, servers: int, at_once: int) -> None:
-    """Proposers that each wait for their write before the next one."""
+    """Measure writes from concurrent proposers, each with one write in flight."""
     async with local_cluster(folder, servers=servers, nodes=0, schedulers=0) as cluster:
         await until(lambda: cluster.server.state().autopilot_config())
         leader, taken = cluster.server, list[float]()

@@ -45,14 +45,14 @@ TASKS: Final = 2_000
 SILENCE: Final = 15.0
 """Seconds without any event after which the missing events count as lost."""
 TOPICS: Final = ("Evaluation", "Node")
-"""Small events and large ones."""
+"""A topic with small events and a topic with large events."""
 
 
 # --- the server ------------------------------------------------------------------------------------------------------
 
 
 async def serve(folder: Path, port: int, nodes: int) -> None:
-    """One server with its nodes; a line `events RATE SECONDS TOPIC` on stdin has it write that many commands."""
+    """Run one server with its nodes. A line `events RATE SECONDS TOPIC` on stdin makes it write commands."""
     from orch.api.server.http import serve as serve_http
 
     cluster = LocalCluster(folder)
@@ -97,7 +97,7 @@ def change(topic: str, number: int, nodes: Sequence[Node]) -> Command:
 
 
 class Measured:
-    """The server's process, as its clients see it."""
+    """A client-side handle on the server process under test."""
 
     def __init__(self, address: str, process: subprocess.Popen[str]) -> None:
         self.address, self.process = address, process
@@ -140,7 +140,7 @@ async def _read_chunks(reader: asyncio.StreamReader) -> int:
 
 
 async def rate(server: Measured, name: str, path: str) -> None:
-    """Requests a second on some connections."""
+    """Measure requests per second over `CONNECTIONS` connections."""
     await server.get(path, 50)
     began, cpu = time.monotonic(), server.cpu()
     await asyncio.gather(*(server.get(path, REQUESTS // CONNECTIONS) for _ in range(CONNECTIONS)))
@@ -269,7 +269,7 @@ async def attack(server: Measured, seconds: float = 10) -> None:
 
 
 def large_job() -> bytes:
-    """A request with a new job of many tasks, none of which is to run."""
+    """An HTTP request that registers a new job with many tasks, all in groups of count 0."""
     name = f"large-{time.time_ns()}"
     tasks = [{"Name": f"t{number}", "Driver": "raw_exec", "Config": {"command": name}} for number in range(TASKS)]
     groups = [{"Name": f"g{at}", "Count": 0, "Tasks": tasks[at : at + 10]} for at in range(0, TASKS, 10)]
@@ -278,7 +278,7 @@ def large_job() -> bytes:
 
 
 async def _latencies(server: Measured, seconds: float) -> float:
-    """The 99th percentile of a small request, in ms, as a client in a process of its own sees it."""
+    """The p99 latency of a small request in ms, measured by a client in a separate process."""
     with ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool:
         return await asyncio.get_running_loop().run_in_executor(pool, slow_answers, server.port, seconds)
 

@@ -56,7 +56,7 @@ GROUP: Final = """
 
 
 def job_file(groups: int, memory: int = 256) -> str:
-    """A file with so many groups of 32 lines."""
+    """A job file with `groups` groups of 32 lines each."""
     inner = "".join(GROUP.format(number=number, memory=memory) for number in range(groups))
     return f'variable "version" {{\n  default = "1.2"\n}}\n\njob "shop" {{{inner}}}\n'
 
@@ -77,7 +77,7 @@ def tell(what: str, milliseconds: float, most: float) -> None:
 
 
 def whole_process() -> float:
-    """Milliseconds of CPU that `orch job validate` needs for one file, from its start to its end, without a cluster."""
+    """The CPU milliseconds of a whole `orch job validate` process for one file, without a cluster."""
     program = [sys.executable, "-c", "from orch.cli.main import run; run()"]
     usual = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     environment = usual | {"ORCH_ADDR": "http://127.0.0.1:9"}
@@ -95,7 +95,7 @@ def whole_process() -> float:
 
 
 def main() -> None:
-    """All figures."""
+    """Run all measurements."""
     for groups, most in ((3, 10), (156, 500)):
         text = job_file(groups)
         tell(f"load a file of {text.count(chr(10))} lines", best(lambda text=text: load(text)), most)  # type: ignore[misc]

@@ -156,7 +156,7 @@ def lists(run: Run, others: Others) -> None:
 
 
 def commands(run: Run, others: Others) -> None:
-    """The command line, as whole processes."""
+    """Time CLI commands as whole processes."""
     program = str(Path(sys.executable).with_name("orch"))
     environment = {**os.environ, "ORCH_ADDR": run.clients[0].address}
     for words in (["status"], ["job", "status"], ["job", "status", ANY], ["node", "status"]):
@@ -167,14 +167,14 @@ def commands(run: Run, others: Others) -> None:
 
 
 def save(run: Run, others: Others) -> None:
-    """A backup through the API."""
+    """Time a snapshot save through the API."""
     with others.during("save"):
         size = sum(map(len, run.clients[0].read("/v1/operator/snapshot")))
     report("save.size", size / 2**20, "MiB")
 
 
 def snapshot(run: Run, others: Others) -> None:
-    """Enough small writes for the server to take a snapshot of its own."""
+    """Send enough small writes to trigger an automatic snapshot."""
     with others.during("snapshot.writes", writes=20_000):
         for number in range(20_000):
             run.clients[0].put("/v1/namespace", {"Name": "snapshots", "Description": str(number)})
@@ -195,7 +195,7 @@ def _next_job(run: Run, name: str) -> None:
 
 
 def scheduler(run: Run, others: Others) -> None:
-    """kill -9 of a scheduler, until the next job is placed."""
+    """Measure the time from kill -9 of a scheduler until the next job is placed."""
     name = next(one for one in actor_names() if one.startswith("scheduler"))
     os.kill(cluster.ask_actor(name, "ping", timeout=60.0)["pid"], 9)
     with others.during("scheduler.killed"):

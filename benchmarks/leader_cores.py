@@ -1,6 +1,6 @@
-"""What the leader's cores cost: `python -m benchmarks.leader_cores` prints one JSON line for each measurement.
+"""CPU cost of the leader's components: `python -m benchmarks.leader_cores` prints one JSON line per measurement.
 
-CPU time is measured, so that a busy machine changes little; `us` is microseconds for one unit, best and median.
+CPU time is measured, so other load has little effect. `us` (best) and `us_median` are microseconds per unit.
 """
 
 from __future__ import annotations

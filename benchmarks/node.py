@@ -1,9 +1,9 @@
-"""How fast one node starts, runs and watches tasks. One JSON line a figure; sizes are flags.
+"""How fast one node starts, runs and monitors tasks. Prints one JSON line per figure; flags set the sizes.
 
 python -m benchmarks.node [--tasks 400] [--single 50] [--idle 1000] [--log-mb 500] [--lines 300] [--docker 0]
 
-CPU times count this process, all supervisors and the tasks themselves. Unlike seconds they hardly change when others
-use the machine. `--docker N` compares N containers with as many of `docker run -d`, and needs root.
+CPU times include this process, all supervisors and the tasks. Unlike wall-clock times, they hardly change under other
+load. `--docker N` compares N containers with N runs of `docker run -d`, and needs root.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ IDLE_SECONDS: Final = 65
 
 
 class Clock:
-    """Notes when each allocation was first reported with a status."""
+    """Reads when an allocation was first reported with a status."""
 
     def __init__(self, node: TestNode) -> None:
         self._node = node
@@ -42,7 +42,7 @@ class Clock:
 
 
 def batch_job() -> Job:
-    """The smallest task there is."""
+    """A batch job with a minimal task, `/bin/true`."""
     return job({"Config": {"command": "/bin/true"}}, type="batch")
 
 
@@ -73,7 +73,7 @@ def measure_burst(node: TestNode, count: int, processor: Processor) -> None:
 
 
 def measure_idle(node: TestNode, count: int) -> None:
-    """What running tasks cost while nothing happens."""
+    """Measure the overhead of idle running tasks."""
     if not count:
         return
     template = job({"script": "exec sleep 3600"})
@@ -172,7 +172,7 @@ def measure_docker(folder: Path, count: int) -> None:
 
 
 def main() -> None:
-    """Run all measurements on a node of their own."""
+    """Run all measurements on a temporary node."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tasks", type=int, default=400)
     parser.add_argument("--single", type=int, default=50)

@@ -115,7 +115,7 @@ def _entry(name: str) -> Callable[[bytes], Receiver]:
 
 
 def _start_marked() -> None:
-    """Have clusters start the actors of this module."""
+    """Make clusters start this module's instrumented server and scheduler actors."""
     start = supervisor.ensure_actor
     own = {f"orch.entry:{name}": f"benchmarks.path:{name}" for name in ("make_server", "make_scheduler")}
     supervisor.ensure_actor = lambda name, host, entry, config: start(name, host, own.get(entry, entry), config)
@@ -140,7 +140,7 @@ def steps_of(began: float, ended: float, marks: list[tuple[float, str, str]]) ->
 
 
 def main() -> None:
-    """Measure on a cluster of its own."""
+    """Measure on a temporary cluster."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--jobs", type=int, default=100)
     parser.add_argument("--nodes", type=int, default=300)

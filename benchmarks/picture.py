@@ -1,4 +1,4 @@
-"""Curves over time as an SVG file."""
+"""Plots time series as an SVG file."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Curve(NamedTuple):
 
 
 def draw(path: Path, heading: str, curves: Sequence[Curve]) -> None:
-    """Write the curves below each other, over the same time."""
+    """Draw the curves as stacked panels with a shared time axis."""
     end = max((x for curve in curves for x, _ in curve.points), default=1.0) or 1.0
     height = 40 + len(curves) * HEIGHT
     panels = "".join(_panel(curve, 40 + number * HEIGHT, end) for number, curve in enumerate(curves))

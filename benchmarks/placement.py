@@ -58,7 +58,7 @@ ML_GROUPS: Final[dict[str, dict[str, Any]]] = {
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """A cluster of equal machines in 50 racks, 3 datacenters and 5 classes."""
+    """A cluster of identical nodes in 50 racks, 3 datacenters and 5 classes."""
 
     nodes: tuple[Node, ...]
     view: ClusterView
@@ -132,7 +132,7 @@ def measure_evaluations(world: World, count: int, tell: Tell) -> None:
 
 
 def measure_view(world: World, tell: Tell) -> None:
-    """What a delta costs, and a row."""
+    """Measure the time to apply a view delta, and the memory per row."""
     ask = Ask(make_job(1), make_job(1).task_groups[0])
     allocs = [
         make_alloc(f"d{i}", "web", world.nodes[i * 7 % len(world.nodes)].id, ask.plain) for i in range(100 * RUNS)
@@ -251,7 +251,7 @@ def bundle_of(job: Job) -> EvalBundle:
     return EvalBundle(eval=evaluation, index=1, job=job)
 
 
-# --- what is measured --------------------------------------------------------------------------------------
+# --- measurements ------------------------------------------------------------------------------------------
 
 
 def best(run: Callable[[], object], runs: int = RUNS) -> float:

@@ -1,6 +1,6 @@
-"""How long the reconcilers take: `python -m benchmarks.reconcile` prints the best and the median of some runs.
+"""Reconciler run times: `python -m benchmarks.reconcile` prints the best and the median of several runs.
 
-CPU time is measured, so that a busy machine changes little.
+CPU time is measured, so other load has little effect.
 """
 
 from __future__ import annotations

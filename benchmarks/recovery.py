@@ -28,7 +28,7 @@ from tests.support.wait import wait_until
 
 
 def start_tasks(client: Client, tasks: int) -> tuple[str, ...]:
-    """Allocations of one job, once all of them run."""
+    """Submit a job and return its allocation IDs once all are running."""
     client.put("/v1/jobs", {"Job": job("many", count=tasks)})
 
     def running() -> tuple[str, ...]:
@@ -59,7 +59,7 @@ def measure(name: str, client: Client, allocs: tuple[str, ...], start: Callable[
 
 
 def measure_up(folder: Path, tasks: int, runs: int) -> None:
-    """kill -9 of all of Ray, `ray start`, `orch up`."""
+    """Measure recovery from kill -9 of all Ray processes, with `ray start` and `orch up`."""
     ray, port = RayCluster(folder), free_port()
     client = Client(f"http://127.0.0.1:{port}")
 
@@ -82,7 +82,7 @@ def measure_up(folder: Path, tasks: int, runs: int) -> None:
 
 
 def measure_dev(folder: Path, tasks: int, runs: int) -> None:
-    """kill -9 of `orch dev` with its Ray, and `orch dev` again."""
+    """Measure recovery from kill -9 of `orch dev` and its Ray processes, with a new `orch dev`."""
     port, log = free_port(), folder / "dev.log"
     client = Client(f"http://127.0.0.1:{port}")
     command = [str(BIN / "orch"), "dev", "--data-dir", str(folder / "dev"), "--http-port", str(port)]
@@ -109,12 +109,12 @@ def measure_dev(folder: Path, tasks: int, runs: int) -> None:
 
 
 def main() -> None:
-    """Measure both."""
+    """Measure the recovery of `orch up` and of `orch dev`."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tasks", type=int, default=30)
     parser.add_argument("--runs", type=int, default=5)
     wanted = parser.parse_args()
-    directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))  # short: Ray puts sockets there
+    directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))  # a short path, for Ray's sockets
     try:
         measure_up(directory, wanted.tasks, wanted.runs)
         measure_dev(directory, wanted.tasks, wanted.runs)

@@ -62,7 +62,7 @@ class Size(NamedTuple):
 
 
 class Run(NamedTuple):
-    """A cluster that is measured, and where its figures go."""
+    """The cluster under test, and the curves that collect its figures."""
 
     size: Size
     wanted: argparse.Namespace
@@ -100,7 +100,7 @@ class Placed:
                     self.news.notify_all()
 
     def wait(self, eval_ids: set[str]) -> None:
-        """Return when all of them are complete."""
+        """Wait until all these evaluations are complete."""
         deadline = time.monotonic() + PATIENCE
         with self.news:
             while missing := len(eval_ids - self.at.keys()):
@@ -114,11 +114,11 @@ def progress(text: str) -> None:
     print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
 
 
-# --- what is measured ------------------------------------------------------------------------------------------------
+# --- measurements ----------------------------------------------------------------------------------------------------
 
 
 def burst(run: Run, name: str, *, kind: str = "service", jobs: int = 0, count: int = 0, **group: Any) -> None:
-    """Many jobs at once, until all are placed (P1 to P5, P13, P14)."""
+    """Submit many jobs at once and measure until all are placed (P1 to P5, P13, P14)."""
     jobs, count = jobs or run.wanted.jobs, count or run.wanted.count
     placed = Placed(run.clients[0])
     sent: dict[str, float] = {}
@@ -223,7 +223,7 @@ async def _ask_again_and_again(actor: str, method: str, payload: bytes, seconds:
 
 
 def memory(run: Run) -> None:
-    """Memory of the server's process, with what it holds (P11)."""
+    """Report the server's resident memory, with the number of allocations per burst (P11)."""
     pid = cluster.ask_actor("server-1", "ping")["pid"]
     if psutil.pid_exists(pid):
         held = run.wanted.jobs * run.wanted.count
@@ -231,7 +231,7 @@ def memory(run: Run) -> None:
 
 
 def failover(run: Run) -> None:
-    """kill -9 of the leader, until the next write is accepted (P12)."""
+    """Measure the time from kill -9 of the leader until the next write is accepted (P12)."""
     taken = []
     for number in range(run.wanted.kills):
         while (leader := _leader(run.size.servers)) is None:
@@ -264,12 +264,12 @@ def _writes(clients: tuple[Client, ...], name: str) -> bool:
 
 
 def even(attribute: str) -> dict[str, Any]:
-    """Allocations are to be spread evenly over an attribute."""
+    """Group settings for an even spread over an attribute."""
     return {"Spreads": [{"Attribute": attribute, "Weight": 100}]}
 
 
 def liked(attribute: str, value: str) -> dict[str, Any]:
-    """Nodes with this value are preferred."""
+    """Group settings for an affinity to nodes with this attribute value."""
     return {"Affinities": [{"LTarget": attribute, "RTarget": value, "Operand": "=", "Weight": 50}]}
 
 
@@ -338,7 +338,7 @@ def measure(size: Size, wanted: argparse.Namespace, curves: list[Curve]) -> None
     """Start a cluster, add fake nodes, and run the selected measurements."""
     progress(f"starting a cluster: {size}")
     with running(size, wanted.address) as clients:
-        while not _writes(clients[:1], "benchmark"):  # its API opens a moment after the server
+        while not _writes(clients[:1], "benchmark"):  # the API starts listening shortly after the server
             time.sleep(0.1)
         clients[0].put("/v1/node/pools", {"Name": POOL})
         began = time.monotonic()

@@ -85,7 +85,7 @@ class Stopwatch:
         self.spent = {}
 
     def timed(self, name: str, function: Callable[..., Any]) -> Callable[..., Any]:
-        """The function, with its time counted for a stage."""
+        """Wrap `function` so that its time counts toward the stage `name`."""
 
         @wraps(function)
         def run(*arguments: Any, **named: Any) -> Any:

@@ -31,7 +31,7 @@ from orch.storage.wal import WriteAheadLog
 NODES = 10_000
 ALLOCS = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000
 PLAN = 100
-"""Allocations of one plan."""
+"""Allocations per plan."""
 
 
 def uuid(kind: int, number: int) -> str:
@@ -120,7 +120,7 @@ def memory() -> float:
 
 
 def fill() -> StateStore:
-    """10K nodes and 100K allocations, through the log's bytes."""
+    """Build a store of 10K nodes and 100K allocations; the plans are decoded from log entries."""
     store = StateStore()
     for number in range(NODES):
         store.apply(store.index + 1, commands.NodeRegister(node=make_node(number)))
@@ -141,7 +141,7 @@ def fill() -> StateStore:
 
 
 def measure_apply() -> StateStore:
-    """Fill a store, then let nodes report."""
+    """Fill a store, then apply allocation updates from nodes."""
     before = memory()
     store = fill()
     gc.collect()
@@ -188,7 +188,7 @@ def pauses(store: StateStore, goes_on: Callable[[], bool]) -> str:
 
 
 def measure_snapshot(store: StateStore, folder: Path) -> None:
-    """Save and restore."""
+    """Measure saving and restoring a snapshot."""
     snapshots = SnapshotStore(folder)
     measure_pauses(store, snapshots)
     timed("write a snapshot", lambda: snapshots.save(SnapshotMeta(1, 1), dump(store)()), 1, "snapshots")
@@ -199,7 +199,7 @@ def measure_snapshot(store: StateStore, folder: Path) -> None:
 
 
 def measure_log(folder: Path) -> None:
-    """Entries of 1 KB, each sync with 1, 10 or 100 of them."""
+    """Measure log appends of 1 KB entries, with 1, 10 or 100 entries per sync."""
     for batch, rounds in ((1, 2_000), (10, 1_000), (100, 500)):
         with WriteAheadLog(folder / f"log{batch}") as log:
             timed(f"log, {batch} entries a sync", partial(_write, log, batch, rounds), batch * rounds, "entries")

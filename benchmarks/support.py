@@ -1,4 +1,4 @@
-"""What the benchmarks have in common: how a figure is printed, and the jobs that are submitted."""
+"""Shared benchmark helpers: result reporting and job documents."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def commit() -> str:
 
 
 def report(name: str, value: float, unit: str, **config: Any) -> None:
-    """Print one figure with what it was measured with."""
+    """Print one figure with its configuration and commit."""
     line = {"name": name, "value": round(value, 3), "unit": unit, "config": config, "commit": commit()}
     print(json.dumps(line), flush=True)
 
 
 def spread(name: str, seconds: list[float], **config: Any) -> None:
-    """Median and 99th percentile in ms."""
+    """Report the median and the 99th percentile in ms."""
     report(f"{name}.p50", statistics.median(seconds) * 1e3, "ms", **config)
     report(f"{name}.p99", sorted(seconds)[int(len(seconds) * 0.99)] * 1e3, "ms", **config)
 
@@ -34,7 +34,7 @@ def spread(name: str, seconds: list[float], **config: Any) -> None:
 def job(
     job_id: str, *, count: int = 1, kind: str = "service", command: str = "/bin/sleep", **more: Any
 ) -> dict[str, Any]:
-    """One group of one small task."""
+    """A job document with one group of one small task."""
     task = {
         "Name": "main",
         "Driver": "raw_exec",
@@ -57,7 +57,7 @@ class Processor:
         self._file = self._group / ("cpu.stat" if is_v2 else "cpuacct.usage")
 
     def seconds(self) -> float:
-        """Used so far."""
+        """The CPU seconds used so far."""
         words = self._file.read_text().split()
         return int(words[1]) / 1e6 if words[0] == "usage_usec" else int(words[0]) / 1e9
 

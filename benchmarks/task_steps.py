@@ -52,7 +52,7 @@ class Steps:
 
 
 def decide(wanted: Job) -> None:
-    """The decisions from a task's arrival to its end."""
+    """Run the allocation state machine from a task's arrival to its exit."""
     machine = AllocMachine(wanted.task_groups[0], wanted.type, now=1, draw=lambda: 0.5)
     machine.begin(1)
     machine.task_started("main", 2)

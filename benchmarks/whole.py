@@ -1,4 +1,4 @@
-"""The whole path of one job on Ray, from a request of the HTTP API to a real process. One JSON line a figure.
+"""End-to-end latency of one job on Ray, from an HTTP API request to a real process. Prints one JSON line per figure.
 
     python -m benchmarks.whole [--single 50] [--burst 400]
 
@@ -22,7 +22,7 @@ from orch.client.sync_client import Client
 
 
 def wait_for(client: Client, eval_id: str) -> None:
-    """Return when the evaluation is over."""
+    """Wait until the evaluation is no longer pending."""
     path, index = f"/v1/evaluation/{eval_id}", 0
     while True:
         response = client.get(path, index=index or None, wait="10s")
