@@ -26,7 +26,7 @@ RULES = (
 
 
 def awaited(source: str) -> str:
-    """The same requests as coroutines."""
+    """Convert the source of the synchronous calls to coroutines, and format it."""
     for pattern, replacement in RULES:
         source = re.sub(pattern, replacement, source, flags=re.DOTALL)
     command = [sys.executable, "-m", "ruff"]
