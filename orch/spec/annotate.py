@@ -18,7 +18,7 @@ _HARMLESS_OBJECTS: Final = frozenset({"Service", "Constraint", "Affinity", "Spre
 
 
 def annotate(diff: JobDiff, updates: Mapping[str, Mapping[str, int]] | None = None) -> JobDiff:
-    """The difference with its consequences; `updates` are the scheduler's counts by group and kind of change."""
+    """Annotate a diff with its effects. `updates` are the scheduler's counts by group and kind of change."""
     groups = tuple(_group(group, (updates or {}).get(group.name, {})) for group in diff.task_groups)
     return replace(diff, task_groups=groups)
 

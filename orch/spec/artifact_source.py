@@ -26,17 +26,17 @@ class ArtifactError(ValueError):
 
 @final
 class ArtifactPlan(NamedTuple):
-    """What is to be fetched, and how."""
+    """The parameters of one artifact download."""
 
     getter: str
     """`git`, `hg`, `s3`, `gcs` and so on; empty to use the URL's scheme."""
     url: str
     subdir: str
-    """The part of an archive or repository that is wanted; empty: all of it."""
+    """The subdirectory to take from an archive or repository; empty for the whole source."""
     destination: str
-    """On the host."""
+    """The destination path on the host."""
     mode: str
-    """any, file or dir."""
+    """`any`, `file` or `dir`."""
     headers: Mapping[str, tuple[str, ...]]
     insecure: bool
     chown: bool
@@ -62,7 +62,7 @@ def plan_artifact(artifact: Artifact, env: TaskEnvironment, folder: str) -> Arti
 
 
 def source_url(artifact: Artifact, fill: Callable[[str], str]) -> str:
-    """The source with its references filled in and its options as query. Raises: ArtifactError."""
+    """The interpolated source URL, with the artifact's options in its query. Raises: ArtifactError."""
     source = fill(artifact.getter_source)
     prefix = _GITHUB_SSH if source.startswith(_GITHUB_SSH) else ""
     try:
@@ -73,7 +73,7 @@ def source_url(artifact: Artifact, fill: Callable[[str], str]) -> str:
 
 
 def destination(artifact: Artifact, env: TaskEnvironment) -> str:
-    """Where it goes on the host. Raises: ArtifactError if that is outside the allocation."""
+    """The destination on the host. Raises: ArtifactError if the path is outside the allocation directory."""
     path, leads_out = env.host_path(artifact.relative_dest, inside=True)
     if leads_out:
         raise ArtifactError("the artifact's destination is outside the allocation directory")
@@ -86,7 +86,7 @@ def mode(artifact: Artifact) -> str:
 
 
 def headers(artifact: Artifact, fill: Callable[[str], str]) -> dict[str, tuple[str, ...]]:
-    """HTTP headers with their usual spelling (`User-Agent`)."""
+    """The interpolated HTTP headers, with canonical names (`User-Agent`)."""
     return {_header(fill(key)): (fill(value),) for key, value in artifact.getter_headers.items()}
 
 
@@ -169,7 +169,7 @@ def _git_over_ssh(source: str) -> str:
 
 
 def _s3(source: str) -> str:
-    """Buckets as part of the path or of the host name, with or without region."""
+    """Detect an S3 address: path-style or virtual-hosted-style, with or without a region."""
     host, _, path = source.partition("/")
     if not host.endswith(".amazonaws.com"):
         return ""

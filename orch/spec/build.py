@@ -42,7 +42,7 @@ _EXTRA_BLOCKS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "Job": {"vault": (), "secret": ("name",), "task": ("name",)},
     "TaskGroup": {"vault": (), "secret": ("name",)},
 }
-"""Blocks that a file may put higher up than the job has them."""
+"""Blocks that a job file may write in an outer block, although the JSON stores them in an inner block."""
 
 
 @cache
@@ -65,7 +65,7 @@ def _labels(field: Field) -> tuple[str, ...]:
 
 
 def build_job(block: Block, scope: Scope, *, into: Diagnostics) -> Placed:
-    """The complete JSON of a `job` block; errors go into the ledger."""
+    """The complete JSON of a `job` block; errors are added to `into`."""
     job = _build("Job", block, scope, into=into)
     label, where = block.labels[0], block.label_ranges[0]
     named = {name: label if job[name] is None else job[name] for name in ("ID", "Name")}
@@ -85,7 +85,7 @@ def _build(kind: str, block: Block, scope: Scope, *, into: Diagnostics) -> Place
 
 
 def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, into: Diagnostics) -> Placed:
-    """All fields of a block that the table knows."""
+    """Decode the fields that the schema lists for this block type."""
     values: Json = {**kind.absent, **_PARSED_DEFAULTS.get(kind.name, {})}
     places: dict[str, Range] = {}
     if kind.label is not None and block.labels:
@@ -117,7 +117,7 @@ def _doubt(field: str, value: Any, where: Range, *, into: Diagnostics) -> None:
 
 
 def _read_blocks(field: Field, blocks: Sequence[Block], scope: Scope, *, into: Diagnostics) -> Any:
-    """The blocks of one name as the value of their field."""
+    """Decode all blocks with the same name into the value of their field."""
     if field.is_block and field.shape == "list":
         return [_build(field.item, one, scope, into=into) for one in blocks]
     if field.is_block and field.shape == "map":
@@ -135,11 +135,11 @@ def _read_blocks(field: Field, blocks: Sequence[Block], scope: Scope, *, into: D
     return read_strings(field, first.body, scope, into=into)
 
 
-# --- what one kind of block does beside the table ---------------------------------------------------------------
+# --- block-specific adjustments that the schema cannot express --------------------------------------------------
 
 
 def _adjust_job(job: Placed, content: Content, scope: Scope, *, into: Diagnostics) -> Placed:
-    """A task without a group is a group of its own, of the same name."""
+    """Wrap each task that is directly in the job in a group of the same name."""
     alone = []
     for block in content.blocks_of("task"):
         task = _build("Task", block, scope, into=into)
@@ -173,7 +173,7 @@ def _shared(content: Content, scope: Scope, *, into: Diagnostics) -> tuple[Place
 
 
 def _with_shared(group: Placed, vault: Placed | None, secrets: list[Placed]) -> Placed:
-    """The group whose tasks have these secrets too, and this `vault` block where they have none."""
+    """Add `secrets` to every task of the group, and `vault` to each task that has no `vault` block."""
     if not group["Tasks"] or (vault is None and not secrets):
         return group
     return group.changed(
@@ -185,7 +185,7 @@ def _with_shared(group: Placed, vault: Placed | None, secrets: list[Placed]) -> 
 
 
 def _adjust_task(task: Placed, content: Content, scope: Scope, *, into: Diagnostics) -> Placed:
-    """The label of a task's `scaling` block says what is scaled; the first identity without a name is its own."""
+    """Set each scaling policy's type from its label. The first unnamed or "default" identity becomes `Identity`."""
     policies, seen = [], dict[str, Range]()
     for block, policy in zip(content.blocks_of("scaling"), task["ScalingPolicies"] or (), strict=True):
         label = block.labels[0].lower()
@@ -206,9 +206,9 @@ def _adjust_task(task: Placed, content: Content, scope: Scope, *, into: Diagnost
 
 
 def _adjust_network(network: Placed, content: Content, scope: Scope, *, into: Diagnostics) -> Placed:
-    """A port with a number of its own is reserved, the others get theirs from the node.
+    """Split the ports into reserved (static) and dynamic ports.
 
-    The obsolete `reserved_ports` blocks count only where there is no `port` block, as in Nomad.
+    The obsolete `reserved_ports` blocks apply only if there is no `port` block, as in Nomad.
     """
     ports = network["DynamicPorts"]
     if not ports:
@@ -218,7 +218,7 @@ def _adjust_network(network: Placed, content: Content, scope: Scope, *, into: Di
 
 
 def _adjust_periodic(periodic: Placed, content: Content, scope: Scope, *, into: Diagnostics) -> Placed:
-    """What a file gives are cron expressions."""
+    """Set the spec type to `cron` if the block has an expression."""
     return periodic.changed(SpecType="cron") if periodic["Spec"] is not None or periodic["Specs"] else periodic
 
 

@@ -1,4 +1,4 @@
-"""Constraints and affinities of a job file: `version = ">= 2"` is short for an operator and a value."""
+"""Decodes constraints and affinities, including shorthands such as `version = ">= 2"` for an operator and a value."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def read_rule(kind: str, block: Block, scope: Scope, *, into: Diagnostics) -> Pl
 
 
 def _read(attribute: Attribute, scope: Scope, *, into: Diagnostics) -> Any:
-    """The value of one attribute; None when it is null or wrong."""
+    """The value of one attribute; None if it is null or invalid."""
     expression = attribute.expression
     value = evaluate(expression, scope, into=into)
     if not value.is_wholly_known:

@@ -43,10 +43,10 @@ MHZ_PER_CPU: Final = 2000
 
 
 class Block(dict[str, Any]):
-    """A finished block, in the API's JSON."""
+    """A built block, in the API's JSON form."""
 
     kind: ClassVar[str] = ""
-    """The name of its type in the table of blocks; empty if any place for a block may take it."""
+    """The block's type name in the schema; empty if the block is accepted in place of any type."""
 
 
 class HasId(Protocol):
@@ -101,15 +101,15 @@ class Job:
         self._block = _block("Job", {"id": name, "type": type, "datacenters": datacenters, "group": group, **more})
 
     def to_json(self) -> dict[str, Any]:
-        """What the HTTP API takes: `{"Job": ...}`."""
+        """The job as the HTTP API accepts it: `{"Job": ...}`."""
         return {"Job": json.loads(json.dumps(self._block))}
 
     def to_hcl(self) -> str:
-        """The same as a job file."""
+        """The job as an HCL job file."""
         return to_hcl(self._block)
 
     def checked(self, settings: ServerSettings = ANY_CLUSTER) -> model.Job:
-        """The job with its defaults. Raises: JobFileError, with everything that is wrong."""
+        """Validate the job and return it with defaults applied. Raises: JobFileError, which lists every error."""
         found = check(self.to_json()["Job"], self._block["ID"], settings)
         if found.errors:
             raise JobFileError(found.errors)
@@ -197,7 +197,7 @@ def _mib(name: str, size: int | str | None) -> int | None:
 
 
 class Port(Block):
-    """A port of the host, given by the node unless `static`; `to` is the one inside the container."""
+    """A host port, assigned dynamically unless `static` is set. `to` is the port inside the container."""
 
     kind = "Port"
 
@@ -282,7 +282,7 @@ class Device(Block):
 
 
 class Constraint(Block):
-    """What a node must have: `Constraint("${attr.kernel.name}", "=", "linux")`."""
+    """A requirement that a node must meet: `Constraint("${attr.kernel.name}", "=", "linux")`."""
 
     kind = "Constraint"
 
@@ -294,14 +294,14 @@ class Constraint(Block):
 
 
 class Driver(Block):
-    """How a task runs: any driver with its own settings."""
+    """Any task driver, by name, with its `config`."""
 
     def __init__(self, name: str, **config: Any) -> None:
         super().__init__(driver=name, config=config)
 
 
 def docker(image: str, *, command: str | None = None, args: Sequence[str] = (), **config: Any) -> Driver:
-    """A container from an image, such as `"redis:7"`. `ports`: labels of ports that the container gets."""
+    """A container from an image, such as `"redis:7"`. `ports` lists the labels of the ports to publish."""
     return Driver("docker", image=image, **_program(command, args), **config)
 
 
@@ -319,7 +319,7 @@ def _program(command: str | None, args: Sequence[str]) -> dict[str, Any]:
     return {**({"command": command} if command else {}), **({"args": list(args)} if args else {})}
 
 
-# --- by the table -----------------------------------------------------------------------------------------------
+# --- schema-driven construction ---------------------------------------------------------------------------------
 
 _WORDS: Final = {
     "TaskGroup": "a group",
@@ -335,7 +335,7 @@ _ARGUMENTS: Final = {
     "Task": ("cpu", "cpus", "gpus", "gpu_memory", "cores", "memory", "memory_max", "devices"),
     "Service": ("checks",),
 }
-"""Names that the constructors have beside those of a job file."""
+"""Constructor arguments in addition to the job file's attribute and block names."""
 
 
 def _block(kind: str, values: Mapping[str, Any], label: str | None = None) -> Block:
@@ -368,7 +368,7 @@ def _named(kind: str) -> str:
 
 
 def _check_type(table: BlockType, field: Field, value: Any) -> None:
-    """Raises: TypeError where the value is of another kind than the field's, in the line that gives it."""
+    """Raise TypeError if the value has the wrong type for the field, so the traceback shows the line that passed it."""
     found = Faults()
     read_block(table, {field.json: value}, into=found)
     if faults := found.freeze():

@@ -1,8 +1,8 @@
-"""Fills in what a job file leaves out, as Nomad's client library does: job JSON in, job JSON out.
+"""Applies defaults to a job, as Nomad's client library does: job JSON in, job JSON out.
 
-The input is complete JSON: every field is there, absent ones as null (`read_json.read_job`, `build.build_job`). Blocks
-inherit downwards: `update`, `reschedule` and `migrate` of the job into its groups, `restart` of a group into its
-tasks; the inner block wins field by field. `server.py` is the step after this one.
+The input is complete JSON: every field is present, and unset fields are null (`read_json.read_job`,
+`build.build_job`). Groups inherit `update`, `reschedule` and `migrate` from the job, and tasks inherit `restart` from
+their group; the inner block wins field by field. `server.py` is the next step.
 """
 
 from __future__ import annotations
@@ -182,7 +182,7 @@ def _spread(spread: Json) -> Json:
 
 
 def _group(group: Json, job: Json) -> Json:
-    """One task group with what it inherits from its job."""
+    """Canonicalize one task group, including the blocks that it inherits from the job."""
     scaling, disk = group["Scaling"], group["EphemeralDisk"]
     least = scaling["Min"] if scaling is not None and scaling["Min"] is not None else 1
     group = filled(group, {"Name": "", "Count": least})
@@ -217,7 +217,7 @@ def _scaling(scaling: Mapping[str, Any], count: int) -> Json:
 
 
 def _update(group: Json, job: Json) -> Json | None:
-    """A group without a block takes the job's, unless that is empty, as servers show it for batch jobs."""
+    """A group inherits the job's `update` block, unless the block is all zero, as servers return it for batch jobs."""
     if group["Update"] is None and not any((job["Update"] or {}).values()):
         return None
     return merged(job["Update"], group["Update"])
@@ -257,7 +257,7 @@ def _task(task: Json, group: Json, job: Json) -> Json:
         "Services": each(task["Services"], lambda service: canonicalize_service(service, name)),
     }
     if task["CSIPluginConfig"] is None:
-        del task["CSIPluginConfig"]  # the client library leaves it out
+        del task["CSIPluginConfig"]  # Nomad's client library omits the field
     return task
 
 

@@ -25,7 +25,7 @@ def filled(block: Mapping[str, Any], defaults: Mapping[str, Any]) -> Json:
 
 
 def without_empty(block: Mapping[str, Any], fields: Iterable[str]) -> Json:
-    """The block with empty lists and maps of these fields as null, so that both mean the same to a diff."""
+    """Replace empty lists and maps in `fields` with null, so that a diff treats empty and null as equal."""
     result = {**block}
     for name in fields:
         if not result[name]:
@@ -34,12 +34,12 @@ def without_empty(block: Mapping[str, Any], fields: Iterable[str]) -> Json:
 
 
 def each(blocks: Sequence[Json] | None, change: Callable[[Json], Json]) -> list[Json] | None:
-    """Every block changed; null stays null."""
+    """Apply `change` to every block; null stays null."""
     return None if blocks is None else list(map(change, blocks))
 
 
 def canonicalize_service(service: Json, name: str) -> Json:
-    """One service with its defaults; `name` is what it is called when the file does not say."""
+    """Apply a service's defaults; `name` is the default service name."""
     on_update = service["OnUpdate"] or "require_healthy"
     weights = service["Weights"]
     return {
@@ -56,7 +56,7 @@ def canonicalize_service(service: Json, name: str) -> Json:
 
 
 def _check(check: Json, outer_restart: Json | None, on_update: str) -> Json:
-    """A check; its restart rule is merged over the service's."""
+    """Apply a check's defaults; its `check_restart` overrides the service's field by field."""
     restart = check["CheckRestart"]
     if outer_restart is not None and restart is not None:
         grace = restart["Grace"]
@@ -118,7 +118,7 @@ def _gateway(gateway: Json) -> Json:
 
 
 def canonicalize_resources(resources: Mapping[str, Any] | None) -> Json:
-    """What a task asks for; asking for cores replaces the default of 100 MHz."""
+    """Apply a task's resource defaults. CPU defaults to 100 MHz only if `cores` is unset."""
     resources = resources or SCHEMA["Resources"].absent
     numa = resources["NUMA"]
     return {
@@ -133,10 +133,10 @@ def _device(device: Json) -> Json:
 
 
 def canonicalize_affinity(affinity: Json) -> Json:
-    """An affinity without a weight weighs 50."""
+    """Apply the default weight of 50."""
     return filled(affinity, {"Weight": 50})
 
 
 def canonicalize_logs(logs: Mapping[str, Any] | None) -> Json:
-    """How many log files of what size."""
+    """Apply the defaults of the `logs` block."""
     return filled(logs or SCHEMA["LogConfig"].absent, _LOGS)

@@ -1,7 +1,7 @@
-"""What changed between two jobs, as Nomad shows it before a job is run.
+"""The diff between two jobs, as Nomad shows it in a job plan.
 
-A difference is a tree in the shape of the job (`diff_tree.py`). In a block that changed, `contextual` also shows the
-fields that did not. How each kind of block is compared is data (`diff_blocks.py`).
+A diff is a tree in the shape of the job (`diff_tree.py`). With `contextual`, a changed block also shows its unchanged
+fields. The comparison rules for each block type are in a table (`diff_blocks.py`).
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ Named = TypeVar("Named", TaskGroup, Task)
 
 
 def job_diff(old: Job | None, new: Job | None, contextual: bool = False) -> JobDiff:
-    """What changed from the old job to the new one; None stands for no job.
+    """The diff from the old job to the new job; either may be None.
 
-    Raises: UserError when they are not the same job.
+    Raises: UserError if the job IDs differ.
     """
     if old is not None and new is not None and old.id != new.id:
         raise UserError(f'jobs "{old.id}" and "{new.id}" have different IDs, so they have no diff')
@@ -34,14 +34,14 @@ def job_diff(old: Job | None, new: Job | None, contextual: bool = False) -> JobD
         for before, after in _paired(old.task_groups if old else (), new.task_groups if new else ())
     )
     kind = change_type(old, new)
-    if kind in (EDITED, NONE):  # what is not shown does not count
+    if kind in (EDITED, NONE):  # changes that the diff omits do not count as edits
         is_changed = fields or objects or any(group.type != NONE for group in groups)
         kind = EDITED if is_changed else NONE
     return JobDiff(type=kind, id=job.id, fields=fields, objects=objects, task_groups=groups)
 
 
 def _paired(old: Iterable[Named], new: Iterable[Named]) -> list[tuple[Named | None, Named | None]]:
-    """Old and new blocks of one name, by name."""
+    """Pair old and new blocks by name, sorted by name."""
     before, after = {one.name: one for one in old}, {one.name: one for one in new}
     return [(before.get(name), after.get(name)) for name in sorted(before.keys() | after.keys())]
 
@@ -59,7 +59,7 @@ def _group_diff(old: TaskGroup | None, new: TaskGroup | None, contextual: bool) 
 
 
 def _group_fields(group: TaskGroup | None, kind: str) -> dict[str, str]:
-    """Plain fields of a group; the shutdown delay shows only where the group stays, as in Nomad."""
+    """A group's primitive fields. As in Nomad, the shutdown delay appears only for an edited group."""
     if group is None or kind == NONE:
         return {}
     fields = flat(group)
@@ -81,7 +81,7 @@ def _task_diff(old: Task | None, new: Task | None, contextual: bool) -> TaskDiff
 
 
 def update_problem(old: Job, new: Job) -> str:
-    """Why the old job cannot become the new one; empty if it can (R-108)."""
+    """Why the old job cannot be updated to the new job; empty if the update is allowed (R-108)."""
     if old.type != new.type:
         return f"a {old.type} job cannot become a {new.type} job: purge the job first, or use another ID"
     for kind, was, will in (

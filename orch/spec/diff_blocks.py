@@ -1,4 +1,4 @@
-"""How each kind of block is compared: one table, and the functions that follow it."""
+"""The table of diff rules for each block type, and the functions that apply the rules."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Pair = tuple[Any, Any]
 Match = Callable[[Sequence[Any], Sequence[Any]], list[Pair]]
 
 
-# --- which old block belongs to which new one -----------------------------------------------------------------
+# --- matching old blocks to new blocks ------------------------------------------------------------------------
 
 
 def as_set(old: Sequence[Any], new: Sequence[Any]) -> list[Pair]:
@@ -67,7 +67,7 @@ def by_likeness(old: Sequence[Any], new: Sequence[Any]) -> list[Pair]:
     return pairs + [(None, one) for one in free.values()]
 
 
-# --- the table ------------------------------------------------------------------------------------------------
+# --- diff rules -----------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,18 +81,18 @@ class Part:
     name: str
     match: Match | None = None
     ignored: frozenset[str] = frozenset()
-    """JSON names of plain fields that do not show here."""
+    """JSON names of the primitive fields to omit from this part's diff."""
     absent: Document | None = None
     """The value that an absent block is compared as."""
     shows_equal: bool = True
     """Whether a contextual diff shows an unchanged string list."""
     shows_absence: bool = False
-    """Whether the block is named even where neither job has it, as in Nomad."""
+    """Whether the diff lists the block even if neither job has it, as in Nomad."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """How one type of block is compared: parts in order, plain fields that do not count, optional ones that do."""
+    """How to compare one block type: its parts in order, and which primitive fields are ignored or optional."""
 
     parts: tuple[Part, ...] = ()
     ignored: frozenset[str] = frozenset()
@@ -258,7 +258,7 @@ RULES: Final[Mapping[type[Document], Rule]] = {
 }
 
 
-# --- comparing by the table -----------------------------------------------------------------------------------
+# --- applying the rules ---------------------------------------------------------------------------------------
 
 
 @cache
@@ -284,7 +284,7 @@ def _rule(block: Document | None) -> Rule:
 
 
 def flat(block: Document | None) -> dict[str, str]:
-    """The plain values of a block as text, by JSON name; those of a map as `Meta[key]`."""
+    """A block's primitive values as strings, by JSON name. Map entries are named like `Meta[key]`."""
     if block is None:
         return {}
     result: dict[str, str] = {}
@@ -304,7 +304,7 @@ def flat(block: Document | None) -> dict[str, str]:
 
 
 def as_text(value: Any) -> str:
-    """A plain value as Nomad prints it."""
+    """A primitive value as Nomad prints it."""
     if value is None:
         return "nil"
     if isinstance(value, bool):
@@ -313,7 +313,7 @@ def as_text(value: Any) -> str:
 
 
 def flat_free(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
-    """Every plain value inside free-form JSON with its path, such as `labels[0][x]`."""
+    """Every primitive value in free-form JSON with its path, such as `labels[0][x]`."""
     if isinstance(value, Mapping):
         for key, item in value.items():
             yield from flat_free(item, f"{prefix}[{key}]" if prefix else str(key))
@@ -325,7 +325,7 @@ def flat_free(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
 
 
 def compare_parts(old: Document | None, new: Document | None, *, contextual: bool) -> tuple[ObjectDiff, ...]:
-    """The differences of everything inside a block, in the order of the table."""
+    """The diffs of a block's nested parts, in the order of its rule."""
     found: list[ObjectDiff] = []
     for part in _rule(new or old).parts:
         before, after = _part_of(old, part), _part_of(new, part)
@@ -408,7 +408,7 @@ def compare_block(
     contextual: bool,
     ignored: frozenset[str] = frozenset(),
 ) -> ObjectDiff | None:
-    """The difference of two blocks; None when they are equal."""
+    """The diff of two blocks; None if they are equal."""
     kind = change_type(old, new)
     if kind == NONE:
         return None

@@ -1,4 +1,4 @@
-"""The tree of differences between two jobs, and how plain values and lists are compared."""
+"""The tree of differences between two jobs, and the comparison of primitive values and lists."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Shown(Record, omit_defaults=False):
 
 
 class FieldDiff(Shown, gc=False):
-    """A plain value that differs; text on both sides, empty where there is none."""
+    """The diff of a primitive field. `old` and `new` are strings, empty for an absent value."""
 
     type: str = NONE
     name: str = ""
@@ -29,7 +29,7 @@ class FieldDiff(Shown, gc=False):
 
 
 class ObjectDiff(Shown):
-    """A block that differs."""
+    """The diff of a block."""
 
     type: str = NONE
     name: str = ""
@@ -38,20 +38,20 @@ class ObjectDiff(Shown):
 
 
 class TaskDiff(ObjectDiff):
-    """A task that differs; annotations say what that will cause."""
+    """The diff of a task; `annotations` describe the effects of the change."""
 
     annotations: tuple[str, ...] = ()
 
 
 class TaskGroupDiff(ObjectDiff):
-    """A task group that differs; `updates` counts what the scheduler would do to its allocations."""
+    """The diff of a task group; `updates` counts the scheduler's planned changes to the group's allocations."""
 
     tasks: tuple[TaskDiff, ...] = ()
     updates: Mapping[str, int] = {}
 
 
 class JobDiff(Shown):
-    """Everything that differs between two jobs."""
+    """The diff of two jobs."""
 
     type: str = NONE
     id: str = ""
@@ -61,14 +61,14 @@ class JobDiff(Shown):
 
 
 def change_type(old: Any, new: Any) -> str:
-    """What happened to a block; None stands for no block."""
+    """Whether a block was added, deleted, edited or left unchanged; None stands for an absent block."""
     if old is None:
         return NONE if new is None else ADDED
     return DELETED if new is None else NONE if old == new else EDITED
 
 
 def field_diffs(old: Mapping[str, str], new: Mapping[str, str], *, contextual: bool) -> tuple[FieldDiff, ...]:
-    """The plain values that differ, by name; `contextual`: also those that do not."""
+    """The diffs of changed primitive fields, sorted by name. `contextual` includes unchanged fields."""
     found = []
     for name in sorted(old.keys() | new.keys()):
         before, after = old.get(name, ""), new.get(name, "")
@@ -94,9 +94,10 @@ def set_diff(name: str, old: Iterable[str], new: Iterable[str], *, contextual: b
 
 
 def in_order(diffs: Sequence[ObjectDiff]) -> tuple[ObjectDiff, ...]:
-    """The differences as Nomad sorts them.
+    """Sort diffs as Nomad does.
 
-    Its comparison is no order: of two blocks each may be "less". So the way of sorting matters too, by insertion.
+    Nomad's comparison is not a strict order: two blocks can each be "less" than the other. The result therefore depends
+    on the algorithm, which must be insertion sort.
     """
     result: list[ObjectDiff] = []
     for diff in diffs:

@@ -1,4 +1,4 @@
-"""Durations as people write them (`1h30m`, `250ms`) and as whole nanoseconds."""
+"""Conversion between duration strings (`1h30m`, `250ms`) and integer nanoseconds."""
 
 from __future__ import annotations
 
@@ -60,10 +60,10 @@ def _add_part(text: str, rest: str, at: int, total: int) -> tuple[int, int]:
         raise ValueError(f"the duration {_quote(text)} has the unknown unit {_quote(unit)}: use ns, us, ms, s, m or h")
     value = int(number) * UNITS[unit]
     if point and fraction:
-        digits = fraction[:18]  # more cannot matter
+        digits = fraction[:18]  # further digits cannot affect the result
         value += int(int(digits) * (UNITS[unit] / 10.0 ** len(digits)))
     total += value
-    if total > _MAX + 1:  # the one beyond is the most negative duration
+    if total > _MAX + 1:  # _MAX + 1 is the magnitude of the most negative duration
         raise _not_a_duration(text)
     return total, match.end()
 

@@ -56,7 +56,7 @@ def _ports(network: AllocatedNetwork) -> Iterator[AllocatedPort]:
 
 
 def _own(network: AllocatedNetwork, driver_ports: Mapping[str, int]) -> Variables:
-    """Ports in the task's own `network` block; a driver may have moved them inside the container."""
+    """Variables for the ports in the task's own `network` block, which a driver may map to other container ports."""
     family = "IPv6" if ":" in network.ip else "IPv4"
     for port in _ports(network):
         yield f"NOMAD_IP_{port.label}", network.ip
@@ -74,7 +74,7 @@ def _neighbour(task: str, network: AllocatedNetwork) -> Variables:
 
 
 def _shared(shared: SharedResources, network: NetworkStatus | None) -> Variables:
-    """Ports of the group's network; allocations of old servers have only the second form."""
+    """Variables for the group's ports. Allocations from old servers have only `networks`, not `ports`."""
     for port in shared.ports:
         yield from _mapped(port, network)
     for old in () if shared.ports else shared.networks:

@@ -26,7 +26,7 @@ class Fault:
         return self.text + describe(self.causes)
 
     def leaves(self) -> Iterator[Fault]:
-        """The faults that have no further cause."""
+        """The faults in this tree that have no nested causes."""
         if not self.causes:
             yield self
         for cause in self.causes:
@@ -35,7 +35,7 @@ class Fault:
 
 @final
 class Faults:
-    """The ledger of one block's faults; steps only write to it, the function that made it freezes it."""
+    """Collects one block's faults. Validation steps only add faults; the function that created it calls `freeze`."""
 
     __slots__ = ("_field", "_found", "_outer")
 
@@ -45,20 +45,20 @@ class Faults:
         self._found: list[Fault] = []
 
     def add(self, text: str, at: str = "", hint: str = "") -> None:
-        """Something is wrong at a field of this block (`at` is relative to it)."""
+        """Add a fault for the field `at`, a path relative to this block."""
         self._found.append(Fault(text, self.path(at), (), hint))
 
     def head(self, heading: str, inner: Faults) -> None:
-        """Put the faults of an inner block under a heading; nothing if there are none."""
+        """Add the faults of an inner block, if there are any, under a heading."""
         if inner._found:
             self._found.append(Fault(heading, inner.path(""), inner.freeze()))
 
     def join(self, inner: Faults) -> None:
-        """Take over the faults of an inner block as they are."""
+        """Add the faults of an inner block without a heading."""
         self._found.extend(inner._found)
 
     def inside(self, field: str) -> Faults:
-        """A new ledger for a block inside this one."""
+        """A new collector for a nested block."""
         return Faults(field, self)
 
     def path(self, field: str) -> str:
@@ -80,7 +80,7 @@ def describe(faults: Sequence[object]) -> str:
 
 
 def problems(faults: tuple[Fault, ...], *, are_warnings: bool = False) -> tuple[Problem, ...]:
-    """The leaves, each with its place, for people."""
+    """Convert the leaf faults to user-facing problems, each with its field path."""
     return tuple(
         Problem(leaf.text, path=leaf.path, hint=leaf.hint, is_warning=are_warnings)
         for fault in faults

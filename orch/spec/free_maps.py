@@ -1,7 +1,7 @@
-"""Free-form blocks, such as a driver's `config`: whatever they hold, as JSON.
+"""Decodes free-form blocks, such as a driver's `config`, to JSON.
 
-A block inside is a list of maps, for it may be repeated; a label is one more map around it. So is a map written out as
-an attribute. Drivers rely on these forms.
+A nested block becomes a list of maps, because blocks can repeat, and each label wraps the block in one more map. A map
+literal in an attribute also becomes a list of maps. Drivers rely on these forms.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Json = dict[str, Any]
 
 
 def read_free(body: Body, scope: Scope, *, into: Diagnostics) -> Json:
-    """Everything in a free-form body; its own attributes that are null are left out."""
+    """Decode a free-form body, omitting top-level attributes that are null."""
     return {name: value for name, value in _read_body(body, scope, into=into).items() if value is not None}
 
 
@@ -53,7 +53,7 @@ def _read_body(body: Body, scope: Scope, *, into: Diagnostics) -> Json:
 
 
 def is_literal_map(expression: Expression) -> bool:
-    """Whether `{ ... }` itself is written: it counts as a block. A map that is computed stays a map."""
+    """Whether the expression is a literal `{ ... }`, which is treated as a block. A computed map stays a map."""
     inner = expression.inner if isinstance(expression, Bound) else expression
     return isinstance(inner, Object | JsonObject)
 

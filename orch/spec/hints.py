@@ -42,9 +42,9 @@ _ROOT: Final = re.compile(r"\b(var|local)$")
 
 
 def hint_for(diagnostic: Diagnostic, body: Body | None = None) -> str:
-    """Advice for something that does not exist; empty where the message itself suggests a name.
+    """A hint for a diagnostic, such as an unknown name; empty if the message already suggests a name.
 
-    With the file's body this is at least a list of what exists at that place.
+    Given the file's `body`, the hint can list the names that are valid at that position.
     """
     where = diagnostic.subject or diagnostic.context
     if unset := _UNSET.search(diagnostic.summary):
@@ -58,9 +58,9 @@ def hint_for(diagnostic: Diagnostic, body: Body | None = None) -> str:
 
 
 def word_hint(path: str, value: object, message: str) -> str:
-    """Which words a field takes, where it holds another; empty if it takes any, or if the message says it already.
+    """A hint with an enum field's allowed values; empty if `value` is allowed or the message already lists them.
 
-    `path` is one like `TaskGroups[0].RestartPolicy.Mode`.
+    `path` has the form `TaskGroups[0].RestartPolicy.Mode`.
     """
     kind, last = "Job", ""
     for name in re.findall(r"(\w+)(?:\[[^\]]*\])?", path):
@@ -99,7 +99,7 @@ def _for_word(detail: str, body: Body | None, at: int) -> str:
 
 
 def _allowed(wrong: str, body: Body, at: int) -> str:
-    """Where else a word belongs, or what the block around it may hold; empty in free-form ones and in JSON syntax."""
+    """Where a misplaced name belongs, or what the enclosing block allows; empty in free-form blocks and JSON syntax."""
     name, kind = "", ""
     while inner := next((one for one in body.blocks if one.open_range.first <= at < one.close_range.last), None):
         body = inner.body

@@ -1,4 +1,4 @@
-"""Constraints that follow from what a group uses: only nodes that can serve it are considered."""
+"""Implicit constraints, which restrict a group to nodes that have the features it uses."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ TRANSPARENT_PROXY: Final = (
 def with_constraint(
     constraints: tuple[Constraint, ...], added: Constraint, *, same_attribute: bool
 ) -> tuple[Constraint, ...]:
-    """The constraints and one more, unless it is there already.
+    """Append `added` to the constraints unless it is already present.
 
-    With `same_attribute` any constraint on that attribute counts: the user may know better.
+    With `same_attribute`, any constraint on the same attribute counts as present, so users can override `added`.
     """
     for known in constraints:
         if known == added or (same_attribute and known.left_target == added.left_target):
@@ -50,7 +50,7 @@ def with_constraint(
 
 
 def add_implied_constraints(group: TaskGroup) -> TaskGroup:
-    """The group with the constraints that its use of Vault, services, networks and signals implies."""
+    """Add the constraints implied by the group's use of Vault, services, networks and signals."""
     constraints = group.constraints
     for added, same_attribute in _implied(group):
         constraints = with_constraint(constraints, added, same_attribute=same_attribute)
@@ -60,7 +60,7 @@ def add_implied_constraints(group: TaskGroup) -> TaskGroup:
 
 
 def _with_consul(task: Task) -> Task:
-    """Tasks that register with Consul themselves carry its constraint themselves."""
+    """Add the Consul version constraint to a task that has Consul services of its own."""
     constraints = task.constraints
     for needed in _consuls(task.services):
         constraints = with_constraint(constraints, needed, same_attribute=True)
@@ -68,13 +68,13 @@ def _with_consul(task: Task) -> Task:
 
 
 def _consuls(services: Iterable[Service]) -> Iterator[Constraint]:
-    """One for each Consul that the services name."""
+    """One version constraint for each Consul cluster that the services use."""
     for cluster in sorted({one.cluster or "default" for one in services if one.provider == "consul"}):
         yield CONSUL if cluster == "default" else _at_least(f"consul.{cluster}.version", CONSUL_VERSION)
 
 
 def _implied(group: TaskGroup) -> Iterator[tuple[Constraint, bool]]:
-    """What the group needs, each with whether another constraint on the same attribute replaces it."""
+    """The group's implicit constraints, each with whether an existing constraint on its attribute overrides it."""
     in_tasks = tuple(service for task in group.tasks for service in task.services)
     for cluster in sorted({task.vault.cluster for task in group.tasks if task.vault is not None}):
         yield _at_least("vault.version" if cluster == "default" else f"vault.{cluster}.version", "0.6.1"), True

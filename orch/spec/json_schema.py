@@ -1,4 +1,4 @@
-"""A JSON Schema of jobs, so that editors complete, explain and check job files in JSON."""
+"""The JSON Schema of jobs, for completion, documentation and validation of JSON job files in editors."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ def _description(name: str) -> str:
 
 @cache
 def meanings() -> dict[str, dict[str, str]]:
-    """What fields mean, by type of block and JSON name."""
+    """Field descriptions, by block type and JSON name."""
     blocks = (paragraph.split("\n") for paragraph in MEANINGS.strip().split("\n\n"))
     split = ((name, (line.strip().partition(" ") for line in lines)) for name, *lines in blocks)
     return {name: {key: text.lstrip() for key, _, text in fields} for name, fields in split}
 
 
 def _explained(kind: BlockType, field: Field, meaning: str) -> Json:
-    """A field with what it means, and the words that it takes."""
+    """A field's schema with its description and its allowed or example values."""
     schema, name = dict(_field(field)), f"{kind.name}.{field.json}"
     if meaning:
         schema["description"] = f"{meaning} {schema.get('description', '')}".rstrip()

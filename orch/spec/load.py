@@ -1,4 +1,4 @@
-"""From a job file, HCL or JSON, to the job that is sent to a cluster, with everything that is wrong with it."""
+"""Loads an HCL or JSON job file into the job that is sent to a cluster, and reports all of the file's problems."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ def load(
     host: Host | None = None,
     settings: ServerSettings = ANY_CLUSTER,
 ) -> Job:
-    """The job of a file, as it is sent to a cluster: HCL, HCL's JSON, or the JSON of the API.
+    """Load a job from HCL, HCL's JSON syntax or the API's JSON, in the form that is sent to a cluster.
 
-    `variables` by name, or whatever else gives them. With `settings` the job is also checked against that cluster.
-    Raises: JobFileError, with everything that is wrong, each with its place in the file.
+    `variables` maps names to values, or is an `Inputs`. With `settings`, the job is also validated for that cluster.
+    Raises: JobFileError, which lists every error with its position in the file.
     """
     raw = source.encode("utf-8", "surrogateescape") if isinstance(source, str) else source
     document = api_document(raw)
@@ -62,7 +62,7 @@ def load(
 
 
 def check(document: Mapping[str, Any], filename: str, settings: ServerSettings = ANY_CLUSTER) -> CheckedJob:
-    """Check a job that was parsed from a file, or came as JSON of the API, as a cluster with these settings would."""
+    """Validate a parsed job file or a job in the API's JSON, as a cluster with these settings would."""
     complete, unread = (document, ()) if isinstance(document, Placed) else from_api_json(document)
     job = to_job(canonicalize(complete))
     problems = unread or prepare_job(job, settings, complete).problems
@@ -86,7 +86,7 @@ def all_problems(parsed: ParsedFile, filename: str) -> tuple[Problem, ...]:
 
 
 def _placed(problem: Problem, job: Mapping[str, Any], filename: str) -> Problem:
-    """The problem with its place in the file, and a way out; with the file's name alone where the job came as JSON."""
+    """Add the source position and a hint to a problem. A job that came as API JSON gets only the file name."""
     path = written_path(job, problem.path)
     if not problem.hint:
         problem = replace(problem, hint=word_hint(path, value_at(job, path), problem.message))
@@ -100,7 +100,7 @@ def _flags(variables: Mapping[str, Any]) -> Iterator[str]:
 
 
 def parse_api(source: str, variables: str = "", *, canonical: bool = False) -> ParsedFile:
-    """What the API's parse call does: no files, and values for variables that the file does not know are fine."""
+    """Parse a job for the API's parse endpoint: file functions are disabled, and undeclared variables are allowed."""
     files = ((API_VARIABLES, variables.encode()),) if variables else ()
     parsed = parse_file(source.encode("utf-8", "surrogateescape"), "input.hcl", Inputs(files=files, strict=False))
     if not canonical or parsed.job is None or not parsed.is_valid:

@@ -1,4 +1,4 @@
-"""The service mesh: a service with `connect` gets a proxy task beside it, and the ports that the proxy needs."""
+"""The service mesh: adds a proxy task, and the ports that the proxy needs, for each service with `connect`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _ARGS: Final = (
 
 
 def gateway_kind(service: Service) -> str:
-    """Which gateway a service is, as the prefix of its proxy's task; empty if it is none."""
+    """The service's gateway kind, which prefixes the proxy task's name; empty if the service is not a gateway."""
     gateway = service.connect.gateway if service.connect is not None else None
     if gateway is None:
         return ""
@@ -40,9 +40,9 @@ def gateway_kind(service: Service) -> str:
 
 
 def add_proxies(group: TaskGroup, job: Job, *, into: Faults) -> TaskGroup:
-    """The group with a proxy task for each service in the mesh, and the ports for it."""
+    """Add a proxy task and its ports to the group for each service in the mesh."""
     if not group.networks or (not group.tasks and not any(gateway_kind(service) for service in group.services)):
-        return group  # the checks will say what is missing
+        return group  # validation reports what is missing
     for at, service in enumerate(group.services):
         faults = into.inside(f"Services[{at}]")
         if has_sidecar(service):
@@ -58,7 +58,7 @@ def add_proxies(group: TaskGroup, job: Job, *, into: Faults) -> TaskGroup:
 
 
 def _at_submission(name: str, job: Job, group: TaskGroup) -> str:
-    """The name with what is known already filled in: it becomes part of the proxy's task name."""
+    """Interpolate the variables known at submission, because the name becomes part of the proxy task's name."""
     meta = {**job.meta, **group.meta}
     known = {
         "NOMAD_JOB_ID": job.id,
@@ -97,7 +97,7 @@ def _add_gateway(group: TaskGroup, service: Service, kind: str, *, into: Faults)
 
 
 def _bind_in_namespace(proxy: GatewayProxy, gateway: Gateway) -> GatewayProxy:
-    """Where a gateway inside a network of its own listens, unless its file says so."""
+    """Set the default bind addresses of a gateway in a network namespace, unless the job configures the binding."""
     is_explicit = (
         proxy.envoy_gateway_no_default_bind
         or proxy.envoy_gateway_bind_tagged_addresses
@@ -133,7 +133,7 @@ def _mark_native(group: TaskGroup, service: Service, *, into: Faults) -> tuple[T
 
 
 def _with_port(group: TaskGroup, label: str) -> TaskGroup:
-    """The group with a port that is the same inside and outside of its network."""
+    """Add a dynamic port that has the same number inside and outside the group's network namespace."""
     first: NetworkResource = group.networks[0]
     if any(port.label == label for port in first.dynamic_ports):
         return group
@@ -145,7 +145,7 @@ def _with_port(group: TaskGroup, label: str) -> TaskGroup:
 def _add_task(
     group: TaskGroup, service: Service, prefix: str, lifecycle: Lifecycle | None, image: str, *, on_host: bool = False
 ) -> TaskGroup:
-    """The group with the proxy task, unless it has one for this service."""
+    """Add the service's proxy task to the group, or reuse the existing task, and apply `sidecar_task`."""
     kind = f"{prefix}:{service.name}"
     found = next((task for task in group.tasks if task.kind == kind), None)
     drivers = {task.driver for task in group.tasks}
@@ -171,7 +171,7 @@ def _add_task(
 
 
 def _customised(task: Task, wanted: SidecarTask) -> Task:
-    """The proxy task with what the user's `sidecar_task` block changes."""
+    """Apply the user's `sidecar_task` block to the proxy task."""
     other_driver = bool(wanted.driver) and wanted.driver != task.driver
     log, own = task.log_config or LogConfig.model_construct(), wanted.log_config or LogConfig.model_construct()
     return task.changed(
@@ -193,7 +193,7 @@ def _customised(task: Task, wanted: SidecarTask) -> Task:
 
 
 def _overlaid(resources: Resources, wanted: Resources | None) -> Resources:
-    """The resources with those of the user that are not zero."""
+    """Override `resources` with the non-zero values of `wanted`."""
     if wanted is None:
         return resources
     return resources.changed(**{name: value for name, value in wanted if value})

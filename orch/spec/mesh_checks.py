@@ -1,4 +1,4 @@
-"""Health checks of services in the mesh: reached through the proxy, by paths that it serves outside (`expose`)."""
+"""Health checks with `expose`, which reach a mesh service through paths that its proxy serves outside the mesh."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from orch.spec.durations import format_duration
 
 
 def has_sidecar(service: Service) -> bool:
-    """Whether a proxy runs beside the service."""
+    """Whether the service has a sidecar proxy."""
     return service.connect is not None and service.connect.sidecar_service is not None
 
 
 def expose_checks(group: TaskGroup) -> TaskGroup:
-    """The group with a path through the proxy for every check that asks for it."""
+    """Add an expose path to the sidecar proxy for every HTTP or gRPC check that sets `expose`."""
     for at, service in enumerate(group.services):
         if not has_sidecar(service) or not group.networks:
             continue
@@ -28,7 +28,7 @@ def expose_checks(group: TaskGroup) -> TaskGroup:
 
 
 def _expose(group: TaskGroup, service: Service, number: int, check: ServiceCheck) -> tuple[TaskGroup, Service]:
-    """The group with a port for one check, and the service with the path that leads from it to the task."""
+    """Add an expose path for one check to the service, and a listener port to the group if the check has no port."""
     if not check.port_label:
         label = f"svc_{service.name}_ck_{check_id(check, f'{service.name}_{number}')[:6]}"
         network = group.networks[0]
@@ -54,7 +54,7 @@ def _expose(group: TaskGroup, service: Service, number: int, check: ServiceCheck
 
 
 def _port_inside(group: TaskGroup, label: str) -> int:
-    """The port on which the task itself listens; 0 if only the node will know."""
+    """The port on which the task itself listens; 0 if the port is assigned dynamically."""
     if label.isdecimal():
         return int(label)
     for network in group.networks:
@@ -65,7 +65,7 @@ def _port_inside(group: TaskGroup, label: str) -> int:
 
 
 def check_id(check: ServiceCheck, service: str) -> str:
-    """A name for a check that stays the same while the check does; fields that are not set do not count."""
+    """A stable ID for a check: a hash of its definition, which unset fields do not affect."""
     headers = sorted(check.header.items())
     parts = (
         *(service, check.name, check.type, check.command, *check.args, check.path, check.protocol),

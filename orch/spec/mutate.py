@@ -20,7 +20,7 @@ from orch.spec.settings import ServerSettings
 
 
 def mutate(job: Job, settings: ServerSettings, *, into: Faults) -> Job:
-    """The job as it will be stored; where a step cannot do its work, `into` says why."""
+    """Apply the server's mutations, returning the job as it will be stored. A failed step adds a fault to `into`."""
     if job.priority == 0:
         job = job.changed(priority=settings.job_default_priority)
     if not job.region:
@@ -65,7 +65,7 @@ def _default_pool(job: Job, settings: ServerSettings) -> str:
 
 
 def _add_identities(group: TaskGroup, settings: ServerSettings) -> TaskGroup:
-    """Give tasks and services the identities with which they log in to Consul and Vault."""
+    """Add the workload identities with which tasks and services log in to Consul and Vault."""
     group = group.changed(
         services=tuple(_service_identity(service, settings) for service in group.services) or group.services,
         tasks=tuple(_task_identities(task, group, settings) for task in group.tasks) or group.tasks,

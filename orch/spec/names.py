@@ -1,4 +1,4 @@
-"""Which names are allowed where, and how a name is cleaned for places that allow less."""
+"""Validation of names, and sanitizing for contexts that allow fewer characters."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ SECRET: Final = re.compile(r"[a-zA-Z0-9_]{1,128}")
 
 
 def has_control(name: str) -> bool:
-    """Whether the name holds a character that steers terminals and spoils logs, such as a tab or an escape."""
+    """Whether the name contains a control character, such as a tab or an escape, which garbles terminals and logs."""
     return _CONTROL.search(name) is not None
 
 
 def has_reference(text: str) -> bool:
-    """Whether the node has yet to fill something in."""
+    """Whether the text contains a `${...}` reference for the node to interpolate."""
     return _REFERENCE.search(text) is not None
 
 
@@ -27,12 +27,12 @@ STAND_IN = "ENV-VAR"
 
 
 def is_service_name(name: str) -> bool:
-    """Whether a service may have the name: one label of a host name (RFC 1123)."""
+    """Whether the name is a valid service name: one DNS label (RFC 1123)."""
     return _SERVICE.fullmatch(_REFERENCE.sub(STAND_IN, name)) is not None
 
 
 def for_environment(name: str) -> str:
-    """The name as part of an environment variable's: every byte that is not allowed becomes `_`."""
+    """Sanitize a name for use in an environment variable's name: every disallowed byte becomes `_`."""
     raw = name.encode("utf-8", "surrogateescape")
     return "".join(
         chr(byte) if _is_allowed(byte) and not (at == 0 and 0x30 <= byte <= 0x39) else "_"

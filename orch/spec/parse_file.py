@@ -1,6 +1,6 @@
-"""From the text of a job file to its job as plain JSON, before any defaults, and what is wrong with the text.
+"""Parses a job file into plain JSON, without defaults, and reports the problems in its text.
 
-This is all that commands need which send a job to a cluster; they start quickly, as no model is loaded here.
+Commands that submit a job need only this module. It imports no model classes, so those commands start quickly.
 """
 
 from __future__ import annotations
@@ -77,9 +77,9 @@ def _build(body: Body, inputs: Inputs, host: Host | None, *, into: Diagnostics) 
 
 
 def problems_of(diagnostics: Iterable[Diagnostic], body: Body | None = None) -> tuple[Problem, ...]:
-    """The first diagnostics for people: in the order of the file, without those that only follow from others.
+    """The first diagnostics as user-facing problems, in file order and without follow-on errors.
 
-    With the file's body some hints know more.
+    The file's `body` allows more specific hints.
     """
     all_of_them = list(diagnostics)
     causes = [one for one in all_of_them if not one.detail.endswith(UNKNOWN)]
@@ -98,19 +98,19 @@ def _goes_on(before: Diagnostic, one: Diagnostic) -> bool:
 
 def _problem(diagnostic: Diagnostic, body: Body | None) -> Problem:
     where = diagnostic.subject or diagnostic.context
-    # Only what has no place in the file needs the summary too: elsewhere the line says what is meant.
+    # The summary is needed only without a source position: otherwise the quoted line gives the context.
     message = diagnostic.detail if diagnostic.subject is not None else f"{diagnostic.summary}: {diagnostic.detail}"
     problem = Problem(message, hint=hint_for(diagnostic, body), is_warning=diagnostic.severity == "warning")
     return problem if where is None else located(problem, where)
 
 
 def api_document(source: bytes) -> dict[str, Any] | None:
-    """The job of a document in the API's form, `{"Job": {...}}` or the job alone; None for anything else."""
+    """The job in an API JSON document, either `{"Job": {...}}` or the bare job; None for any other input."""
     if not source.lstrip().startswith(b"{"):
         return None
     try:
         document = json.loads(source)
     except (ValueError, RecursionError):
-        return None  # HCL's own reader says what is wrong, and where
+        return None  # the HCL parser reports the error with its position
     job = document.get("Job", document) if isinstance(document, dict) else None
     return job if isinstance(job, dict) and "TaskGroups" in job else None

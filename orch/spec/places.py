@@ -1,4 +1,4 @@
-"""Where in a file each part of a job was written."""
+"""Source positions of the parts of a job."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from orch.lang.hcl.source import count_graphemes
 from orch.model.errors import Problem
 
 LONGEST_LINE: Final = 500
-"""Longer lines are not shown with their problems."""
+"""A problem does not quote a source line longer than this."""
 
 
 class Placed(dict[str, Any]):
-    """A block's JSON that remembers its range in the file, and those of its fields."""
+    """A block's JSON, with the source ranges of the block and its fields."""
 
     __slots__ = ("fields", "range")
 
@@ -26,20 +26,20 @@ class Placed(dict[str, Any]):
         self.fields = fields
 
     def changed(self, **values: Any) -> Placed:
-        """A copy with some values replaced, at the same place."""
+        """A copy with some values replaced and the same source ranges."""
         return Placed({**self, **values}, self.range, self.fields)
 
 
 _INSTEAD: Final = {"\t": " "}
-"""A tab is one column; what could steer a terminal is shown as an odd character."""
+"""A tab is shown as one space; other unprintable characters are shown as U+FFFD."""
 _POLICY: Final = re.compile(r"TaskGroups\[\d+\]\.(Update|ReschedulePolicy|Migrate)\b")
 _OF_JOBS: Final = {"ReschedulePolicy": "Reschedule"}
-"""Policies that have another name in the job than in its groups."""
+"""Policies whose JSON name in a job differs from their name in a group."""
 _STEP = re.compile(r"([^.\[\]]+)|\[([^\]]*)\]")
 
 
 def place_of(job: Any, path: str) -> Range | None:
-    """The range of a field such as `TaskGroups[0].Tasks[1].Driver`; where it is not written, of the block around."""
+    """The source range of a field such as `TaskGroups[0].Tasks[1].Driver`, or of its block if the field is unset."""
     here, found = _walk(job, path)
     if isinstance(here, Placed):
         return here.range
@@ -47,7 +47,7 @@ def place_of(job: Any, path: str) -> Range | None:
 
 
 def written_path(job: Any, path: str) -> str:
-    """Where the file gives a field its value: what a group does not say of its policies is said by the job."""
+    """The path at which the file sets a field: a policy value that a group leaves unset may come from the job."""
     policy = _POLICY.match(path)
     if policy is None or _walk(job, path)[0] is not None:
         return path
@@ -56,19 +56,19 @@ def written_path(job: Any, path: str) -> str:
 
 
 def value_at(job: Any, path: str) -> Any:
-    """The value of a field as it was written; None if it was not."""
+    """The value of a field as written in the file; None if the field is unset."""
     return _walk(job, path)[0]
 
 
 def is_written(job: Any, path: str) -> bool:
-    """Whether the file itself gives this field a value; blocks do not count."""
+    """Whether the file sets this field explicitly; False for blocks."""
     here, found = _walk(job, path)
     has_blocks = isinstance(here, Placed) or (isinstance(here, list) and any(isinstance(one, Placed) for one in here))
     return here is not None and not has_blocks and found[0] is not None
 
 
 def _walk(job: Any, path: str) -> tuple[Any, tuple[Range | None, Range | None]]:
-    """The value at a path, and the ranges of the last field on the way to it and of the block that it is in."""
+    """The value at a path, and the source ranges of the last field visited and of that field's block."""
     here, field, block = job, None, None
     for name, key in _STEP.findall(path):
         if isinstance(here, Placed):
@@ -83,7 +83,7 @@ def _walk(job: Any, path: str) -> tuple[Any, tuple[Range | None, Range | None]]:
 
 
 def located(problem: Problem, where: Range) -> Problem:
-    """The problem with its place in a file, and the line there."""
+    """Add the source position and the source line to a problem."""
     start, end = where.start, where.end
     line = where.source.line_text(start.line)
     if len(line) > LONGEST_LINE:
@@ -100,5 +100,5 @@ def located(problem: Problem, where: Range) -> Problem:
 
 
 def in_file(problem: Problem) -> tuple[str, int, int]:
-    """For sorting: problems in the order of the file."""
+    """A sort key that puts problems in file order."""
     return problem.file, problem.line, problem.column

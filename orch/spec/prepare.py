@@ -1,4 +1,4 @@
-"""From a job as it was sent to the job that is stored: what registering, planning and validating share."""
+"""Turns a submitted job into the job that is stored. Shared by job registration, planning and validation."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class PreparedJob:
 
 
 def from_api_json(document: Any) -> tuple[dict[str, Any], tuple[Problem, ...]]:
-    """The complete JSON of a job that a client sent, and what could not be read of it."""
+    """The complete JSON of a submitted job, and the problems found while decoding it."""
     found = Faults()
     job = read_job(document, into=found)
     return job, problems(found.freeze())

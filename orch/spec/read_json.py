@@ -1,7 +1,7 @@
-"""Reads a job from the HTTP API's JSON: forgiving about key case and unknown keys, strict about types.
+"""Decodes a job from the HTTP API's JSON: lenient about key case and unknown keys, strict about types.
 
-The result is complete: every field that a block may have is there, absent ones as null or zero. Everything that is
-wrong is reported at once, with its path.
+The result is complete: every field of a block is present, and unset fields are null or zero. All errors are reported
+together, each with its path.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _LARGEST: Final = int(float_info.max)
 
 
 def read_job(document: Any, *, into: Faults) -> Json:
-    """The job of an API document, complete; what could not be read is absent."""
+    """The complete job of an API document; fields that cannot be decoded are left unset."""
     if not isinstance(document, Mapping):
         into.add(f"a job is an object, not {_kind(document)}")
         return dict(SCHEMA["Job"].absent)
@@ -32,7 +32,7 @@ def read_job(document: Any, *, into: Faults) -> Json:
 
 
 def read_block(block: BlockType, value: Mapping[str, Any], *, into: Faults) -> Json:
-    """One block with all its fields; of two spellings of a key the later one wins."""
+    """Decode one block with all its fields. If two keys differ only in case, the later key wins."""
     result = {**block.absent}
     by_json, by_folded, plain_types = block.by_json, block.by_folded_json, block.plain_types
     for key, item in value.items():
@@ -81,7 +81,7 @@ def _read_item(field: Field, value: Any, at: str, *, into: Faults) -> Any:
             return result
         into.add(f"an object is expected, not {_kind(value)}", at)
         return dict(block.absent)
-    if value is None:  # inside a list or map of plain values null is the zero value
+    if value is None:  # in a list or map of primitives, null means the zero value
         return _ZERO.get(field.item, 0)
     read = _READERS.get(field.item)
     try:
@@ -174,7 +174,7 @@ _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
 
 
 def _kind(value: Any) -> str:
-    """What a value is, for a message; short ones are shown."""
+    """Describe a value for an error message; short values are quoted in full."""
     match value:
         case None:
             return "null"

@@ -1,4 +1,4 @@
-"""One attribute of a job file as JSON: evaluated, converted to what the field holds, checked for its range."""
+"""Decodes one job file attribute to JSON: evaluates it, converts it to the field's type and checks its range."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _TYPES: Final = {"text": STRING, "bool": BOOL, "texts": list_of(STRING)}
 
 
 def read_value(field: Field, expression: Expression, scope: Scope, *, into: Diagnostics, in_map: bool = False) -> Any:
-    """The JSON value of an attribute; what is wrong goes into the ledger, and the field is then absent.
+    """The JSON value of an attribute. Errors are added to `into`, and the field is then unset.
 
-    `in_map`: the attribute stands in a map block, where an object counts as a list with one element.
+    `in_map` means that the attribute is in a map block, where an object is treated as a one-element list.
     """
     value = evaluate(expression, scope, into=into)
     if isinstance(expression, Template) and not value.is_known:
-        return field.absent  # the faulty part is reported, and Nomad says no more
+        return field.absent  # the failing part is already reported, and Nomad adds no second error
     if in_map and value.type.kind in (Kind.OBJECT, Kind.MAP):
         value = tuple_value([value])
     try:
@@ -91,7 +91,7 @@ def real_number(number: int | Fraction | float) -> float:
 
 
 def whole_number(item: str, number: int | Fraction | float) -> int:
-    """The number as an integer of that kind. Raises: ValueError."""
+    """The number as an integer in the range of the type `item`. Raises: ValueError."""
     least, most = INTEGERS[item]
     if isinstance(number, int) and least <= number <= most:
         return number

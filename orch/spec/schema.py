@@ -1,8 +1,8 @@
-"""What a job file may hold: every block and attribute, once, as data.
+"""The job file schema: every block and attribute, defined once as data.
 
-`blocks.py` and `service_blocks.py` are the table; this module reads it. Decoding of HCL, decoding of JSON, writing of
-HCL and the JSON Schema are all driven by it, so a new attribute is one line there (and a field of its `orch.model`
-document).
+`blocks.py` and `service_blocks.py` hold the table, and this module parses it. The table drives HCL decoding, JSON
+decoding, HCL output and the JSON Schema, so a new attribute needs one line in the table and a field in its `orch.model`
+document.
 """
 
 from __future__ import annotations
@@ -35,23 +35,23 @@ _PLAIN: Final[Mapping[str, type]] = {"text": str, "bool": bool, "int": int, "dur
 
 
 class Field(NamedTuple):
-    """One attribute or block: its names, what it holds, and what its absence looks like in JSON."""
+    """One attribute or block: its names, its type, and its JSON value when unset."""
 
     hcl: str
-    """Name in a job file; empty when only JSON has it."""
+    """The name in a job file; empty for a field that exists only in JSON."""
     json: str
     """Name in the API's JSON."""
     item: str
-    """A scalar, or the name of a block type."""
+    """A scalar type, or the name of a block type."""
     shape: Shape
     is_nullable: bool
     is_label: bool
     omits_null: bool
     is_required: bool
     is_attribute: bool
-    """Whether a job file may say `name = value`."""
+    """Whether a job file may write `name = value`."""
     is_body: bool
-    """Whether a job file may say `name { ... }`."""
+    """Whether a job file may write `name { ... }`."""
     is_block: bool
 
     @property
@@ -80,7 +80,7 @@ class BlockType:
 
     @cached_property
     def by_folded_json(self) -> Mapping[str, Field]:
-        """Fields by JSON name in lower case: key case is forgiven."""
+        """Fields by lowercase JSON name, for case-insensitive lookup."""
         return {one.json.lower(): one for one in self.fields}
 
     @cached_property
@@ -90,7 +90,7 @@ class BlockType:
 
     @cached_property
     def by_hcl(self) -> Mapping[str, Field]:
-        """Fields by their name in a job file; the label is not among them."""
+        """Fields by their name in a job file, excluding the label."""
         return {one.hcl: one for one in self.fields if one.hcl and not one.is_label}
 
     @cached_property
@@ -100,7 +100,7 @@ class BlockType:
 
     @cached_property
     def absent(self) -> Mapping[str, Any]:
-        """The JSON of a block of this type with nothing in it."""
+        """The JSON of an empty block of this type."""
         return {one.json: one.absent for one in self.fields if not one.omits_null}
 
 

@@ -1,7 +1,7 @@
-"""From a canonical job, as the client library sends it, to the `Job` that servers keep.
+"""Converts a canonical job, as the client library sends it, to the `Job` that servers store.
 
-The server knows fewer fields (obsolete ones end here), fills in names that depend on the place of a block, and treats
-empty maps and lists as absent, so that neither makes a new version.
+The conversion drops obsolete fields, fills in names that depend on a block's position, and treats empty maps and lists
+as absent, so that the difference does not create a new job version.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ _OF_THE_SERVER: Final = (
 
 
 def to_job(canonical: Json) -> Job:
-    """The job in the form that servers keep."""
+    """The job in the form that servers store."""
     return Job.trusted(_job(canonical))
 
 
 def _job(job: Json) -> Json:
     update, parameterized = job["Update"], job["ParameterizedJob"]
-    if update is not None:  # the rest of the block lives on in the groups
+    if update is not None:  # the groups have inherited the other fields
         kept = ("Stagger", "MaxParallel") if update["MaxParallel"] > 0 else ()
         update = {name: update[name] for name in kept}
     if parameterized is not None:
@@ -65,7 +65,7 @@ def _group(group: Json, job: Json) -> Json:
     scaling = group["Scaling"]
     return {
         **without_empty(group, ("Meta",)),
-        "StopAfterClientDisconnect": None,  # obsolete, as are the next two: `disconnect` took their place
+        "StopAfterClientDisconnect": None,  # this field and the next two are superseded by `disconnect`
         "MaxClientDisconnect": None,
         "PreventRescheduleOnLost": None,
         "Networks": each(group["Networks"], _network),
@@ -77,7 +77,7 @@ def _group(group: Json, job: Json) -> Json:
 
 
 def _volumes(volumes: Json | None) -> Json | None:
-    """Nomad drops volumes of a type that it does not know, silently."""
+    """Silently drop volumes of an unknown type, as Nomad does."""
     if not volumes:
         return volumes
     return {name: volume for name, volume in volumes.items() if volume["Type"] in WORDS["VolumeRequest.Type"]}
@@ -108,7 +108,7 @@ def _network(network: Json) -> Json:
 
 
 def _service(service: Json, job: Json, task: str | None) -> Json:
-    """A service of a group, or of the task of that name."""
+    """Convert a service of the task named `task`, or of a group if `task` is None."""
     namespace = {"nomad": job["Namespace"], "consul": DEFAULT_NAMESPACE}.get(service["Provider"], "")
     task_name = service["TaskName"] or task or ""
 
@@ -136,7 +136,7 @@ def _connect(connect: Json) -> Json:
 
 
 def _proxy(proxy: Json) -> Json:
-    """A sidecar's proxy; two fields have an older name beside their own."""
+    """Convert a sidecar proxy, accepting the legacy names `ExposeConfig` and `Path`."""
     expose = proxy["Expose"] or proxy["ExposeConfig"]
     return {**proxy, "Expose": expose and {"Paths": expose["Paths"] or expose["Path"]}}
 
@@ -178,5 +178,5 @@ def _resources(resources: Json) -> Json:
 
 
 def own_identity() -> Identity:
-    """The default identity of a task that no file described."""
+    """The default workload identity of a task whose job file does not configure one."""
     return Identity.trusted(_own_identity(None))

@@ -1,4 +1,4 @@
-"""The rest of the table of blocks: services, their checks, and the service mesh. `blocks.py` explains its form."""
+"""The schema table for services, checks and the service mesh. `blocks.py` explains the format."""
 
 from typing import Final
 

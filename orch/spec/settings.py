@@ -1,4 +1,4 @@
-"""What the checks of a job need to know of the cluster that is to run it."""
+"""The cluster settings that job validation depends on."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def _built_in_pools() -> Mapping[str, NodePool]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerSettings:
-    """The state and configuration of a cluster, as far as the acceptance of jobs depends on it.
+    """The cluster state and configuration that determine whether a job is accepted.
 
-    The identities are those that tasks and services get when their own file names none; None: none configured.
+    The identity fields are the default workload identities of tasks and services; None if no default is configured.
     """
 
     region: str = DEFAULT_REGION
@@ -36,7 +36,7 @@ class ServerSettings:
     job_default_priority: int = 50
     job_max_count: int = 50_000
     vault_clusters: frozenset[str] | None = frozenset()
-    """Those that jobs may name; None: only nodes know which there are."""
+    """The Vault clusters that jobs may name; None if only the nodes know which clusters exist."""
     consul_service_identity: Identity | None = None
     consul_task_identity: Identity | None = None
     vault_identity: Identity | None = None
@@ -47,7 +47,7 @@ class ServerSettings:
     has_numa: bool = True
     """Whether schedulers place by NUMA node."""
     is_known: bool = True
-    """Whether there is a cluster at all; without one, what a job names is taken to exist."""
+    """Whether the settings come from a real cluster. If not, everything that a job names is assumed to exist."""
 
     def __hash__(self) -> int:
         return hash(self.region)  # equal settings have equal regions, and the maps are not hashable

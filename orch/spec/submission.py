@@ -1,4 +1,4 @@
-"""What is kept of a job file beside the job: its text and the variables it was given, so that it can be run again."""
+"""The job submission: the job file's source and variables, stored with the job so that it can be run again."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from orch.lang.hcl.variables import ENV_PREFIX, FILE_SCHEMA, PLAIN, Inputs
 
 
 def submission(source: str, body: Body, inputs: Inputs, *, format: str = "hcl2") -> dict[str, object]:
-    """The submission object of the API.
+    """The API's submission object.
 
-    Plain values stay flags; a list or map becomes an assignment in the variables text, after those of the files.
+    Primitive values stay flags. A list or map becomes an assignment in `Variables`, after the variable files' content.
     """
     given = {
         name.removeprefix(ENV_PREFIX): text
@@ -38,11 +38,11 @@ def submission(source: str, body: Body, inputs: Inputs, *, format: str = "hcl2")
 
 
 API_VARIABLES = "input.hcl"
-"""Name under which the `Variables` text of an API request is read."""
+"""The file name under which the `Variables` string of an API request is parsed."""
 
 
 def _declared_types(body: Body) -> dict[str, Type]:
-    """The type of each variable that has one; what is wrong with them is told elsewhere."""
+    """The type of each variable that has a type. Errors are discarded here, because they are reported elsewhere."""
     unheard = Diagnostics()
     types: dict[str, Type] = {}
     for block in read_body(body, FILE_SCHEMA, into=unheard).blocks:

@@ -1,4 +1,4 @@
-"""The environment of a task: its variables, and all that `${...}` may refer to on its node."""
+"""A task's environment: its variables, and everything that `${...}` can refer to on its node."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ class Tokens(NamedTuple):
 
 @final
 class Workload(NamedTuple):
-    """Everything that an environment is made from. `task` None: the group's own, for its services and networks.
+    """The inputs of an environment. If `task` is None, the environment is the group's, for its services and networks.
 
-    `hooks` are variables from parts of the node that prepare a task, in order; `devices` come from its devices, and
+    `hooks` are the variables from the node's task setup steps, in order. `devices` come from the task's devices, and
     `template` from templates with `env = true`. `host` is the node's own environment, if the driver passes it on.
     """
 
@@ -69,7 +69,7 @@ class Workload(NamedTuple):
 
 @final
 class TaskEnvironment(NamedTuple):
-    """Variables of a task, and the names of its node."""
+    """A task's variables and its node's attributes, for interpolation."""
 
     variables: Mapping[str, str]
     host_variables: Mapping[str, str]
@@ -79,10 +79,10 @@ class TaskEnvironment(NamedTuple):
     """`node.datacenter`, `attr.cpu.arch`, `meta.rack` ..."""
     secrets: Mapping[str, str]
     folders: TaskDirs
-    """On the host."""
+    """The task's directories as the host sees them."""
 
     def replace(self, text: str) -> str:
-        """The text with all known references filled in; unknown ones stay."""
+        """Interpolate the text; unknown references are left unchanged."""
         return replace(text, self.node, self.variables, self.secrets)
 
     def host_path(self, path: str, *, inside: bool) -> tuple[str, bool]:
@@ -115,7 +115,7 @@ class TaskEnvironment(NamedTuple):
         return not any(path == root or path.startswith(f"{root}/") for root in (self.folders.task, self.folders.alloc))
 
     def tree(self) -> tuple[dict[str, Any], list[str]]:
-        """Everything for expressions (`env.HOME`, `node.attr.cpu.arch`), and what has no place in it."""
+        """Nested variables for expressions (`env.HOME`, `node.attr.cpu.arch`), and an error for each malformed name."""
         return _tree({**self.variables, **self.node}, self.variables)
 
 
@@ -144,7 +144,7 @@ def node_names(node: Node, region: str) -> dict[str, str]:
 
 
 def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
-    """Later sources win; each may refer to what came before it."""
+    """Merge the variable sources. Later sources win, and may refer to variables from earlier sources."""
     variables = {name: value for name, value in _given(load, directories) if value}
     variables.update(_limits(load))
     variables.update(gang_variables(load.job, load.alloc, int(_index(load.alloc))))
@@ -193,7 +193,7 @@ def _given(load: Workload, directories: TaskDirs) -> Iterator[tuple[str, str]]:
 
 
 def _index(alloc: Allocation) -> str:
-    """The number in its name (R-123)."""
+    """The allocation index, from the allocation's name (R-123)."""
     digits = alloc.name[len(alloc.job_id) + len(alloc.task_group) + 2 : -1]
     return str(int(digits)) if digits.isascii() and digits.isdecimal() else "0"
 
@@ -243,7 +243,7 @@ def _meta(load: Workload) -> dict[str, str]:
 
 
 def _clean(path: str) -> str:
-    """The shortest form; two slashes at the start are one."""
+    """Normalize a path, also collapsing two leading slashes."""
     path = posixpath.normpath(path)
     return path[1:] if path.startswith("//") else path
 
@@ -259,7 +259,7 @@ def _tree(flat: Mapping[str, str], variables: Mapping[str, str]) -> tuple[dict[s
 
 
 def _put(tree: dict[str, Any], key: str, value: str) -> bool:
-    """Put the value at the path; where a map is or must be, the map wins."""
+    """Set the value at a dotted key. If a value and a nested map need the same key, the map wins."""
     *path, last = key.split(".")
     if not all(path) or not last:
         return False

@@ -21,7 +21,7 @@ _END: Final = "EOT"
 
 
 class Body(NamedTuple):
-    """What stands between the braces of a block."""
+    """The content of a block."""
 
     attributes: list[tuple[str, str]]
     """Names and expressions."""
@@ -32,10 +32,10 @@ class Body(NamedTuple):
 
 
 def to_hcl(job: Any) -> str:
-    """The job file of a job in the API's JSON.
+    """Render a job in the API's JSON as a job file.
 
-    Reading it back gives the same job. What only servers know (status, version, indexes) is left out, and a comment
-    tells of the rare name that a job file cannot hold.
+    Parsing the result gives the same job. Server-assigned fields (status, version, indexes) are omitted, and the rare
+    name that HCL cannot express is written as a comment.
     """
     document, _ = from_api_json(job)
     document = without_defaults(document)
@@ -47,11 +47,11 @@ def to_hcl(job: Any) -> str:
 
 
 _LAST: Final = ("TaskGroup", "Task")
-"""People write first what holds for all of a block, then what is in it."""
+"""Block types that are written last, after the settings of the enclosing block, as is conventional."""
 
 
 def _body(kind: BlockType, block: Json) -> Body:
-    """A block by the table."""
+    """Render a block's fields according to the schema."""
     if kind.name in _AS_WRITTEN:
         block = _AS_WRITTEN[kind.name](block)
     body = Body([], [], [])
@@ -84,7 +84,7 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def _strings(field: Field, value: Json, body: Body) -> None:
-    """`meta { a = "b" }`; with names that need quotes `meta = { "a.b" = "c" }`, where that may be said."""
+    """Write `meta { a = "b" }`, or `meta = { "a.b" = "c" }` if a name needs quotes and the field allows that form."""
     odd = [name for name in value if not _NAME.fullmatch(name)]
     if field.is_attribute and (odd or not field.is_body):
         body.attributes.append((field.hcl, literal(value)))
@@ -95,7 +95,7 @@ def _strings(field: Field, value: Json, body: Body) -> None:
 
 
 def _free(value: Json) -> Body:
-    """A driver's configuration: lists of maps are blocks, for that is what they were."""
+    """Render a driver's configuration. Lists of maps become blocks, because blocks decode to lists of maps."""
     body = Body([], [], [])
     for name, one in value.items():
         if not _NAME.fullmatch(name):
@@ -110,13 +110,13 @@ def _free(value: Json) -> Body:
 
 
 def _is_plain_block(value: Any) -> bool:
-    """Whether a map comes back the same when it is written as a block."""
+    """Whether a map survives a round trip when it is written as a block."""
     return isinstance(value, dict) and all(
         _NAME.fullmatch(name) and not isinstance(one, dict) and one is not None for name, one in value.items()
     )
 
 
-# --- blocks that a file says in another way than the JSON -------------------------------------------------------
+# --- blocks whose HCL form differs from their JSON form ---------------------------------------------------------
 
 
 def _network(network: Json) -> Json:
@@ -159,7 +159,7 @@ _AS_WRITTEN: Final[Mapping[str, Callable[[Json], Json]]] = {
 
 
 def _write(header: str, body: Body, indent: str) -> Iterator[str]:
-    """The lines of a block; neighbouring attributes have their `=` in one column."""
+    """The lines of a block, with the `=` of adjacent attributes aligned."""
     if not any(body):
         yield f"{indent}{header} {{}}"
         return
@@ -184,7 +184,7 @@ def _aligned(attributes: Iterable[tuple[str, str]]) -> Iterator[Iterator[tuple[i
 
 
 def duration(ns: int) -> str:
-    """A duration as people write it: `1h30m`."""
+    """A quoted duration without trailing zero units: `"1h30m"`."""
     short = re.sub(r"(?<=m)0s$", "", format_duration(ns))
     return f'"{re.sub(r"(?<=h)0m$", "", short)}"'
 
@@ -208,12 +208,12 @@ def _one_line(value: Any) -> str:
 
 
 def text(value: str) -> str:
-    """A text in quotes; what the node fills in (`${attr.cpu.arch}`) stays readable."""
+    """A quoted string. Runtime references such as `${attr.cpu.arch}` are not escaped."""
     return _quoted(_escaped(value))
 
 
 def label(name: str) -> str:
-    """A block's label, which may not refer to anything."""
+    """A quoted block label. All template sequences are escaped, because labels cannot contain references."""
     return _quoted(_STARTS.sub(r"\1\1{", name))
 
 
@@ -227,7 +227,7 @@ def _visible(char: str) -> str:
 
 
 def _escaped(value: str) -> str:
-    """The text as a template that gives it back."""
+    """Escape a string so that it evaluates to itself as a template."""
 
     def escape(match: re.Match[str]) -> str:
         if len(match[1]) == 1 and _RUNTIME.match(value, match.start()):
@@ -238,7 +238,7 @@ def _escaped(value: str) -> str:
 
 
 def _heredoc(value: str) -> str:
-    """Several lines as they are."""
+    """A multi-line string as a heredoc, or quoted if a heredoc cannot hold it."""
     if any(char < " " and char != "\n" and char != "\t" for char in value) or re.search(rf"^\s*{_END}$", value, re.M):
         return text(value)
     return f"<<{_END}\n{_escaped(value)}{_END}"

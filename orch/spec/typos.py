@@ -18,7 +18,7 @@ _LINES_BACK: Final = 200
 
 
 def typo_hint(diagnostic: Diagnostic) -> str:
-    """Advice for an error of syntax or type; empty where the text gives no clue."""
+    """A hint for a syntax or type error; empty if the source suggests none."""
     where, strings = diagnostic.subject, (diagnostic.summary, diagnostic.detail)
     found = (hint(where) for start, hint in _HINTS.items() if where and any(text.startswith(start) for text in strings))
     return next(found, "")
@@ -41,7 +41,7 @@ def _lacks_equals(where: Range) -> str:
 
 
 def _is_in_map(where: Range) -> str:
-    """A block inside of `network = { ... }`: the equals sign there is one too many."""
+    """A hint for a block inside `network = { ... }`, where the equals sign is the mistake."""
     line = where.start.line
     before = (_MAP.match(where.source.line_text(one)) for one in range(line - 1, max(0, line - _LINES_BACK), -1))
     found = next(filter(None, before), None)
@@ -90,4 +90,4 @@ _HINTS: Final[Mapping[str, Callable[[Range], str]]] = {
     "Wrong value: expected list of string, got string": lambda where: f'A list is written `["{where.text}"]`.',
     "Wrong duration: ": lambda where: 'Durations are written like "30s", "5m" or "1h30m".',
 }
-"""By the start of an error's summary or detail."""
+"""Hint functions, by the prefix of an error's summary or detail."""

@@ -1,4 +1,4 @@
-"""URLs as Go reads and writes them: an artifact's source must mean the same here as in Nomad."""
+"""URL parsing and formatting compatible with Go's, so that an artifact source means the same as in Nomad."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from urllib.parse import quote, quote_plus, unquote_plus, unquote_to_bytes
 _SCHEME: Final = re.compile(r"([a-zA-Z][a-zA-Z0-9+.\-]*):(.*)", re.DOTALL)
 _BAD_ESCAPE: Final = re.compile(r"%(?![0-9a-fA-F]{2})")
 _PATH: Final = "!$&'()*+,;=:@/[]~"
-"""Characters that stay as they are in a path, beside letters, digits, `-`, `_` and `.`."""
+"""Characters that need no escaping in a path, in addition to letters, digits, `-`, `_` and `.`."""
 _PATH_ESCAPED: Final = "$&+,/:;=@~"
-"""The same once anything else in the path had to be escaped."""
+"""The smaller set that stays unescaped when a path has to be re-escaped."""
 
 
 @final
 class Url(NamedTuple):
-    """The parts of a URL as written; `opaque` is all after the scheme when no `/` follows it (`git::https://...`)."""
+    """The parts of a URL as written. `opaque` is the rest after a scheme that no `/` follows (`git::https://...`)."""
 
     scheme: str = ""
     opaque: str = ""
@@ -25,7 +25,7 @@ class Url(NamedTuple):
     query: str = ""
     fragment: str = ""
     bare_query: bool = False
-    """It ends in `?`."""
+    """Whether the URL has a `?` with an empty query."""
 
     def __str__(self) -> str:
         text = f"{self.scheme}:" if self.scheme else ""
@@ -43,7 +43,7 @@ class Url(NamedTuple):
         return f"{text}#{quote(self.fragment, safe='!$&()*+,/:;=?@~%')}" if self.fragment else text
 
     def with_options(self, options: dict[str, str]) -> Url:
-        """The URL with the options in its query; the query comes back sorted and escaped."""
+        """Add the options to the URL's query, which is then sorted and escaped."""
         values: dict[str, list[str]] = {}
         for part in self.query.split("&"):
             key, _, value = part.partition("=")
@@ -55,7 +55,7 @@ class Url(NamedTuple):
 
 
 def parse(text: str) -> Url:
-    """The parts of a URL. Raises: ValueError in Go's words."""
+    """Split a URL into its parts. Raises: ValueError with Go's error message."""
     if any(char < " " or char == "\x7f" for char in text):
         raise ValueError("net/url: invalid control character in URL")
     rest, _, fragment = text.partition("#")
@@ -93,7 +93,7 @@ def _check_authority(authority: str) -> None:
 
 
 def _escaped(path: str) -> str:
-    """As written if that is a valid path, else escaped as a whole."""
+    """The path unchanged if it is validly escaped; otherwise the whole path re-escaped."""
     if quote(path, safe=f"{_PATH}%") == path:
         return path
     return quote(unquote_to_bytes(path), safe=_PATH_ESCAPED)

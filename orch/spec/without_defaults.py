@@ -1,4 +1,4 @@
-"""A job without what would be filled in anyway, for people to read."""
+"""Removes default values from a job, to make it easier to read."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _OWN_IDENTITY: Final = read_block(SCHEMA["Identity"], own_identity().to_json(), 
 
 
 def without_defaults(job: Json) -> Json:
-    """The complete JSON of a job with every value dropped that makes no difference to servers.
+    """The complete JSON of a job, with every value unset that does not affect the stored job.
 
-    Defaults depend on outer blocks, so this is a guess that is checked: what came back differently is kept.
+    Defaults depend on outer blocks, so each attempt is verified: a value is kept if removing it changed the stored job.
     """
     wanted = _on_server(job)
     kept: set[Path] = set()
@@ -86,7 +86,7 @@ def _defaults(place: tuple[str, ...]) -> Json:
 
 
 def _differences(left: Any, right: Any, path: Path) -> Iterator[Path]:
-    """Where two JSON values differ."""
+    """The paths at which two JSON values differ."""
     if isinstance(left, dict) and isinstance(right, dict):
         for name in left.keys() | right.keys():
             yield from _differences(left.get(name), right.get(name), (*path, name))

@@ -1,4 +1,4 @@
-"""The fields of a job that hold one of a few words, and which."""
+"""The job fields that are enums, and their allowed values."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ WORDS: Final[Mapping[str, tuple[str, ...]]] = {
     "ServiceCheck.InitialStatus": ("passing", "warning", "critical"),
     "ServiceCheck.OnUpdate": _ON_UPDATE,
 }
-"""By type of block and JSON name. Where the field may be left out, so may the word."""
+"""Allowed values, by block type and JSON name. An optional field may also be empty."""
 
 USUAL: Final[Mapping[str, tuple[str, ...]]] = {
     "Task.Driver": ("docker", "podman", "exec", "exec2", "raw_exec", "java", "python", "qemu"),
     "NetworkResource.Mode": ("host", "bridge", "none"),
 }
-"""Fields that may hold any word, as plugins bring more, and mostly hold one of these."""
+"""Common values of the fields that accept any value, because plugins can add more."""

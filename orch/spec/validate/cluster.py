@@ -1,4 +1,4 @@
-"""Checks against the cluster: namespace, node pool, Vault and Consul, and features that it does not have."""
+"""Validation against the cluster: namespace, node pool, Vault, Consul and unavailable features."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orch.spec.settings import ServerSettings
 
 
 def check_cluster(job: Job, settings: ServerSettings, *, into: Faults) -> None:
-    """Check that what the job names exists, and that it may use it."""
+    """Check that the namespace, node pool, clusters and features that the job uses exist and are allowed."""
     if settings.is_known:
         _check_vault(job, settings, into=into)
     _check_consul(job, settings, into=into)
@@ -56,7 +56,7 @@ def _tasks(job: Job) -> Iterator[tuple[str, Task]]:
 
 
 def _check_place(job: Job, settings: ServerSettings, *, into: Faults) -> None:
-    """Check the namespace, with what it allows, and the node pool."""
+    """Check that the namespace and node pool exist, and that the namespace's capabilities allow the job."""
     namespace = settings.namespaces.get(job.namespace)
     if namespace is None:
         into.add(f'the namespace {quoted(job.namespace)} of job "{job.id}" does not exist', "Namespace")
@@ -96,7 +96,7 @@ def _check_consul(job: Job, settings: ServerSettings, *, into: Faults) -> None:
 
 
 def _consul_clusters(group: TaskGroup) -> Iterator[tuple[str, str]]:
-    """Every cluster that is named in the group, and where."""
+    """The path and name of every Consul cluster that the group refers to."""
     if group.consul is not None:
         yield "Consul.Cluster", group.consul.cluster
     yield from ((f"Services[{at}].Cluster", one.cluster) for at, one in enumerate(group.services) if _is_consul(one))
@@ -113,7 +113,7 @@ def _is_consul(service: Service) -> bool:
 
 
 def _check_capabilities(job: Job, rules: NamespaceCapabilities, *, into: Faults) -> None:
-    """Check drivers and, if those are fine, network modes against what the namespace allows."""
+    """Check the drivers against the namespace's capabilities, and then the network modes if no driver is denied."""
     drivers = {task.driver: f"{at}.Driver" for at, task in reversed(list(_tasks(job)))}
     modes = {
         network.mode or "host": f"TaskGroups[{number}].Networks[{at}].Mode"

@@ -1,4 +1,4 @@
-"""Checks of artifacts and templates: where they come from and where they go."""
+"""Validation of artifacts and templates."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def escapes(path: str) -> bool:
 
 
 def check_artifact(artifact: Artifact, *, into: Faults) -> None:
-    """Check what is fetched, and where it is put."""
+    """Check an artifact's source, mode, destination and checksum."""
     if not artifact.getter_source:
         into.add("the artifact has no source", "GetterSource")
     if artifact.getter_mode not in ("", *WORDS["Artifact.GetterMode"]):
@@ -36,7 +36,7 @@ def check_artifact(artifact: Artifact, *, into: Faults) -> None:
 
 
 def checksum_fault(checksum: str | None) -> str:
-    """What is wrong with a checksum such as `sha256:ab12...`; empty if nothing is."""
+    """Why a checksum such as `sha256:ab12...` is invalid; empty if it is valid."""
     if checksum is None or has_reference(checksum):
         return ""
     checksum = checksum.strip()
@@ -65,7 +65,7 @@ def _hex_fault(value: str) -> str:
 
 
 def check_template(template: Template, *, into: Faults) -> None:
-    """Check a template's text, place, and what happens when it changes."""
+    """Check a template's source, destination, change mode, permissions and timing."""
     if not template.source_path and not template.embedded_tmpl:
         into.add("the template needs data or source", "SourcePath")
     if not template.dest_path:

@@ -1,4 +1,4 @@
-"""Checks of a task group and of what its tasks share: names, networks, ports."""
+"""Validation of a task group and of what its tasks share: names, networks and ports."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ MIN_DISK_MB: Final = 10
 
 
 def check_group(group: TaskGroup, job: Job, *, into: Faults) -> None:
-    """Check one group and all that is in it."""
+    """Check one group and its nested blocks."""
     _check_shape(group, job, into=into)
     check_constraints(group.constraints, into=into)
     check_affinities(group.affinities, job.type, into=into)
@@ -83,7 +83,7 @@ def _check_shape(group: TaskGroup, job: Job, *, into: Faults) -> None:
 
 
 def _check_policies(group: TaskGroup, job: Job, *, into: Faults) -> None:
-    """Check how the group restarts, moves and rolls out; not every type of job does all of it."""
+    """Check the group's restart, reschedule, update and other policies; which are allowed depends on the job type."""
     if group.restart_policy is None:
         into.add(f'group "{group.name}" has no restart policy', "RestartPolicy")
     else:
@@ -203,7 +203,7 @@ def _check_network(network: NetworkResource, at: str, *, into: Faults) -> None:
 
 
 def is_domain_name(name: str) -> bool:
-    """Whether the name server protocol can carry the name: labels of 1 to 63 bytes, 255 in all."""
+    """Whether the name is a valid DNS name: labels of 1 to 63 bytes, and at most 255 bytes in total."""
     name = re.sub(r"\\(?:[0-9]{3}|.)", "x", name, flags=re.DOTALL)  # an escape is one byte
     labels = name.removesuffix(".").encode("utf-8", "surrogateescape").split(b".")
     return name == "." or (all(0 < len(label) <= 63 for label in labels) and sum(map(len, labels)) + len(labels) < 255)

@@ -146,7 +146,7 @@ def check_periodic(periodic: PeriodicConfig, *, into: Faults) -> None:
         time_zone(periodic.time_zone)
     except BadCron as error:
         into.add(f"time_zone {quoted(periodic.time_zone)} cannot be used: {error}", "TimeZone")
-    if periodic.spec_type == "_internal_test":  # Nomad's own tests leave it in jobs that people copy
+    if periodic.spec_type == "_internal_test":  # used by Nomad's tests, and present in jobs copied from them
         return
     if periodic.spec_type != "cron":
         into.add(f'SpecType must be "cron", not {quoted(periodic.spec_type)}', "SpecType")

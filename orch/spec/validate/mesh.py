@@ -1,4 +1,4 @@
-"""Checks of services in the mesh: sidecars, gateways, and what they need of their group's network."""
+"""Validation of mesh services: sidecars, gateways and their network requirements."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def _inbound_faults(group: TaskGroup, service: Service) -> Iterable[str]:
 
 
 def _upstream_faults(group: TaskGroup) -> Iterable[str]:
-    """Proxies of one group share an address, so their upstreams need ports of their own."""
+    """The proxies of a group share an address, so each upstream needs a distinct port."""
     listeners: dict[str, str] = {}
     for service in group.services:
         sidecar = service.connect.sidecar_service if service.connect is not None else None
@@ -86,7 +86,7 @@ def _expose_faults(group: TaskGroup) -> Iterable[str]:
 
 
 def check_connect(connect: Connect, *, into: Faults) -> None:
-    """Check a `connect` block: one of native, sidecar and gateway."""
+    """Check a `connect` block, which must have exactly one of `native`, `sidecar_service` and `gateway`."""
     uses = (connect.native, connect.sidecar_service is not None, connect.gateway is not None)
     if sum(uses) != 1:
         into.add("a connect block needs exactly one of native = true, sidecar_service and gateway")
@@ -159,7 +159,7 @@ def _gateway_proxy_faults(proxy: GatewayProxy) -> Iterable[str]:
     for bind in proxy.envoy_gateway_bind_addresses.values():
         if not bind.address:
             yield "an envoy_gateway_bind_addresses block has no address"
-        if bind.port <= 0 and bind.port != -1:  # -1: the port that the node gives
+        if bind.port <= 0 and bind.port != -1:  # -1 means a dynamically assigned port
             yield "an envoy_gateway_bind_addresses block has no valid port"
 
 
@@ -192,7 +192,7 @@ def _linked_faults(service: LinkedService) -> Iterable[str]:
 
 
 def check_proxy_task(task: Task, group: TaskGroup, *, into: Faults) -> None:
-    """A proxy task belongs to a service of its group, and is nothing else beside."""
+    """Check that a sidecar proxy task belongs to a service of its group, has no services and is not the leader task."""
     kind, _, name = task.kind.partition(":")
     if kind != PROXY:
         return

@@ -1,4 +1,4 @@
-"""Checks of constraints, affinities and spreads."""
+"""Validation of constraints, affinities and spreads."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _TARGET: Final = re.compile(r"\$\{((attr|meta|device)\..+|node\.(unique\.id|uniq
 
 
 def check_constraints(constraints: Iterable[Constraint], *, forbidden: Sequence[str] = (), into: Faults) -> None:
-    """Check each constraint; `forbidden` operators make no sense for a single task."""
+    """Check each constraint. `forbidden` lists the operators that are not allowed at task level."""
     for at, constraint in enumerate(constraints):
         inner = into.inside(f"Constraints[{at}]")
         check_constraint(constraint, into=inner)
@@ -32,7 +32,7 @@ def check_constraints(constraints: Iterable[Constraint], *, forbidden: Sequence[
 
 
 def check_constraint(constraint: Constraint, *, into: Faults) -> None:
-    """Check one constraint: its operator, and what it needs on either side."""
+    """Check one constraint's operator and the operands that the operator requires."""
     operand, right = constraint.operand, constraint.right_target
     if not operand:
         into.add("the constraint has no operator", "Operand")
@@ -75,7 +75,7 @@ def _check_pattern(operand: str, right: str, block: str, *, into: Faults) -> Non
 
 
 def _check_count(right: str, *, into: Faults) -> None:
-    """`distinct_property` may say how often a value may occur."""
+    """Check the optional value of `distinct_property`: the maximum number of allocations per attribute value."""
     if not right:
         return
     parse = f"the value of distinct_property must be a count, but {quoted(right)} "
@@ -88,7 +88,7 @@ def _check_count(right: str, *, into: Faults) -> None:
 
 
 def check_affinities(affinities: Iterable[Affinity], job_type: str, *, into: Faults) -> None:
-    """Check each affinity; system jobs run everywhere, so they have none."""
+    """Check each affinity. System jobs run on every feasible node, so they must not have affinities."""
     if job_type != SYSTEM:
         for at, affinity in enumerate(affinities):
             inner = into.inside(f"Affinities[{at}]")
@@ -121,7 +121,7 @@ def _check_affinity(affinity: Affinity, *, into: Faults) -> None:
 
 
 def check_spreads(spreads: Iterable[Spread], job_type: str, *, into: Faults) -> None:
-    """Check each spread; system jobs run everywhere, so they have none."""
+    """Check each spread. System jobs run on every feasible node, so they must not have spreads."""
     if job_type != SYSTEM:
         for at, spread in enumerate(spreads):
             inner = into.inside(f"Spreads[{at}]")

@@ -1,4 +1,4 @@
-"""Checks of how a group starts again, moves, rolls out and scales."""
+"""Validation of a group's restart, reschedule, update, migrate and scaling policies."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def check_restart(policy: RestartPolicy, *, into: Faults) -> None:
 
 
 def check_reschedule(policy: ReschedulePolicy, *, into: Faults) -> None:
-    """R-118: a limited number of attempts must fit the interval; delays have a floor."""
+    """R-118: a limited number of attempts must fit the interval, and delays have a minimum."""
     if not policy.is_enabled:
         return
     if policy.attempts > 0:
@@ -72,7 +72,7 @@ def check_reschedule(policy: ReschedulePolicy, *, into: Faults) -> None:
 
 
 def _check_delays(policy: ReschedulePolicy, *, into: Faults) -> bool:
-    """Check the delays by themselves; whether they hold."""
+    """Check the delay settings, regardless of attempts and interval. Returns whether they are valid."""
     holds = True
     least, functions = text(MIN_RESCHEDULE_DELAY), WORDS["ReschedulePolicy.DelayFunction"]
     if policy.delay < MIN_RESCHEDULE_DELAY:
@@ -178,7 +178,7 @@ def check_update(update: UpdateStrategy, *, into: Faults) -> None:
 
 
 def check_migrate(migrate: MigrateStrategy, *, into: Faults) -> None:
-    """R-117: as an update, but health is never judged by hand."""
+    """R-117: like the `update` block, except that `health_check` cannot be `manual`."""
     if migrate.max_parallel < 0:
         into.add(f"max_parallel must not be negative; got {migrate.max_parallel}", "MaxParallel")
     if not migrate.health_check:
@@ -215,7 +215,7 @@ def check_disconnect(disconnect: DisconnectStrategy, job_type: str, *, into: Fau
 
 
 def check_scaling(scaling: ScalingPolicy, count: int, *, into: Faults) -> None:
-    """The count that the file gives must itself lie within the bounds."""
+    """Check a scaling policy; the group's count must be within the policy's bounds."""
     if scaling.type != "horizontal":
         into.add(f'a group\'s scaling policy must have the type "horizontal", not {quoted(scaling.type)}', "Type")
     if scaling.max < 0:

@@ -1,4 +1,4 @@
-"""Checks of services and their health checks; a service of a group may do more than one of a task."""
+"""Validation of services and their health checks. Group services support more settings than task services."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "
 
 
 def check_services(group: TaskGroup, *, into: Faults) -> None:
-    """Check the services of a group, and that those of its tasks get along with them."""
+    """Check a group's services, and their consistency with the services of the group's tasks."""
     ids: Counter[tuple[str, str, str]] = Counter()
     providers: set[str] = set()
     for at, task in enumerate(group.tasks):
@@ -99,7 +99,7 @@ def check_script_checks(group: TaskGroup, *, into: Faults) -> None:
 
 
 def check_service(service: Service, *, into: Faults) -> None:
-    """Check one service by itself."""
+    """Check one service, independently of its group and task."""
     if not is_service_name(service.name):
         into.add(
             f"the service name {quoted(service.name)} must be a DNS label: at most 63 letters, digits and inner dashes",
@@ -165,7 +165,7 @@ def _missing_port(service: Service, check: ServiceCheck) -> str:
 
 
 def _faults_of_check(check: ServiceCheck, *, is_consul: bool) -> Iterator[str]:
-    """What is wrong with a check, in order; only the first is shown."""
+    """A check's faults, in order; only the first is reported."""
     yield from _faults_of_type(check, _CONSUL_TYPES if is_consul else _NOMAD_TYPES)
     yield from _faults_of_times(check)
     if check.initial_status not in ("", *WORDS["ServiceCheck.InitialStatus"]):
@@ -236,7 +236,7 @@ def _faults_for_consul(check: ServiceCheck) -> Iterator[str]:
 
 
 def _faults_for_nomad(check: ServiceCheck) -> Iterator[str]:
-    """What only Consul can do."""
+    """The faults of a check with the `nomad` provider, mostly settings that need Consul."""
     if check.expose:
         yield 'expose needs the provider "consul"'
     if check.on_update == "ignore_warnings":

@@ -1,4 +1,4 @@
-"""Checks of one task: its name, resources, files, secrets and identities."""
+"""Validation of one task: its name, resources, files, secrets and identities."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MIN_MEMORY_MB: Final = 10
 
 
 def check_task(task: Task, group: TaskGroup, job_type: str, *, into: Faults) -> None:
-    """Check one task and all that is in it."""
+    """Check one task and its nested blocks."""
     _check_basics(task, group, job_type, into=into)
     _check_nested(task, group, into=into)
     check_constraints(task.constraints, forbidden=DISTINCT, into=into)
@@ -89,7 +89,7 @@ def _has_null(value: object) -> bool:
 
 
 def _check_nested(task: Task, group: TaskGroup, *, into: Faults) -> None:
-    """Blocks whose faults Nomad lists without a heading."""
+    """Check `resources` and `logs`, whose faults Nomad lists without a heading."""
     if task.resources is None:
         into.add("the task has no resources block", "Resources")
     else:

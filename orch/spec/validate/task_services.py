@@ -1,4 +1,4 @@
-"""Checks of the services that a task defines itself: their ports must exist."""
+"""Validation of task-level services and the ports that they refer to."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from orch.spec.validate.service import check_service
 
 
 def check_task_services(task: Task, group: TaskGroup, *, into: Faults) -> None:
-    """Check the services of one task, and that the ports that they name exist."""
+    """Check one task's services, and that the ports they refer to exist."""
     seen: set[tuple[str, str]] = set()
     users: defaultdict[str, set[str]] = defaultdict(set)
     for at, service in enumerate(task.services):
@@ -47,7 +47,7 @@ def _check_mode(service: Service, at: str, *, into: Faults) -> None:
 
 
 def _check_ports(service: Service, at: str, *, into: Faults) -> tuple[str, ...]:
-    """Check the ports of a service's checks; the labels that must exist."""
+    """Check the ports of a service's checks. Returns the port labels that must exist."""
     labels: list[str] = []
     names = Counter[str]()
     for check in service.checks:
@@ -77,7 +77,7 @@ def _is_number(label: str) -> bool:
 
 
 def _labels(task: Task, group: TaskGroup) -> set[str]:
-    """The port labels that a task can use: the group's, and its own of the obsolete form."""
+    """The port labels that a task can use: the group's, and those of the obsolete task-level networks."""
     own = task.resources.networks if task.resources is not None else ()
     return {
         port.label

@@ -67,7 +67,7 @@ def _warn_no_launch(job: Job, *, into: Faults) -> None:
     if periodic is None or not periodic.enabled or periodic.spec_type != "cron":
         return
     for at, spec in enumerate(periodic.specs or (periodic.spec,)):
-        with suppress(BadCron):  # which is an error of its own
+        with suppress(BadCron):  # validation reports an invalid expression as an error
             if parse_cron(spec).next_after(0, UTC) is None:
                 where = f"Periodic.Specs[{at}]" if periodic.specs else "Periodic.Spec"
                 into.add(f"cron spec {quoted(spec)} never comes due: there is no such day", where)
