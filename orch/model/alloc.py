@@ -76,7 +76,7 @@ class TaskState(Record):
 
 
 class AllocState(Record, gc=False):
-    """An entry of the allocation's history; field 0 (or absent) is the client status."""
+    """An entry in the allocation's state history. `field` 0, the default, means the client status."""
 
     field: int | str = 0
     value: str = ""
@@ -94,7 +94,7 @@ class DesiredTransition(Record, gc=False):
 
 
 class AllocDeploymentStatus(Record, gc=False):
-    """Health of an allocation within its deployment; `healthy` None: not known yet."""
+    """An allocation's health within its deployment; `healthy` is None until the health is known."""
 
     healthy: bool | None = None
     timestamp: int = 0
@@ -103,7 +103,7 @@ class AllocDeploymentStatus(Record, gc=False):
 
 
 class RescheduleEvent(Record, gc=False):
-    """One earlier attempt of this allocation."""
+    """One reschedule attempt that led to this allocation."""
 
     reschedule_time: int = 0
     prev_alloc_id: str = ""
@@ -112,14 +112,14 @@ class RescheduleEvent(Record, gc=False):
 
 
 class RescheduleTracker(Record):
-    """Earlier attempts, oldest first; last_reschedule: `ok`, `no placement` or nothing yet."""
+    """Reschedule attempts, oldest first. `last_reschedule` is `ok`, `no placement` or empty."""
 
     events: tuple[RescheduleEvent, ...] | None = ()
     last_reschedule: str = ""
 
 
 class NetworkStatus(Record):
-    """The network that an allocation got on its node."""
+    """The interface, addresses and DNS settings of an allocation's network."""
 
     interface_name: str = ""
     address: str = ""
@@ -128,7 +128,7 @@ class NetworkStatus(Record):
 
 
 class NodeScore(Record, gc=False):
-    """How one node was scored; `norm_score` is the mean that decided."""
+    """One node's placement scores; `norm_score` is the mean by which nodes are ranked."""
 
     node_id: str = ""
     scores: Mapping[str, float] = {}
@@ -170,7 +170,7 @@ class GangAttempt(Record, gc=False):
 
 
 class Allocation(Record, gc=False):
-    """One instance of a task group on one node. The job is named by (namespace, job_id, job_version)."""
+    """One instance of a task group on one node. (namespace, job_id, job_version) identifies its job."""
 
     id: str = ""
     namespace: str = ""
@@ -224,5 +224,5 @@ class Allocation(Record, gc=False):
 
 
 def alloc_name(job_id: str, group: str, index: int) -> str:
-    """Name of the allocation of that index: `web.api[3]` (R-123)."""
+    """The name of the allocation with this index: `web.api[3]` (R-123)."""
     return f"{job_id}.{group}[{index}]"

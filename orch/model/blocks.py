@@ -19,7 +19,7 @@ from orch.model.record import Record
 from orch.model.resources import AllocatedResources
 
 OWN: Final = frozenset({"id", "name", "node_id", "node_name", "allocated_resources", "metrics"})
-"""Fields that may differ within a block."""
+"""The fields that may differ between the allocations of a block."""
 
 
 def _all_but(kind: type[Record], names: Container[str]) -> Callable[[tuple[Any, ...]], Any]:
@@ -50,7 +50,7 @@ class AllocBlock(Record):
 
 
 def to_blocks(allocs: Iterable[Allocation]) -> tuple[AllocBlock, ...]:
-    """The same allocations in the same order, as columns."""
+    """Encode allocations as columnar blocks, preserving their order."""
     return tuple([_block(tuple(similar)) for _, similar in groupby(allocs, key=_likeness)])
 
 
@@ -93,7 +93,7 @@ def _norm_scores(first: Allocation, rest: Iterable[Allocation]) -> tuple[float, 
 
 
 def in_common(metrics: AllocMetric, model: AllocMetric) -> AllocMetric:
-    """The same metrics, made of the parts of `model` if only the scores differ."""
+    """Metrics equal to `metrics` that share the field objects of `model` if only the scores differ."""
     if _common_metrics(astuple(metrics)) != _common_metrics(astuple(model)):
         return metrics
     return replace(model, score_meta_data=metrics.score_meta_data)

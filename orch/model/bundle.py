@@ -88,7 +88,7 @@ def mark(record: Node | Allocation) -> int:
 
 
 def as_checksum(marks: int) -> int:
-    """A sum of marks as it is sent: it grows with the cluster's size and age, and a message holds 64 bits."""
+    """Truncate a sum of marks to the 64 bits that a message holds; the sum grows with the cluster's size and age."""
     return marks & (1 << 64) - 1
 
 

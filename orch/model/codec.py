@@ -139,7 +139,7 @@ def encode_command(command: Command) -> bytes:
 def decode_command(data: bytes) -> Command:
     """The inverse of `encode_command`.
 
-    Raises: StorageError when a newer orch wrote it.
+    Raises: StorageError if a newer version of orch wrote the command.
     """
     version, number = data[0], data[1]
     if not 1 <= version <= FORMAT_VERSION or number not in CODES:
@@ -154,25 +154,25 @@ def decode_command(data: bytes) -> Command:
 
 
 def together(commands: Sequence[Command]) -> Command:
-    """One command that does what all of them do; see `parts_of`."""
+    """Combine commands into one command; `parts_of` is the inverse."""
     return commands[0] if len(commands) == 1 else Together(commands=tuple(map(encode_command, commands)))
 
 
 def parts_of(command: Command) -> tuple[Command, ...]:
-    """What a command consists of: itself, unless it is several `together`."""
+    """The commands in a `Together` batch, or the command itself if it is not a batch."""
     return tuple(map(decode_command, command.commands)) if isinstance(command, Together) else (command,)
 
 
 def from_json(value: Any, kind: type[T]) -> T:
-    """A record from plain JSON data; null is taken as absent, at any depth, as Go does for zero values.
+    """Decode a record from plain JSON data. At any depth, null is treated as absent, like a zero value in Go.
 
-    Raises: msgspec.ValidationError with the path of what does not fit.
+    Raises: msgspec.ValidationError with the path of the invalid value.
     """
     return msgspec.convert(_without_nulls(value), kind, dec_hook=_from_plain, strict=False)
 
 
 def to_json(value: Any) -> Any:
-    """A record as plain JSON data; what is at its default is left out."""
+    """A record as plain JSON data, without the fields that have their default value."""
     return msgspec.to_builtins(value, enc_hook=_to_plain, str_keys=True)
 
 

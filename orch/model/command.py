@@ -76,7 +76,7 @@ class NodeBatchDeregister(Command):
 
 
 class NodeUpdateStatus(Command):
-    """A node became ready, down, disconnected or initializing."""
+    """Set a node's status: ready, down, disconnected or initializing."""
 
     node_id: str
     status: str
@@ -97,7 +97,7 @@ class NodeUpdateDrain(Command):
 
 
 class BatchNodeUpdateDrain(Command):
-    """Drains that are complete."""
+    """Mark node drains as complete."""
 
     node_events: Mapping[str, NodeEvent] = {}
     updates: Mapping[str, Any] = {}
@@ -105,7 +105,7 @@ class BatchNodeUpdateDrain(Command):
 
 
 class NodeUpdateEligibility(Command):
-    """Whether a node may receive new allocations."""
+    """Set a node's scheduling eligibility."""
 
     node_id: str
     eligibility: str
@@ -114,7 +114,7 @@ class NodeUpdateEligibility(Command):
 
 
 class UpsertNodeEvents(Command):
-    """Events that nodes reported."""
+    """Record events that nodes reported."""
 
     node_events: Mapping[str, tuple[NodeEvent, ...]] = {}
 
@@ -217,7 +217,7 @@ class PeriodicLaunch(Command):
 
 
 class EvalUpdate(Command):
-    """New or changed evaluations."""
+    """Create or update evaluations."""
 
     evals: tuple[Evaluation, ...] = ()
 
@@ -288,7 +288,7 @@ class DeploymentPromote(Command):
 
 
 class DeploymentAllocHealth(Command):
-    """Allocations of a deployment were found healthy or unhealthy."""
+    """Mark allocations of a deployment as healthy or unhealthy."""
 
     deployment_id: str
     healthy_allocation_ids: tuple[str, ...] = msgspec.field(default=(), name="HealthyAllocationIDs")
@@ -305,11 +305,11 @@ class DeploymentDelete(Command):
     deployments: tuple[str, ...] = ()
 
 
-# --- the cluster's own ------------------------------------------------------------------------------------------
+# --- cluster-wide state -----------------------------------------------------------------------------------------
 
 
 class SchedulerConfigUpdate(Command):
-    """Change the scheduler configuration; `cas`: only if its modify index is still that of `config`."""
+    """Set the scheduler configuration. With `cas`, only if the stored modify index equals that of `config`."""
 
     config: SchedulerConfig
     cas: bool = msgspec.field(default=False, name="CAS")
@@ -328,7 +328,7 @@ class NamespaceDelete(Command):
 
 
 class ServiceRegistrationUpsert(Command):
-    """Services that nodes registered."""
+    """Create or update service registrations from nodes."""
 
     services: tuple[ServiceRegistration, ...] = ()
 

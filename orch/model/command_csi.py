@@ -32,7 +32,7 @@ class CSIVolumeClaim(Command):
 
 
 class CSIVolumeClaimBatch(Command):
-    """Several claims at once."""
+    """Apply several volume claims in one command."""
 
     claims: tuple[CSIVolumeClaim, ...] = ()
 

@@ -7,7 +7,7 @@ from orch.model.values import NIL
 
 
 class Constraint(Document):
-    """`left operand right` must hold on the node; targets may be `${attr.x}`, `${node.x}`, `${meta.x}` or text."""
+    """A condition that a node must meet. Each side is `${attr.x}`, `${node.x}`, `${meta.x}` or a literal string."""
 
     OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset()
 
@@ -26,14 +26,14 @@ class Affinity(Document):
 
 
 class SpreadTarget(Document):
-    """The share in percent that nodes with this value of the attribute should get."""
+    """The percentage of allocations to place on nodes that have this attribute value."""
 
     value: str = ""
     percent: int = 0
 
 
 class Spread(Document):
-    """Spread allocations over the values of a node attribute; without targets, evenly."""
+    """Spreads allocations over the values of a node attribute: by target percentages, or evenly without targets."""
 
     attribute: str = ""
     weight: int = 0

@@ -74,7 +74,7 @@ def capability(access_mode: str, attachment_mode: str, fs_type: str = "", flags:
 
 
 def mount_options(options: Mapping[str, Any] | None) -> tuple[str, tuple[str, ...]]:
-    """File system and flags of a volume's options, however their names are written."""
+    """The file system type and mount flags in a volume's options, ignoring case and underscores in the keys."""
     found = {name.lower().replace("_", ""): value for name, value in (options or {}).items()}
     return str(found.get("fstype") or ""), tuple(found.get("mountflags") or ())
 
@@ -92,7 +92,7 @@ def _topologies(places: Sequence[Topology]) -> list[Message]:
     return [{"segments": dict(place.segments)} for place in places]
 
 
-# --- to the controller -----------------------------------------------------------------------------------------------
+# --- requests to the controller plugin -------------------------------------------------------------------------------
 
 
 def create_volume(volume: CSIVolume) -> Message:
@@ -139,7 +139,7 @@ def expand_volume(volume: CSIVolume) -> Message:
 
 
 def attach_volume(grant: VolumeGrant, node: str) -> Message:
-    """Fields of `ControllerPublishVolume`; `node` is the plugin's own name for the node."""
+    """Fields of `ControllerPublishVolume`; `node` is the plugin's ID for the node."""
     return {
         "volume_id": grant.external_id,
         "node_id": node,
@@ -155,7 +155,7 @@ def detach_volume(volume: CSIVolume, node: str) -> Message:
     return {"volume_id": volume.external_id, "node_id": node, "secrets": dict(volume.secrets)}
 
 
-# --- to the node -----------------------------------------------------------------------------------------------------
+# --- requests to the node plugin -------------------------------------------------------------------------------------
 
 
 def _use(grant: VolumeGrant) -> Message:

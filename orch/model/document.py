@@ -87,7 +87,7 @@ def _made(kind: type[D], values: dict[str, Any], given: set[str]) -> D:
     return made
 
 
-# --- what fields hold ---------------------------------------------------------------------------------------
+# --- field types --------------------------------------------------------------------------------------------
 
 
 def _read_items(value: Any, handler: Callable[[Any], Any]) -> Any:
@@ -99,7 +99,7 @@ def _read_map(value: Any, handler: Callable[[Any], Any]) -> Any:
 
 
 Items = Annotated[tuple[T, ...], WrapValidator(_read_items)]
-"""A frozen list in a document; null in JSON is an empty one."""
+"""A frozen list in a document; null in JSON is an empty list."""
 StrMap = Annotated[FrozenMap[str, V], WrapValidator(_read_map)]
 """A frozen map with string keys in a document; null in JSON is an empty map."""
 
@@ -116,7 +116,7 @@ Present = Annotated[T | None, WrapValidator(_read_present)]
 """For a map or list whose empty form differs in meaning from null, which is None."""
 
 FreeMap = Annotated[FrozenMap[str, Any], WrapValidator(_read_free)]
-"""A map of free form, such as a driver's `config` block, frozen at every depth."""
+"""A free-form map, such as a driver's `config` block, frozen at every depth."""
 
 
 # Decoding and encoding of documents. pydantic takes several times as long, and jobs are converted at every step.

@@ -30,7 +30,7 @@ class OrchError(Exception):
 
 
 class UserError(OrchError):
-    """The request or a file is wrong."""
+    """A request or a file is invalid."""
 
     status = 400
     events: tuple[object, ...] = ()
@@ -38,7 +38,7 @@ class UserError(OrchError):
 
 
 class BadRequest(UserError):
-    """The request itself is malformed, whatever the state is."""
+    """The request is malformed, regardless of the cluster's state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,13 +114,13 @@ class NotHeld(Conflict):
 
 
 class Unauthorized(UserError):
-    """A token is needed."""
+    """The request needs an ACL token."""
 
     status = 401
 
 
 class Forbidden(UserError):
-    """The token does not allow it."""
+    """The ACL token does not permit the request."""
 
     status = 403
 

@@ -41,7 +41,7 @@ ALLOC_RESCHEDULE: Final = "alloc-reschedule"
 
 
 class DesiredUpdates(Record, gc=False):
-    """What a reconciler decided for one group, as counts (R-204)."""
+    """Counts of the changes that the reconciler chose for one group (R-204)."""
 
     ignore: int = 0
     place: int = 0
@@ -116,7 +116,7 @@ class Evaluation(Record):
 
 
 class Plan(Record):
-    """The changes that a scheduler proposes for one evaluation. Maps go from node id to allocations."""
+    """The changes that a scheduler proposes for one evaluation. The maps are keyed by node ID."""
 
     eval_id: str = ""
     eval_token: str = ""
@@ -135,7 +135,7 @@ class Plan(Record):
 
     @property
     def is_noop(self) -> bool:
-        """Whether committing it would change nothing (R-163)."""
+        """Whether committing the plan would change nothing (R-163)."""
         return not (self.node_update or self.node_allocation or self.deployment or self.deployment_updates)
 
     @property
@@ -161,7 +161,7 @@ class PlanResult(Record):
 
     @property
     def is_noop(self) -> bool:
-        """Whether committing it would change nothing (R-163)."""
+        """Whether committing the result would change nothing (R-163)."""
         return not (
             self.node_update
             or self.node_allocation
@@ -185,7 +185,7 @@ ALGORITHMS: Final = ("binpack", "spread")
 
 
 class SchedulerConfig(Record):
-    """Settings of the schedulers that an operator changes at run time."""
+    """Scheduler settings that an operator can change at run time."""
 
     scheduler_algorithm: str = ""
     preemption_config: PreemptionConfig = PreemptionConfig()

@@ -42,7 +42,7 @@ class Usage(Record, gc=False):
         )
 
     def highest(self, other: Usage) -> Usage:
-        """The larger of both in every amount; cores are left as they are."""
+        """The maximum of both usages in CPU, memory and memory limit; the other fields are taken from `self`."""
         return replace(
             self,
             cpu=max(self.cpu, other.cpu),
@@ -108,7 +108,7 @@ def _sum_of_tasks(tasks: Iterable[TaskResources], disk: int) -> Usage:
 
 
 def amounts_of(resources: AllocatedResources | None) -> tuple[int, int, int]:
-    """CPU, memory and disk of `usage_of`, faster for the usual allocation of one task."""
+    """The CPU, memory and disk of `usage_of`, with a fast path for the common single-task allocation."""
     if resources is not None and len(resources.tasks) == 1:
         for task in resources.tasks.values():
             return task.cpu.cpu_shares, task.memory.memory_mb, resources.shared.disk_mb
@@ -158,7 +158,7 @@ def core_speeds(node: Node) -> dict[int, int]:
 
 
 def core_places(node: Node) -> dict[int, int]:
-    """The NUMA node of every core, by core id; without a topology all are on node 0."""
+    """The NUMA node of every core, by core ID. Empty without a topology, which means that all cores are on node 0."""
     topology = node.node_resources.processors.topology
     return {core.id: core.numa_node for core in topology.cores} if topology is not None else {}
 

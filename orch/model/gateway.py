@@ -63,7 +63,7 @@ class IngressService(Document):
 
 
 class IngressListener(Document):
-    """A port of an ingress gateway. Protocol: tcp, http, http2 or grpc."""
+    """A listener of an ingress gateway. The protocol is tcp, http, http2 or grpc."""
 
     port: int = 0
     protocol: str = ""
@@ -71,7 +71,7 @@ class IngressListener(Document):
 
 
 class IngressGateway(Document):
-    """Traffic from outside into the mesh."""
+    """A gateway for traffic from outside into the service mesh."""
 
     tls: GatewayTLS | None = None
     listeners: Items[IngressListener] = NIL
@@ -88,17 +88,17 @@ class LinkedService(Document):
 
 
 class TerminatingGateway(Document):
-    """Traffic from the mesh to services outside."""
+    """A gateway for traffic from the service mesh to external services."""
 
     services: Items[LinkedService] = NIL
 
 
 class MeshGatewayEntry(Document):
-    """Traffic between meshes; it has no settings of its own."""
+    """A gateway for traffic between service meshes. The block has no settings."""
 
 
 class Gateway(Document):
-    """One of the three kinds of gateways, and its proxy."""
+    """An ingress, terminating or mesh gateway, and its proxy configuration."""
 
     proxy: GatewayProxy | None = None
     ingress: IngressGateway | None = None

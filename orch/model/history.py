@@ -82,7 +82,7 @@ class ScalingHistory(Record):
 
 
 class LaunchRecord(Record, gc=False):
-    """When a periodic job was launched last, or first seen (ns)."""
+    """When a periodic job was last launched, or first seen if it was never launched (ns)."""
 
     id: str
     namespace: str

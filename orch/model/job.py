@@ -28,7 +28,7 @@ DEAD: Final = "dead"
 
 
 class UpdateStrategy(Document):
-    """How a new version rolls out. `max_parallel` 0 means all at once, without a deployment; times in ns."""
+    """The rolling update strategy. `max_parallel` 0 updates all at once, without a deployment. Times are in ns."""
 
     stagger: int = 0
     max_parallel: int = 0
@@ -47,7 +47,7 @@ class UpdateStrategy(Document):
 
 
 class MigrateStrategy(Document):
-    """How allocations leave a draining node."""
+    """How allocations migrate off a draining node."""
 
     max_parallel: int = 0
     health_check: str = ""
@@ -56,7 +56,7 @@ class MigrateStrategy(Document):
 
 
 class ReschedulePolicy(Document):
-    """When a failed allocation is replaced, maybe on another node. Delay function: constant, exponential, fibonacci."""
+    """When a failed allocation is replaced, possibly on another node. Delays are constant, exponential or fibonacci."""
 
     attempts: int = 0
     interval: int = 0
@@ -99,7 +99,7 @@ class EphemeralDisk(Document):
 
 
 class ConsulConfig(Document):
-    """Which Consul a group or task uses."""
+    """The Consul cluster, namespace and partition that a group or task uses."""
 
     namespace: str = ""
     cluster: str = ""
@@ -107,7 +107,7 @@ class ConsulConfig(Document):
 
 
 class VaultConfig(Document):
-    """The Vault token of a task."""
+    """How a task obtains and receives its Vault token."""
 
     role: str = ""
     namespace: str = ""
@@ -139,7 +139,7 @@ class WaitConfig(Document):
 
 
 class ChangeScript(Document):
-    """A command run in the task when a template changed."""
+    """A command that runs in the task when a rendered template changes."""
 
     command: str = ""
     args: Items[str] = NIL
@@ -171,7 +171,7 @@ class Template(Document):
 
 
 class Lifecycle(Document):
-    """When a task runs beside the main ones: prestart, poststart or poststop; a sidecar keeps running."""
+    """When a task runs relative to the main tasks: prestart, poststart or poststop. A sidecar keeps running."""
 
     hook: str = ""
     sidecar: bool = False
@@ -184,7 +184,7 @@ class DispatchPayload(Document):
 
 
 class Secret(Document):
-    """A secret that a provider hands to the task's templates and environment."""
+    """A secret that is fetched from a provider for the task's templates and environment."""
 
     name: str = ""
     provider: str = ""
@@ -226,7 +226,7 @@ class CSIPluginConfig(Document):
 
 
 class ScalingPolicy(Document):
-    """Bounds and rules for an autoscaler; `policy` is the autoscaler's own document."""
+    """Bounds and rules for an autoscaler. The policy document is interpreted only by the autoscaler."""
 
     id: str = ""
     type: str = ""
@@ -258,7 +258,7 @@ class TaskOptions(Document):
 
 
 class Task(Document):
-    """One process, container or machine, started by a driver."""
+    """One process, container or virtual machine, started by a task driver."""
 
     OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset({"Orch"})
 
@@ -348,7 +348,7 @@ class ParameterizedJobConfig(Document):
 
 
 class MultiregionStrategy(Document):
-    """How a deployment moves through regions."""
+    """How a deployment rolls out across regions."""
 
     max_parallel: int = 0
     on_failure: str = ""
@@ -365,28 +365,28 @@ class MultiregionRegion(Document):
 
 
 class Multiregion(Document):
-    """A job in several regions."""
+    """The regions that a job is deployed to, and the rollout strategy."""
 
     strategy: MultiregionStrategy | None = None
     regions: Items[MultiregionRegion] = NIL
 
 
 class JobUILink(Document):
-    """A link on the job's page."""
+    """A link on the job's page in the web UI."""
 
     label: str = ""
     url: str = Field(default="", alias="Url")
 
 
 class JobUI(Document):
-    """What the job's page shows."""
+    """The description and links on the job's page in the web UI."""
 
     description: str = ""
     links: Items[JobUILink] = NIL
 
 
 class JobVersionTag(Document):
-    """A name for one version of a job, which keeps that version."""
+    """A name for one version of a job. A tagged version is not garbage-collected."""
 
     name: str = ""
     description: str = ""
@@ -468,7 +468,7 @@ class Job(Document):
 
     @property
     def is_periodic(self) -> bool:
-        """Whether the job only launches children by its schedule."""
+        """Whether the job only launches child jobs on a schedule."""
         return self.periodic is not None
 
     @property
@@ -493,5 +493,5 @@ class Job(Document):
 
 
 def is_stopped(job: Job | None) -> bool:
-    """Whether nothing of the job should run: it is gone, or stopped (a missing job counts as stopped)."""
+    """Whether the job is stopped; a missing job counts as stopped."""
     return job is None or job.stop

@@ -1,4 +1,4 @@
-"""A node: a machine that runs allocations, its measured attributes, devices, drivers and drain."""
+"""A node: a machine that runs allocations, with its fingerprinted attributes, devices, drivers and drain state."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class DeviceInstance(Record):
 
 
 class DeviceAttribute(Record, gc=False):
-    """A typed value that a device reports; exactly one kind is set. `unit` as in 8 GiB."""
+    """A typed value that a device reports. Exactly one value field is set; `unit` is, for example, `GiB`."""
 
     int_: int | None = msgspec.field(default=None, name="Int")
     float_: float | str | None = msgspec.field(default=None, name="Float")
@@ -126,13 +126,13 @@ class Core(Record, gc=False):
 
 
 class CPUTopology(Record):
-    """Cores of a node where they differ, are disabled, or their total is overridden."""
+    """A node's cores, for when they differ, some are disabled, or their total compute is overridden."""
 
     node_ids: tuple[int, ...] = msgspec.field(default=(), name="NodeIDs")
     distances: tuple[tuple[int, ...], ...] = ()
     cores: tuple[Core, ...] = ()
     bus_associativity: Mapping[str, int] = {}
-    """NUMA node of each PCI address that belongs to one."""
+    """The NUMA node of each PCI address that has a NUMA affinity."""
     override_total_compute: int = 0
     override_witholding: int = 0
 
@@ -158,7 +158,7 @@ class NodeResources(Record):
 
 
 class ReservedNetworks(Record, gc=False):
-    """Ports that tasks may not use, as text such as `22,8000-8080`."""
+    """Ports that tasks may not use, as a string such as `22,8000-8080`."""
 
     reserved_host_ports: str = ""
 
@@ -186,7 +186,7 @@ class NodeReserved(Record):
 
 
 class DriverInfo(Record):
-    """Whether a task driver was found on the node, and works."""
+    """Whether a task driver is detected and healthy on the node."""
 
     attributes: Mapping[str, str] = {}
     detected: bool = False
@@ -205,7 +205,7 @@ class DrainStrategy(Record, gc=False):
 
 
 class DrainMetadata(Record):
-    """The newest drain of a node. Status: draining, complete, canceled."""
+    """A node's most recent drain. The status is draining, complete or canceled."""
 
     started_at: int = 0
     updated_at: int = 0
@@ -225,7 +225,7 @@ class NodeEvent(Record):
 
 
 class HostNetwork(Record, gc=False):
-    """A named network of the host (configuration `host_network`)."""
+    """A named host network, from a `host_network` block in the agent's configuration."""
 
     name: str = ""
     cidr: str = ""
@@ -234,7 +234,7 @@ class HostNetwork(Record, gc=False):
 
 
 class Node(Record):
-    """A machine that runs allocations, as the servers know it."""
+    """The servers' record of a machine that runs allocations."""
 
     id: str = ""
     secret_id: str = ""
@@ -278,7 +278,7 @@ class Node(Record):
 
     @property
     def is_ready(self) -> bool:
-        """Whether new allocations may come here (R-180: ready, not draining, eligible)."""
+        """Whether the node accepts new allocations (R-180: ready, not draining, eligible)."""
         return self.status == READY and self.drain_strategy is None and self.scheduling_eligibility == ELIGIBLE
 
 

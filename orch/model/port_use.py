@@ -62,9 +62,9 @@ class PortsInUse:
     __slots__ = ("_everywhere", "_taken", "addresses", "bandwidth", "dynamic")
 
     def __init__(self, node: Node) -> None:
-        """Read what the node itself reserves.
+        """Start with the node's reserved ports.
 
-        Raises: BadPorts when its reserved ports cannot be read, or name port 65536.
+        Raises: BadPorts if the reserved ports cannot be parsed or include port 65536.
         """
         resources = node.node_resources
         first, last = resources.min_dynamic_port or MIN_DYNAMIC_PORT, resources.max_dynamic_port or MAX_DYNAMIC_PORT
@@ -119,7 +119,7 @@ class PortsInUse:
         return reason
 
     def take_mapped(self, ports: Iterable[PortMapping]) -> str:
-        """Take a group's ports, each on its own address; return the clashes, or nothing."""
+        """Mark a group's ports as used, each on its own address. Returns the collisions; empty if there are none."""
         clashes: list[str] = []
         for port in ports:
             if not 0 <= port.value < PORT_LIMIT:
@@ -132,7 +132,7 @@ class PortsInUse:
         return " ".join(clashes)
 
     def take_network(self, network: AllocatedNetwork) -> str:
-        """Take the ports and the bandwidth of one network; return the clashes, or nothing."""
+        """Mark one network's ports and bandwidth as used. Returns the collisions; empty if there are none."""
         clashes = []
         for port in (*network.reserved_ports, *network.dynamic_ports):
             if not 0 <= port.value < PORT_LIMIT:

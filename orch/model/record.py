@@ -15,4 +15,4 @@ class RecordMeta(msgspec.StructMeta):
 class Record(
     msgspec.Struct, metaclass=RecordMeta, frozen=True, kw_only=True, omit_defaults=True, rename=json_name, gc=False
 ):
-    """Base of machine-written values: frozen, keyword-only, Nomad's JSON names, defaults left out."""
+    """Base class of values that orch generates: frozen, keyword-only, with Nomad's JSON names, omitting defaults."""

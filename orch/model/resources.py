@@ -27,7 +27,7 @@ class Port(Document):
 
 
 class DNSConfig(Document):
-    """Name servers and search domains of a group's own network."""
+    """The DNS servers, search domains and resolver options of a group's network."""
 
     servers: Items[str] = NIL
     searches: Items[str] = NIL
@@ -90,7 +90,7 @@ class Resources(Document):
     secrets_mb: int = 0
 
 
-# --- given -------------------------------------------------------------------------------------------------
+# --- allocated ---------------------------------------------------------------------------------------------
 
 
 class AllocatedPort(Record, gc=False):
@@ -104,7 +104,7 @@ class AllocatedPort(Record, gc=False):
 
 
 class AllocatedNetwork(Record):
-    """A network as given, with the node's address."""
+    """An allocated network, with the node's address."""
 
     mode: str = ""
     device: str = ""
@@ -127,14 +127,14 @@ class PortMapping(Record, gc=False):
 
 
 class CPUShare(Record):
-    """CPU in MHz, and the ids of cores that are held alone."""
+    """CPU in MHz, and the IDs of exclusively reserved cores."""
 
     cpu_shares: int = msgspec.field(default=0, name="CpuShares")
     reserved_cores: tuple[int, ...] = ()
 
 
 class MemoryShare(Record, gc=False):
-    """Memory in MiB: reserved, and the hard limit when it is higher (-1: none)."""
+    """Memory in MiB: the reservation, and the hard limit if that is higher (-1 means no limit)."""
 
     memory_mb: int = 0
     memory_max_mb: int = 0
@@ -169,14 +169,14 @@ class SharedResources(Record):
 
 
 class TaskLifecycle(Record, gc=False):
-    """When a task runs within its allocation; needed to add up resources that are not held at the same time."""
+    """A task's lifecycle phase, needed to total the resources of tasks that do not run at the same time."""
 
     hook: str = ""
     sidecar: bool = False
 
 
 class AllocatedResources(Record):
-    """All that one allocation holds on its node. Allocations of one plan and group may share this object."""
+    """All resources that one allocation holds on its node. Allocations of one plan and group may share this object."""
 
     tasks: Mapping[str, TaskResources] = {}
     task_lifecycles: Mapping[str, TaskLifecycle | None] = {}

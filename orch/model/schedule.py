@@ -28,7 +28,7 @@ def next_launch(periodic: PeriodicConfig, after: int) -> int | None:
 
 
 def next_of(spec: str, after: int, zone: tzinfo) -> int | None:
-    """The next launch by one expression, in seconds.
+    """The next launch time of one cron expression, in seconds.
 
     Raises: BadCron.
     """
@@ -39,5 +39,5 @@ def next_of(spec: str, after: int, zone: tzinfo) -> int | None:
 
 
 def expressions(periodic: PeriodicConfig) -> tuple[str, ...]:
-    """The expressions of `crons`, or the one of `cron`."""
+    """The expressions of `crons`, or the single expression of `cron`."""
     return tuple(periodic.specs) or ((periodic.spec,) if periodic.spec else ())

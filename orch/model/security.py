@@ -1,4 +1,4 @@
-"""Namespaces, variables, and who may do what."""
+"""Namespaces, variables, root keys and ACL records."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from orch.model.record import Record
 
 
 class NamespaceCapabilities(Record):
-    """Drivers and network modes that jobs of a namespace may use. None and () mean the same, but are kept apart:
-    clients want back what they sent.
+    """The drivers and network modes that a namespace's jobs may use.
+
+    None and () mean the same, but stay distinct because API clients expect to read back what they sent.
     """
 
     enabled_task_drivers: tuple[str, ...] | None = None
@@ -22,7 +23,7 @@ class NamespaceCapabilities(Record):
 
 
 class NamespacePools(Record):
-    """The node pool that a namespace's jobs get by default, and those that they may choose."""
+    """A namespace's default node pool, and the node pools that its jobs may or may not use."""
 
     default: str = ""
     allowed: tuple[str, ...] = ()
@@ -60,7 +61,7 @@ class ACLPolicy(Record):
 
 
 class ACLToken(Record):
-    """A token: `accessor_id` names it, `secret_id` proves it. Type: client or management."""
+    """An ACL token: `accessor_id` is its public ID and `secret_id` its credential. The type is client or management."""
 
     accessor_id: str = ""
     secret_id: str = ""
@@ -86,7 +87,7 @@ class VariableLock(Record):
 
 
 class StoredVariable(Record):
-    """A variable as kept: its items are sealed in `data`, by the key `key_id`."""
+    """A stored variable: `data` holds its items, encrypted with the root key `key_id`."""
 
     namespace: str = ""
     path: str = ""
@@ -155,7 +156,10 @@ class OneTimeToken(Record, gc=False):
 
 
 class RootKey(Record):
-    """A key that seals variables and signs identities, wrapped. State: active, inactive, prepublished, deprecated."""
+    """A wrapped key that encrypts variables and signs workload identities.
+
+    The state is active, inactive, prepublished or deprecated.
+    """
 
     key_id: str = ""
     algorithm: str = ""
@@ -168,6 +172,6 @@ class RootKey(Record):
 
 
 class ACLBootstrap(Record, gc=False):
-    """The first token was made at `create_index`; whoever resets the bootstrap must name that index."""
+    """Records the ACL bootstrap. `create_index` is the index that an operator must give to reset the bootstrap."""
 
     create_index: int = 0

@@ -27,7 +27,7 @@ class Identity(Document):
 
 
 class CheckRestart(Document):
-    """Restart a task after `limit` failures of its check in a row, not within `grace` of its start."""
+    """Restarts a task after `limit` consecutive check failures, ignoring failures within `grace` of startup."""
 
     limit: int = 0
     grace: int = 0
@@ -66,7 +66,7 @@ class ServiceCheck(Document):
 
 
 class LogConfig(Document):
-    """How many log files of what size are kept for a task's output."""
+    """The number and size of the log files that are kept for a task's output."""
 
     max_files: int = 0
     max_file_size_mb: int = 0
@@ -124,13 +124,13 @@ class ExposePath(Document):
 
 
 class ExposeConfig(Document):
-    """Paths served outside the mesh."""
+    """The HTTP paths that the proxy serves outside the mesh."""
 
     paths: Items[ExposePath] = NIL
 
 
 class TransparentProxy(Document):
-    """Which traffic is not redirected through the proxy."""
+    """Transparent proxy settings, including the traffic that is not redirected through the proxy."""
 
     uid: str = Field(default="", alias="UID")
     outbound_port: int = 0
@@ -142,7 +142,7 @@ class TransparentProxy(Document):
 
 
 class SidecarProxy(Document):
-    """Configuration of the proxy beside a service."""
+    """The configuration of a service's sidecar proxy."""
 
     local_service_address: str = ""
     local_service_port: int = 0
@@ -153,7 +153,7 @@ class SidecarProxy(Document):
 
 
 class SidecarService(Document):
-    """The proxy's own registration."""
+    """The service registration of a sidecar proxy."""
 
     tags: Items[str] = NIL
     port: str = ""
@@ -172,7 +172,7 @@ class Connect(Document):
 
 
 class Weights(Document):
-    """DNS weights of a service while its checks pass or warn."""
+    """A service's DNS weights while its checks are passing or warning."""
 
     passing: int = 0
     warning: int = 0

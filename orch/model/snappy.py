@@ -25,9 +25,9 @@ def _varint(value: int) -> bytes:
 
 
 def unwrap(block: bytes) -> bytes:
-    """The data of a snappy block.
+    """Decompress a snappy block.
 
-    Raises: ValueError when it is damaged.
+    Raises: ValueError if the block is corrupt.
     """
     length, at, shift = 0, 0, 0
     try:
@@ -65,6 +65,6 @@ def _read_element(block: bytes, at: int, *, into: bytearray) -> int:
         offset = int.from_bytes(block[at + 1 : end], "little")
     if not 0 < offset <= len(into):
         raise ValueError("the payload refers to data before its start")
-    for _ in range(size):  # one by one: a copy may run into what it writes
+    for _ in range(size):  # byte by byte, because the source may overlap the output
         into.append(into[-offset])
     return end

@@ -20,7 +20,7 @@ class TimerHeap(Generic[K]):
 
     def __init__(self) -> None:
         self._times: dict[K, int] = {}
-        self._heap: list[tuple[int, int, K]] = []  # for every key an entry that is not later than its time
+        self._heap: list[tuple[int, int, K]] = []  # every key has an entry at or before its due time
         self._order = 0
 
     def __len__(self) -> int:
@@ -49,7 +49,7 @@ class TimerHeap(Generic[K]):
         return self._times.get(key)
 
     def next_time(self) -> int | None:
-        """When the first key is due; None: there is none."""
+        """The earliest due time; None if there are no keys."""
         while self._heap:
             entered, _, key = self._heap[0]
             time = self._times.get(key)

@@ -1,4 +1,4 @@
-"""Small values that every other module uses: names, durations, frozen collections."""
+"""Basic values that all other modules use: names, durations and frozen collections."""
 
 from __future__ import annotations
 

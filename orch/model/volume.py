@@ -35,7 +35,7 @@ class VolumeRequest(Document):
 
 
 class VolumeMount(Document):
-    """Where a task sees a volume of its group."""
+    """Mounts one of the group's volumes in a task."""
 
     volume: str = ""
     destination: str = ""
@@ -75,7 +75,7 @@ class HostVolume(Record):
 
 
 class HostVolumeClaim(Record, gc=False):
-    """A sticky volume that belongs to one allocation name of a job (Nomad: task group host volume claim)."""
+    """A task group's claim on a sticky host volume, for an allocation and its replacements."""
 
     id: str = ""
     namespace: str = ""
@@ -89,7 +89,7 @@ class HostVolumeClaim(Record, gc=False):
 
 
 class Topology(Record):
-    """Where a CSI volume can be reached: labels such as zone."""
+    """The topology segments, such as a zone, from which a CSI volume is accessible."""
 
     segments: Mapping[str, str] = {}
 
@@ -110,7 +110,7 @@ class CSIClaim(Record, gc=False):
 
 
 class TopologyRequest(Record):
-    """Where a new CSI volume must, and should, be reachable."""
+    """The required and preferred topologies of a new CSI volume."""
 
     required: tuple[Topology, ...] = ()
     preferred: tuple[Topology, ...] = ()
@@ -178,7 +178,7 @@ class CSINodeInfo(Record):
 
 
 class CSIControllerInfo(Record, gc=False):
-    """What the controller of a CSI plugin can do."""
+    """The capabilities of a CSI controller plugin."""
 
     supports_create_delete: bool = False
     supports_attach_detach: bool = False
