@@ -91,7 +91,7 @@ YEAR: Final = _Field("year", FIRST_YEAR, LAST_YEAR, {})
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
-    """One entry of a comma-separated field: its values, or the text that only day fields understand."""
+    """One entry of a comma-separated field. `values` is None for the special syntax of the day fields."""
 
     text: str
     values: range | None
@@ -106,7 +106,7 @@ def _entries(text: str, field: _Field) -> list[_Entry]:
 
 
 def _entry(text: str, field: _Field) -> _Entry:
-    """Read `*`, `5`, `5-20`, each maybe with a `/step`; a range that ends before it starts is empty."""
+    """Parse `*`, `5` or `5-20`, each with an optional `/step`. A range that ends before it starts is empty."""
     normal = text.lower()
     if normal in ("*", "?"):
         return _Entry(text, range(field.low, field.high + 1), is_all=True)
@@ -195,7 +195,7 @@ def _first_weekday(first: date, weekday: int) -> int:
 
 
 def _day_rules(text: str, field: _Field, rule: Callable[[_Entry], DayRule]) -> tuple[DayRule, ...] | None:
-    """The rules of a day field; None when it restricts nothing."""
+    """The rules of a day field; None if the field matches every day."""
     entries = _entries(text, field)
     rules = tuple(rule(entry) for entry in entries)
     return None if any(entry.is_all for entry in entries) else rules
@@ -203,7 +203,7 @@ def _day_rules(text: str, field: _Field, rule: Callable[[_Entry], DayRule]) -> t
 
 @dataclass(frozen=True, slots=True)
 class CronExpression:
-    """A parsed expression; `None` for days of the month or of the week: all."""
+    """A parsed cron expression. `month_days` or `week_days` is None if that field is unrestricted."""
 
     seconds: tuple[int, ...]
     minutes: tuple[int, ...]
@@ -272,7 +272,7 @@ class CronExpression:
         return None
 
     def _days(self, year: int, month: int) -> set[int]:
-        """Days of one month that match either the days of the month or those of the week."""
+        """The days of one month that match the day-of-month field or the day-of-week field."""
         length = monthrange(year, month)[1]
         if self.month_days is None and self.week_days is None:
             return set(range(1, length + 1))

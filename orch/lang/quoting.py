@@ -11,7 +11,7 @@ _ESCAPES: Final = {
 
 
 def quoted(text: str, *, ascii_only: bool = False) -> str:
-    """The text in double quotes, with everything that a terminal would not show escaped."""
+    """The text in double quotes, with unprintable characters escaped."""
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:  # the common case
         return f'"{text}"'
     return '"' + "".join(_escape(char, ascii_only) for char in text) + '"'

@@ -1,7 +1,7 @@
-"""Versions and version constraints, by the rules that users know from Nomad (those of Go's `go-version`).
+"""Versions and version constraints, with the semantics of Nomad (Go's `go-version`).
 
-`version` is lenient and keeps pre-releases out unless a constraint names one of the same release; `semver` orders
-pre-releases before their release and has no `~>` (R-522).
+The `version` operator is lenient, and matches a pre-release only if a constraint names a pre-release of the same
+release. The `semver` operator orders pre-releases before their release and has no `~>` (R-522).
 """
 
 from __future__ import annotations
@@ -56,7 +56,10 @@ def parse_version(text: str) -> Version | None:
 
 
 def compare_versions(left: Version, right: Version) -> int:
-    """Below 0, 0 or above 0, as `left` is older, equal or newer. A pre-release comes before its release."""
+    """Negative, zero or positive if `left` is older than, equal to or newer than `right`.
+
+    A pre-release is older than its release.
+    """
     if left.numbers != right.numbers:
         padded = list(zip_longest(left.numbers, right.numbers, fillvalue=0))
         return next(((a > b) - (a < b) for a, b in padded if a != b), 0)
@@ -73,7 +76,7 @@ def _compare_pre(left: str, right: str) -> int:
 
 
 def _compare_part(left: str, right: str) -> int:
-    """Numbers come before words; a missing part comes before a number and after a word."""
+    """Compare pre-release identifiers. Numbers sort before words; a missing part, before a number and after a word."""
     left_number, right_number = _number(left), _number(right)
     if not left:
         return -1 if right_number is not None else 1

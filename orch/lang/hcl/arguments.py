@@ -37,7 +37,7 @@ def whole(value: Value, *, argument: int | None = None, prefix: str = "") -> int
 
 
 def machine_float(value: Value) -> float:
-    """An argument for functions that compute in 64 bits."""
+    """Convert an argument to a 64-bit float; overflow gives infinity."""
     try:
         return float(value.raw)
     except OverflowError:
@@ -45,7 +45,7 @@ def machine_float(value: Value) -> float:
 
 
 def list_like(items: Iterable[Value], element: Type = DYNAMIC) -> Value:
-    """A list; its element type is that of its items, or `element` where there are none."""
+    """A list with the element type of its items, or with `element` if it is empty."""
     held = tuple(items)
     return Value(list_of(held[0].type if held else element), held)
 

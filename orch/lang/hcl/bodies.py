@@ -70,7 +70,7 @@ def expand_dynamic(body: Body, scope: Scope, *, into: Diagnostics) -> Body:
 
 
 def just_attributes(body: Body, *, into: Diagnostics) -> Mapping[str, Attribute]:
-    """A body that is a free-form map: every attribute by name; blocks are an error."""
+    """Read a body as a free-form map of attributes by name; blocks are an error."""
     if body.json is not None:
         return json_attributes(body, into=into)
     if body.blocks:

@@ -33,13 +33,13 @@ class Parameter(msgspec.Struct, frozen=True):
     type: Type = DYNAMIC
     allows_null: bool = False
     is_type: bool = False
-    """Whether a type is written here instead of a value: `list(string)`."""
+    """Whether the argument is a type expression, such as `list(string)`, instead of a value."""
 
 
 class Function(msgspec.Struct, frozen=True):
-    """A function of the language; `rest` takes any further arguments.
+    """An HCL function; `rest` is its variadic parameter.
 
-    `run` gets the host and the arguments; with `is_lazy` it gets them as `Attempt`s. Raises FunctionError.
+    `run` receives the host and the arguments, as `Attempt`s if `is_lazy` is set. It may raise FunctionError.
     """
 
     parameters: tuple[Parameter, ...]
@@ -100,7 +100,7 @@ def run_function(
 def guarded(
     call: Call, function: Function, starts: Sequence[Range], run: Callable[[], Any], *, into: Diagnostics
 ) -> Value:
-    """Run the function itself; its error names the argument at fault or the call."""
+    """Call `run`, and report a FunctionError at the offending argument, or else at the call."""
     try:
         result: Value = run()
     except FunctionError as error:

@@ -22,7 +22,7 @@ def choose_type(yes: Value, no: Value) -> tuple[Type, str]:
 
 
 def _difference(yes: Type, no: Type) -> str:
-    """The first place in which two types differ."""
+    """Describe the first difference between two types."""
     if yes.kind is no.kind:
         inner = ""
         if yes.kind is Kind.OBJECT:

@@ -108,7 +108,7 @@ class Cursor:
             self.skips_newlines = before
 
     def descend(self) -> None:
-        """Go one level deeper; every `descend` has its `ascend`."""
+        """Increase the nesting depth. Each call must be paired with `ascend`."""
         self._depth += 1
         if self._depth > MAX_NESTING:
             raise TooDeep(self.firsts[self.at])
@@ -119,7 +119,7 @@ class Cursor:
     # -- recovery
 
     def recover(self, closer: str) -> int:
-        """Skip to just after the given closing token, over nested pairs of its kind."""
+        """Skip past the given closing token, including any nested pairs of the same kind."""
         self.recovering = True
         opener, nested = _OPENERS.get(closer), 0
         while True:
@@ -137,13 +137,13 @@ class Cursor:
                 nested -= 1
 
     def recover_over(self, opener: str) -> None:
-        """Skip to after the next pair that starts with `opener`."""
+        """Skip past the next bracket pair that starts with `opener`."""
         while self.kinds[self.read()] not in (opener, t.END):
             pass
         self.recover(_CLOSERS[opener])
 
     def recover_item(self) -> None:
-        """Skip to the line after this attribute or block, over everything that is still open."""
+        """Skip to the line after this attribute or block, passing over newlines inside brackets."""
         self.recovering = True
         open: list[str] = []
         while True:

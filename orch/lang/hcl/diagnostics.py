@@ -32,7 +32,7 @@ class Range(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def end(self) -> Position:
-        if self.source.is_json and self.last == self.first + 1:  # one column, even at a line's or the file's end
+        if self.source.is_json and self.last == self.first + 1:  # one column, even at the end of a line or file
             start = self.start
             return Position(start.line, start.column + 1, start.byte + 1)
         return self.source.position(self.last)
@@ -54,7 +54,7 @@ class Range(msgspec.Struct, frozen=True, gc=False):
 
 
 class Diagnostic(msgspec.Struct, frozen=True, gc=False):
-    """One problem: a short summary, a sentence of detail, the range at fault and the range around it."""
+    """One problem: a short summary, a detailed message, the offending range and its context range."""
 
     severity: Severity
     summary: str

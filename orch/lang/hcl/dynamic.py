@@ -87,7 +87,7 @@ def reference_of(expression: Expression) -> Reference | None:
 
 
 def _unbound(expression: Expression) -> Expression:
-    """The expression as it was written, where an outer dynamic block bound its iterator to it."""
+    """Unwrap an expression to which an outer dynamic block bound its iterator."""
     return expression.inner if isinstance(expression, Bound) else expression
 
 

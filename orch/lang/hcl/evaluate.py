@@ -399,7 +399,7 @@ def _bound(node: n.Bound, scope: Scope, *, into: Diagnostics) -> Value:
 
 
 def _json_text(node: n.JsonText, scope: Scope, *, into: Diagnostics) -> Value:
-    """A JSON string is a template; where no names may be used it is plain text."""
+    """Evaluate a JSON string as a template, or as a literal if the scope allows no function calls."""
     if not scope.allows_calls:
         return string(node.text)
     source = node.range.source

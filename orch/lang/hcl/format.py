@@ -64,7 +64,7 @@ def fmt(source: bytes, filename: str = "job.hcl") -> tuple[bytes, tuple[Diagnost
 
 
 def format_text(source: Source) -> str:
-    """The text of a source without errors, in its canonical layout."""
+    """Format a source in the canonical layout. The source must have no syntax errors."""
     tokens = t.tokenize(source, comments=True)
     spans = zip(tokens.kinds, tokens.firsts, tokens.lasts, strict=True)
     lines = _lines([_Token(kind, source.text[first:last]) for kind, first, last in spans if kind is not t.END])
@@ -156,7 +156,7 @@ def _gaps(lines: list[_Line], has: Callable[[_Line], bool], widths: list[int]) -
 
 
 def _join(tokens: tuple[_Token, ...]) -> str:
-    """Tokens of one column with single spaces where they belong."""
+    """Join the tokens of one column, with a single space where the spacing rules require one."""
     result = ""
     before = _NOTHING
     for i, token in enumerate(tokens):

@@ -101,7 +101,7 @@ def _blocks(
     *,
     into: Diagnostics,
 ) -> Iterator[Block]:
-    """Peel off the labels, one level of objects each; what remains is one body or several."""
+    """Read one label from each level of nested objects; the innermost value is a body or an array of bodies."""
     if labels_left:
         found = list(_properties(value, labels_left[0], into=into))
         if not found:

@@ -14,7 +14,7 @@ MAX_NESTING: Final = 100
 """Nesting depth of brackets, blocks and strings. Each level uses about six of Python's 1,000 stack frames."""
 
 MAX_TEMPLATE_NESTING: Final = 100
-"""Templates inside templates."""
+"""Nesting depth of templates."""
 
 MAX_EFFORT: Final = 32_000_000
 """The evaluation budget of one file: a character costs 1, and a loop iteration or an item costs 16."""
@@ -23,7 +23,7 @@ MAX_TEXT: Final = 32 * 1024 * 1024
 """Maximum length of a string that a function builds."""
 
 MAX_ELEMENTS: Final = 100_000
-"""Elements of one collection that a function multiplies together."""
+"""Maximum number of elements in a Cartesian product."""
 
 
 class BeyondLimit(Exception):

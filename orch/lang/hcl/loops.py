@@ -31,7 +31,7 @@ ROUND_EFFORT: Final = 16
 
 
 class Evaluator(Protocol):
-    """How inner expressions are evaluated."""
+    """The callback that evaluates inner expressions."""
 
     def __call__(self, expression: Any, scope: Scope, *, into: Diagnostics) -> Value: ...
 

@@ -47,7 +47,7 @@ def _objects(given: Type, wanted: Type) -> str:
 
 
 def _literals(given: Type, wanted: Type, literal: Kind) -> str:
-    """A tuple or object that cannot become a collection: name the first element that does not fit."""
+    """Explain why a tuple or object does not convert to a collection, naming the first mismatched element."""
     if given.kind is not literal:
         return f"expected {wanted.name(constraint=True)}"
     parts = [(quote(name), one) for name, one in given.attributes] or [(str(i), t) for i, t in enumerate(given.items)]

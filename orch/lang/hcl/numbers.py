@@ -17,7 +17,7 @@ PRECISION: Final = 512
 MAX_DIGITS: Final = 10_000
 """The longest literal, and the largest exponent, that is parsed as a number."""
 MAX_BITS: Final = 40_000
-"""Largest binary exponent, a little above `MAX_DIGITS`: numbers stay small enough to compute with."""
+"""The largest binary exponent. It covers slightly more than `MAX_DIGITS` digits and keeps arithmetic fast."""
 
 _DECIMAL = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?(?:([eEpP])([+-]?[0-9]+))?", re.ASCII)
 _INFINITIES: Final = {
@@ -51,7 +51,7 @@ def parse_number(text: str) -> Number | None:
 
 
 def rounded(value: Fraction | int) -> Number:
-    """The nearest number of 512 bits; an int where it is whole. Beyond `MAX_BITS` it is infinite, or zero."""
+    """Round to 512 bits of precision; whole numbers become ints. Beyond `MAX_BITS`, the result is infinite or zero."""
     top, bottom = abs(value.numerator), value.denominator
     magnitude = top.bit_length() - bottom.bit_length()
     if abs(magnitude) > MAX_BITS:
@@ -90,7 +90,7 @@ def number_text(value: Number) -> str:
 
 
 def to_decimal(value: Number) -> int | Decimal:
-    """For JSON: an int where it is whole, else the shortest decimal."""
+    """A number for JSON: an int if it is whole, otherwise the shortest decimal."""
     if isinstance(value, int) and value.bit_length() <= PRECISION:
         return value
     text = number_text(value)

@@ -9,5 +9,5 @@ _TOKEN: Final = re.compile(r'"(?:\\.|[^"\\])*"|#[^\n]*|//[^\n]*|/\*.*?\*/|[{}]',
 
 
 def spread(text: str) -> str:
-    """The text with a line for each block."""
+    """Insert newlines around braces, so that each block starts on its own line."""
     return _TOKEN.sub(lambda found: {"{": "{\n", "}": "\n}\n"}.get(found[0], found[0]), text)

@@ -16,7 +16,7 @@ class OperationError(Exception):
 
 
 def _exact(value: Number) -> Fraction | int | None:
-    """The value unless it is infinite; minus zero counts as zero."""
+    """The exact value, or None for infinity. Negative zero becomes zero."""
     if isinstance(value, float):
         return None if math.isinf(value) else 0
     return value

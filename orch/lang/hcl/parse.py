@@ -113,7 +113,7 @@ class BodyParser(ExpressionParser):
             self.complain(e.ITEM_REQUIRED, self.range(token))
 
     def _body_item(self, attributes: dict[str, Attribute], blocks: list[Block]) -> None:
-        """One attribute or block; the two collections belong to the body that is being read."""
+        """Parse one attribute or block, and add it to the current body's `attributes` or `blocks`."""
         name = self.read()
         kind = self.peek()
         if kind == "=":

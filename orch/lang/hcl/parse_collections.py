@@ -10,7 +10,7 @@ from orch.lang.hcl.tree import Expression, For, Object, ObjectKey, Tuple, Unpars
 
 
 class CollectionParser(TemplateParser):
-    """Reads collections; `expression` comes from the parser built on top."""
+    """Parses collections; a subclass implements `expression`."""
 
     def tuple_literal(self) -> Expression:
         """`[a, b]` or `[for ...]`."""
@@ -153,7 +153,7 @@ class CollectionParser(TemplateParser):
         self.complain(problem, here, self.range(opening).to(here))
 
     def _names(self, opening: int) -> tuple[str, str] | None:
-        """`key, value in`; the key is empty where only one name is given."""
+        """Parse `key, value in`; the key is empty if only one name is given."""
         if self.peek() is not t.IDENT:
             self._complain_here(e.FOR_NAME, opening)
             return None
@@ -173,7 +173,7 @@ class CollectionParser(TemplateParser):
     def _check_shape(
         self, whole: Range, closer: str, key: Expression | None, value: Expression, ellipsis: int | None
     ) -> None:
-        """Brackets make a tuple, which has no keys; braces make an object, which needs them."""
+        """Check that an object `for` has a key, and that a tuple `for` has neither a key nor `...`."""
         if closer == "}":
             if key is None:
                 self.fail(e.FOR_OBJECT_KEY, value.range, whole)

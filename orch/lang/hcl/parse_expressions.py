@@ -43,10 +43,10 @@ _WORDS: Final = {"true": TRUE, "false": FALSE, "null": NULL}
 
 
 class ExpressionParser(CollectionParser):
-    """Reads any expression; errors are reported, and something is always returned."""
+    """Parses any expression. After reporting an error, the parser still returns a node."""
 
     def expression(self) -> Expression:
-        """A whole expression, with the conditional operator, which binds weakest."""
+        """Parse a whole expression, including the conditional operator, which has the lowest precedence."""
         start, before = self.next(), self.errors
         if self.kinds[start] is t.PLAIN:
             after = self.kinds[start + 1]
@@ -230,7 +230,7 @@ class ExpressionParser(CollectionParser):
         return result
 
     def _dot(self, dot: int, start: Expression, subject: Expression) -> Expression:
-        """`.name`, the old index `.0`, or the old splat `.*`."""
+        """Parse `.name`, the legacy index `.0` or the legacy splat `.*`."""
         token = self.next()
         kind = self.kinds[token]
         if kind is t.IDENT:
@@ -256,7 +256,7 @@ class ExpressionParser(CollectionParser):
         return GetIndex(where, self._number(token))
 
     def _old_splat(self, dot: int, star: int, start: Expression, subject: Expression) -> Expression:
-        """`.*`, after which only attributes and old indexes belong to the element."""
+        """Parse `.*`, which applies only the following attributes and legacy indexes to each element."""
         marker = self.between(dot, star)
         each: Expression = Each(marker)
         steps: list[Step] = []
@@ -286,7 +286,7 @@ class ExpressionParser(CollectionParser):
         return Splat(start.range.to(self.range(last)), subject, each, marker)
 
     def _bracket(self, opening: int, start: Expression, subject: Expression) -> Expression:
-        """`[key]`, or `[*]`, after which every further step belongs to the element."""
+        """Parse `[key]`, or `[*]`, which applies all following steps to each element."""
         if self.peek() == "*":
             self.read()
             closing = self.read()

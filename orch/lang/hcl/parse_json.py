@@ -62,7 +62,7 @@ def parse_json_body(source: Source, *, into: Diagnostics) -> Body:
 
 @final
 class _JsonParser:
-    """A recursive descent; `kind`, `text` and `here` are the next token."""
+    """A recursive descent parser; `kind`, `text` and `here` describe the next token."""
 
     def __init__(self, source: Source, found: Diagnostics) -> None:
         self.source = source
@@ -81,7 +81,7 @@ class _JsonParser:
     def read(self) -> Range:
         """Consume the next token and return its range."""
         before = self.here
-        if self.kind == _INVALID:  # nothing after it can be trusted
+        if self.kind == _INVALID:  # the input after an invalid token is unreliable
             self.kind, self.text, self.here = _END, "", Range(self.source, before.last, before.last)
             return before
         self._tokens += 1
@@ -99,7 +99,7 @@ class _JsonParser:
         return before
 
     def value(self) -> Expression:
-        """Any value; after an error, a placeholder."""
+        """Parse any value; returns a placeholder after an error."""
         where = self.here
         if self.kind == _PUNCTUATION and self.text in "{[":
             self._depth += 1

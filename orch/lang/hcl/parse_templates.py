@@ -38,7 +38,7 @@ class _Piece(msgspec.Struct, frozen=True):
 
 
 class TemplateParser(Cursor):
-    """Reads templates; `expression` comes from the parser built on top."""
+    """Parses templates; a subclass implements `expression`."""
 
     def expression(self) -> Expression:
         raise NotImplementedError
@@ -71,7 +71,7 @@ class TemplateParser(Cursor):
     # -- pieces
 
     def _pieces(self, closer: str) -> tuple[list[_Piece], Range]:
-        """Everything up to the closing token, and the range of it all."""
+        """The template's pieces up to the closing token, and their combined range."""
         start = self.mark(self.next())
         pieces: list[_Piece] = []
         trims_next = can_trim = False
@@ -170,7 +170,7 @@ class TemplateParser(Cursor):
         return piece, self.text(self.read()) == "~}"
 
     def _for_names(self) -> tuple[str, str] | None:
-        """`key, value in`; the key is empty where only one name is given."""
+        """Parse `key, value in`; the key is empty if only one name is given."""
         if self.peek() is not t.IDENT:
             self.complain(e.DIRECTIVE_FOR_NAME, self.mark(self.next()))
             return None
@@ -189,7 +189,7 @@ class TemplateParser(Cursor):
 
 
 def strip_indent(pieces: list[_Piece]) -> list[_Piece]:
-    """`<<-`: take the smallest indentation off every line; blank lines do not count and stay as they are."""
+    """For `<<-`, remove the common indentation from every line. Blank lines are ignored and left unchanged."""
     lines = [line for piece in pieces for line in _split_lines(piece)]
     starts = [0, *(i + 1 for i, one in enumerate(lines) if one.kind == "text" and one.text.endswith("\n"))]
     indented: list[int] = []
@@ -213,7 +213,7 @@ def strip_indent(pieces: list[_Piece]) -> list[_Piece]:
 
 
 def _split_lines(piece: _Piece) -> Iterator[_Piece]:
-    """A piece of text that spans lines, line by line."""
+    """Split a multi-line text piece into one piece per line."""
     if piece.kind != "text" or "\n" not in piece.text[:-1]:
         yield piece
         return

@@ -1,4 +1,4 @@
-"""Which names of the scope an expression refers to."""
+"""Finds the names in scope that an expression refers to."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ class BodySchema(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(attributes: Mapping[str, bool], blocks: Mapping[str, tuple[str, ...]]) -> BodySchema:
-        """Attributes as name to whether it is required, blocks as type to label names."""
+        """`attributes` maps each name to whether it is required; `blocks` maps each type to its label names."""
         return BodySchema(
             tuple(AttributeRule(name, required) for name, required in attributes.items()),
             tuple(BlockRule(type, labels) for type, labels in blocks.items()),

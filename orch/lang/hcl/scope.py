@@ -22,7 +22,7 @@ class Files(Protocol):
     """The home directory, for `~`."""
 
     def read(self, path: str) -> bytes | None:
-        """The content; None if it cannot be read."""
+        """The file's content; None if the file cannot be read."""
 
     def mode(self, path: str) -> str | None:
         """The file mode as `ls -l` shows it (`-rw-r--r--`, `drwxr-xr-x`); None if the path does not exist."""
@@ -46,7 +46,7 @@ class Scope(msgspec.Struct, frozen=True):
     names: Mapping[str, Value]
     host: Host = Host()
     keeps_unknown: bool = True
-    """Whether an unknown name stays as `${text}` for the node to fill in, or is an error."""
+    """Whether an unknown name stays as `${text}` for the node to interpolate, instead of being an error."""
     allows_calls: bool = True
     """Whether functions may be called."""
     parent: Scope | None = None
@@ -60,7 +60,7 @@ class Scope(msgspec.Struct, frozen=True):
         return None
 
     def with_names(self, names: Mapping[str, Value]) -> Scope:
-        """An inner scope."""
+        """A child scope with additional names."""
         return Scope(names, self.host, self.keeps_unknown, self.allows_calls, self)
 
     @property

@@ -49,7 +49,7 @@ class Source:
         return Source(name, data.decode("utf-8", "surrogateescape"))
 
     def line_text(self, line: int) -> str:
-        """One line, numbered as positions are, without its line end; empty where there is none."""
+        """The text of a line, numbered as in `Position`, without its line ending; empty if the line does not exist."""
         self._index_lines()
         line -= self.origin.line - 1
         if not 1 <= line <= len(self._line_starts):
@@ -86,7 +86,7 @@ class Source:
 
 
 def byte_length(text: str) -> int:
-    """Bytes of the text in its file."""
+    """The text's length in bytes, as encoded in its file."""
     return len(text) if text.isascii() else len(text.encode("utf-8", "surrogateescape"))
 
 
@@ -113,7 +113,7 @@ def split_graphemes(text: str) -> list[str]:
 
 
 def _joins(cluster: str, char: str) -> bool:
-    """Whether `char` continues the cluster before it."""
+    """Whether `char` continues the preceding grapheme cluster."""
     last = cluster[-1]
     if char < "\u0300":
         return last == "\r" and char == "\n"

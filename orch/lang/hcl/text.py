@@ -1,4 +1,4 @@
-"""Text as HCL handles it: escapes in strings, quoting in messages, what counts as space."""
+"""HCL string handling: escape sequences, quoting for messages, and the definition of whitespace."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 SPACE: Final = "\t\n\v\f\r \x85\xa0\u1680" + "".join(map(chr, range(0x2000, 0x200B))) + "\u2028\u2029\u202f\u205f\u3000"
-"""What trimming removes; narrower than Python's own idea of whitespace."""
+"""The characters that trimming removes; a subset of Python's whitespace."""
 
 _ESCAPES = re.compile(r"\\(u[0-9A-Fa-f]{0,4}|U[0-9A-Fa-f]{0,8}|[\s\S]?)|\$\$\{|%%\{")
 _TEMPLATE_ESCAPES = re.compile(r"([$%])\1\{")

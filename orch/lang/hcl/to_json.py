@@ -85,5 +85,5 @@ def json_text(value: Value) -> str:
 
 
 def quote_json(text: str) -> str:
-    """A JSON string; letters beyond ASCII stay readable."""
+    """A JSON string literal; non-ASCII letters are not escaped."""
     return _RISKY.sub(lambda found: f"\\u{ord(found.group()):04x}", json.dumps(text, ensure_ascii=False))

@@ -186,7 +186,7 @@ class _Scanner:
         return end + 2
 
     def _odd(self, at: int) -> int:
-        """A character that starts no token of the language, unless it is a letter beyond ASCII."""
+        """Scan a character that no pattern matches: a non-ASCII letter starts a name, anything else is invalid."""
         char = self.text[at]
         if char.isidentifier():
             last = _end_of_name(self.text, at + 1)
@@ -269,7 +269,7 @@ class _Scanner:
         return self._stray(at)
 
     def _bare(self, at: int) -> int:
-        """One piece of a template without quotes, as JSON strings hold them."""
+        """Scan one piece of an unquoted template, such as the content of a JSON string."""
         after = self._sequence(at)
         if after is not None:
             return after
@@ -280,7 +280,7 @@ class _Scanner:
 
 
 def _end_of_name(text: str, at: int) -> int:
-    """Where a name with letters beyond ASCII ends."""
+    """The end offset of an identifier that contains non-ASCII letters."""
     while at < len(text) and (text[at] == "-" or ("a" + text[at]).isidentifier()):
         at += 1
     return at

@@ -47,7 +47,7 @@ class GetAttribute(Node, frozen=True, gc=False):
 
 
 class GetIndex(Node, frozen=True, gc=False):
-    """`[0]`, `["key"]` or the old form `.0`"""
+    """`[0]`, `["key"]` or the legacy form `.0`"""
 
     key: Value
 
@@ -165,13 +165,13 @@ class Template(Expression, frozen=True, gc=False):
 
 
 class Wrap(Expression, frozen=True, gc=False):
-    """`"${x}"` alone: the value itself, of whatever type."""
+    """A template that is only `"${x}"`, which evaluates to the value of `x` without conversion to a string."""
 
     inner: Expression
 
 
 class Join(Expression, frozen=True, gc=False):
-    """The pieces that a `%{for}` directive gives, joined."""
+    """The concatenated results of a `%{for}` directive."""
 
     pieces: Expression
 
@@ -217,7 +217,7 @@ class Attribute(Node, frozen=True, gc=False):
 
 
 class Block(Node, frozen=True, gc=False):
-    """`type "label" { ... }`; `range` runs from the type to the last label: what error messages cite."""
+    """`type "label" { ... }`. `range`, which error messages cite, runs from the type to the last label."""
 
     type: str
     labels: tuple[str, ...]

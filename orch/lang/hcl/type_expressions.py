@@ -1,4 +1,4 @@
-"""Types as files write them: `string`, `list(number)`, `object({ a = string })`."""
+"""Type expressions: `string`, `list(number)`, `object({ a = string })`."""
 
 from __future__ import annotations
 

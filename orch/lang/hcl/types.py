@@ -21,7 +21,7 @@ Number = int | Fraction | float
 
 
 class Kind(Enum):
-    """The shapes that a type can have."""
+    """The kinds of HCL types."""
 
     STRING = "string"
     NUMBER = "number"
@@ -182,10 +182,10 @@ def object_value(attributes: Mapping[str, Value]) -> Value:
 
 
 def list_value(element: Type, items: Iterable[Value]) -> Value:
-    """A list; the items are of type `element` already."""
+    """A list of items that already have the type `element`."""
     return Value(list_of(element), tuple(items))
 
 
 def map_value(element: Type, items: Mapping[str, Value]) -> Value:
-    """A map; the items are of type `element` already."""
+    """A map of items that already have the type `element`."""
     return Value(map_of(element), dict(sorted(items.items())))

@@ -115,7 +115,7 @@ def _unify_same_kind(kind: Kind, types: tuple[Type, ...], *, unsafe: bool) -> Ty
 
 
 def _as_collection(types: Iterable[Type], *, unsafe: bool) -> Type | None:
-    """Tuples of different lengths as a list, objects of different names as a map."""
+    """Unify tuples of different lengths as a list, or objects with different attributes as a map."""
     held = tuple(types)
     inner = tuple(part for one in held for part in (*one.items, *(type for _, type in one.attributes)))
     element = unify(inner, unsafe=unsafe)

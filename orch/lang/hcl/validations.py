@@ -31,7 +31,7 @@ class Validation(msgspec.Struct, frozen=True):
 
 
 def read_validation(name: str, block: Block, plain: Scope, *, into: Diagnostics) -> Validation:
-    """Read a block; the condition may refer to its own variable only."""
+    """Read a `validation` block, whose condition may refer only to its own variable."""
     content = read_body(block.body, _SCHEMA, into=into)
     condition = content.attributes.get("condition")
     if condition is not None:

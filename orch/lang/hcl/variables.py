@@ -45,7 +45,7 @@ class Inputs(msgspec.Struct, frozen=True):
     files: tuple[tuple[str, bytes], ...] = ()
     """Name and content of variable files; later files win. The API's `Variables` string is the last file."""
     environment: Mapping[str, str] = {}
-    """The process environment; only `NOMAD_VAR_...` counts."""
+    """The process environment; only `NOMAD_VAR_...` variables are used."""
     strict: bool = True
     """Whether a value for a variable that the job file does not declare is an error, or only a warning."""
 

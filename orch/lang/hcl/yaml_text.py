@@ -153,7 +153,7 @@ class _Reader:
         return object_value(result)
 
     def _merge(self, event: Any, result: dict[str, Value]) -> None:
-        """`<<`: take over the keys of another mapping, or of several."""
+        """Merge the keys of one or more mappings into `result`, for the merge key `<<`."""
         value = self.value(event)
         for one in value.raw if isinstance(value.raw, tuple) else (value,):
             if one.type.kind is not Kind.OBJECT:

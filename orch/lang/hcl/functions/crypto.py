@@ -33,7 +33,7 @@ def _digest(name: str) -> Function:
 
 
 def _uuid(data: bytes, version: int) -> Value:
-    """16 bytes as a UUID of a version."""
+    """Format 16 bytes as a UUID of the given version."""
     held = bytearray(data[:16])
     held[6] = held[6] & 0x0F | version << 4
     held[8] = held[8] & 0x3F | 0x80

@@ -26,7 +26,7 @@ _RADIX: Final = {"b": "b", "d": "d", "o": "o", "x": "x", "X": "X"}
 
 
 class _Verb(msgspec.Struct, frozen=True):
-    """One `%...` of a format."""
+    """One `%...` verb of a format string."""
 
     raw: str
     offset: int
@@ -46,7 +46,7 @@ class _Verb(msgspec.Struct, frozen=True):
 
 
 def format_values(form: str, values: tuple[Value, ...]) -> str:
-    """Fill a format with values. Raises: FunctionError."""
+    """Apply a format string to values. Raises: FunctionError."""
     result: list[str] = []
     at, following, highest = 0, 1, 0
     while (start := form.find("%", at)) >= 0:
@@ -80,7 +80,7 @@ def _precision(text: str | None) -> int | None:
 
 
 def _bad_format(form: str, start: int) -> FunctionError:
-    """Name the first character that cannot continue a verb."""
+    """The error for the first character that is invalid in a verb."""
     at = re.compile(r"%[0#+ -]*(?:[1-9][0-9]*)?(?:\.[0-9]*)?(?:\[[1-9]?[0-9]*\]?)?").match(form, start)
     end = at.end() if at is not None else start
     offset = len(form[:end].encode())
@@ -168,7 +168,7 @@ def _fraction(verb: _Verb, value: Number) -> str:
 
 
 def _exact(value: Fraction) -> Decimal:
-    """All decimal digits; a binary fraction has finitely many."""
+    """The exact decimal value; a binary fraction has a finite number of decimal digits."""
     with localcontext() as context:
         context.prec = 20_000
         return Decimal(value.numerator) / Decimal(value.denominator)

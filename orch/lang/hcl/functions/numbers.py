@@ -46,7 +46,7 @@ _LOG_SERIES: Final = (
 
 
 def _natural_log(value: float) -> float:
-    """The natural logarithm by FreeBSD's series: C libraries differ in the last digit, job files must not."""
+    """The natural logarithm by FreeBSD's series. C libraries differ in the last digit, and results must be portable."""
     if value <= 0 or math.isinf(value):
         return -math.inf if value == 0 else math.nan if value < 0 else value
     mantissa, exponent = math.frexp(value)

@@ -53,7 +53,7 @@ def _strlen(text: str) -> Value:
 
 
 def _substr(host: Host, text: Value, offset: Value, length: Value) -> Value:
-    """Negative offsets count from the end; a negative length means all the rest."""
+    """A negative offset counts from the end; a negative length means the rest of the string."""
     start, count = whole(offset), whole(length)
     chars = split_graphemes(text.raw)
     if start < 0:

@@ -111,7 +111,7 @@ def parse_duration(text: str) -> Fraction:
 
 
 def _zone(moment: datetime, width: int) -> str:
-    """`Z`, `ZZZ`, `ZZZZ`, `ZZZZZ`"""
+    """Format the UTC offset for `Z`, `ZZZ`, `ZZZZ` or `ZZZZZ`; `width` is the number of letters."""
     minutes = int((moment.utcoffset() or timedelta()).total_seconds()) // 60
     if minutes == 0 and width in (1, 3):
         return "Z" if width == 1 else "UTC"
