@@ -3,7 +3,7 @@
 **Usage.** Errors in a file never raise; they are collected in `Diagnostics`::
 
     body, problems = parse_hcl(source, "job.hcl")           # also HCL's JSON syntax: first non-space byte `{`
-    found = Diagnostics()                                   # the ledger; found.freeze() at the end
+    found = Diagnostics()                                   # collects errors; found.freeze() at the end
     scope = file_scope(body, inputs, host, into=found)      # `variable`, `variables`, `locals` make a Scope
     content = read_body(body, schema, scope, into=found)    # attributes and blocks by a BodySchema, `dynamic` expanded
     value = evaluate(attribute.expression, scope, into=found)

@@ -1,6 +1,6 @@
 """Job validation, which finds all errors in one pass.
 
-Each function checks one type of block and writes its findings to the `into` ledger. The rules and their order follow
+Each function checks one type of block and adds the faults that it finds to `into`. The rules and their order follow
 Nomad's, and messages name fields as job files do. `job.py` is the entry point; errors reject a job, and
 `warnings.py` does not.
 
