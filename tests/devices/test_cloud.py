@@ -1,4 +1,4 @@
-"""Metadata services of clouds, as each of them answers; played by a server on the loopback address."""
+"""Cloud fingerprinting against a fake of each provider's metadata service on the loopback address."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
 Pages = Mapping[tuple[str, str], str]
-"""Answers by method and path; whatever begins with `header:` must come with a request."""
+"""Response bodies by method and path."""
 
 
 @contextmanager
 def metadata_service(
     pages: Pages, *, needs: str = "", sends: str = "", hold: threading.Event | None = None
 ) -> Iterator[str]:
-    """A service that wants one header (`NAME: VALUE`) and sends another; `hold`: it answers only then."""
+    """A service that requires one header (`NAME: VALUE`) and sends another. It responds only once `hold` is set."""
 
     class ApiResponse(http.server.BaseHTTPRequestHandler):
         def respond(self) -> None:
@@ -44,7 +44,7 @@ def metadata_service(
         do_GET = do_PUT = respond
 
         def log_message(self, *_: Any) -> None:
-            """Say nothing."""
+            """Suppress the request log."""
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), ApiResponse) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -84,7 +84,7 @@ AZURE = {
 OCEAN = {"droplet_id": 99, "region": "ams3", "interfaces": {"public": [{"ipv4": {"ip_address": "203.0.113.9"}}]}}
 
 
-def test_amazon_wants_a_token() -> None:
+def test_aws_is_fingerprinted_with_a_metadata_token() -> None:
     with metadata_service(AMAZON, needs="X-aws-ec2-metadata-token: secret") as url:
         cloud = Cloud(url)
         assert cloud.look()
@@ -97,7 +97,7 @@ def test_amazon_wants_a_token() -> None:
         assert not cloud.look()
 
 
-def test_google_shows_who_it_is() -> None:
+def test_gce_is_fingerprinted_only_with_the_metadata_flavor_header() -> None:
     pages = {("GET", "/computeMetadata/v1/instance/?recursive=true"): json.dumps(GOOGLE)}
     flavor = "Metadata-Flavor: Google"
     with metadata_service(pages, needs=flavor, sends=flavor) as url:
@@ -114,7 +114,7 @@ def test_google_shows_who_it_is() -> None:
         assert not Cloud(url).look()
 
 
-def test_azure_and_digitalocean_answer_in_one_piece() -> None:
+def test_azure_and_digitalocean_are_fingerprinted_from_one_json_document() -> None:
     pages = {("GET", "/metadata/instance?api-version=2019-06-04&format=json"): json.dumps(AZURE)}
     with metadata_service(pages, needs="Metadata: true") as url:
         cloud = Cloud(url)
@@ -137,7 +137,7 @@ def test_azure_and_digitalocean_answer_in_one_piece() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "<html>log in</html>", "[]", "null", '{"compute": null}', "{}"])
-def test_whoever_else_answers_there_is_no_cloud(text: str) -> None:
+def test_an_unrecognized_metadata_response_means_no_cloud(text: str) -> None:
     pages = {
         ("PUT", "/latest/api/token"): text,
         ("GET", "/latest/meta-data/instance-id"): text,
@@ -151,11 +151,11 @@ def test_whoever_else_answers_there_is_no_cloud(text: str) -> None:
         assert cloud.attributes == {}
 
 
-def test_nobody_there_is_no_cloud() -> None:
+def test_an_unreachable_metadata_service_means_no_cloud() -> None:
     assert not Cloud(f"http://127.0.0.1:{free_port()}").look()
 
 
-def test_a_node_does_not_wait_for_its_cloud_and_tells_what_it_hears_later(tmp_path: Path) -> None:
+def test_a_slow_metadata_service_does_not_block_and_updates_the_fingerprint_later(tmp_path: Path) -> None:
     may_answer = threading.Event()
     with metadata_service(AMAZON, hold=may_answer) as url:
         node = TestNode(tmp_path, options={"cloud.metadata_url": url})

@@ -1,4 +1,4 @@
-"""What a host tells about itself, from files as Linux has them."""
+"""Host fingerprinting from files in the formats that Linux uses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def _write(root: Path, files: dict[str, str]) -> None:
         (root / name).write_text(text + "\n")
 
 
-def test_devices_that_tasks_can_hold_have_a_numa_node(tmp_path: Path) -> None:
+def test_schedulable_devices_have_a_numa_node(tmp_path: Path) -> None:
     pci = "sys/bus/pci/devices"
     _write(
         tmp_path,

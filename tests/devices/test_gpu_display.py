@@ -14,7 +14,7 @@ from tests.support.cluster import until
 __all__ = ["gpus"]
 
 
-async def test_commands_and_metrics_show_a_gpu_and_its_holder(gpus: Gpus) -> None:
+async def test_commands_and_metrics_show_a_gpu_and_the_job_that_uses_it(gpus: Gpus) -> None:
     await gpus.run("train", "orch { gpus = 0.5 }")
     alloc = gpus.alloc("train", "running")
     assert alloc is not None

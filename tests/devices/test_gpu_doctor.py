@@ -17,7 +17,7 @@ from tests.support.cluster import local_cluster
 
 
 @pytest.mark.slow
-async def test_the_check_says_whether_cuda_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_check_reports_whether_cuda_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     FakeNvml(tmp_path / "nvml", 2).load(monkeypatch)
     (tmp_path / "python3").write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={tmp_path} exec {sys.executable} "$@"\n')
     (tmp_path / "python3").chmod(0o755)

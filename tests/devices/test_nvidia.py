@@ -56,13 +56,13 @@ def test_a_missing_driver_means_no_gpus_unless_the_kernel_module_is_loaded(nvml:
         NvidiaDevice(root=tmp_path).fingerprint()
 
 
-def test_cards_of_one_model_form_one_group_whatever_their_settings(nvml: FakeNvml, tmp_path: Path) -> None:
+def test_gpus_of_one_model_form_one_group_regardless_of_settings(nvml: FakeNvml, tmp_path: Path) -> None:
     nvml.set("power.1", 500)
     [group] = NvidiaDevice(root=tmp_path).fingerprint()
     assert (len(group.instances), group.attributes["power"].int_) == (3, 500)
 
 
-def test_a_lost_gpu_is_unhealthy_until_it_returns(nvml: FakeNvml, tmp_path: Path) -> None:
+def test_a_lost_gpu_is_unhealthy_until_it_recovers(nvml: FakeNvml, tmp_path: Path) -> None:
     plugin = NvidiaDevice(root=tmp_path)
     plugin.fingerprint()
     nvml.set("error.all.1", 15)

@@ -1,4 +1,4 @@
-"""Supervisors for driver tests, with everything cleaned up after each."""
+"""Supervisor fixtures for driver tests, cleaned up after each test."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def supervisors(run_directory: Path) -> Iterator[Supervisors]:
 
 @pytest.fixture
 def other_supervisors(run_directory: Path) -> Iterator[Supervisors]:
-    """What a node process that was started again has."""
+    """The supervisors as a restarted node process sees them."""
     made = Supervisors(run_directory)
     yield made
     made.close()

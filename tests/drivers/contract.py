@@ -1,4 +1,4 @@
-"""What every driver must do, whatever it runs: each driver's tests inherit these."""
+"""The contract that every driver must meet. Each driver's tests inherit these tests."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DEFAULT_RESOURCES = TaskResources(cpu=CPUShare(cpu_shares=200), memory=MemorySha
 
 
 class Running:
-    """A task of a driver in its own folders."""
+    """A task started by a driver in its own allocation directory."""
 
     def __init__(self, driver: Driver, directory: Path, config: dict[str, Any], **fields: Any) -> None:
         alloc_id = str(uuid.uuid4())
@@ -60,14 +60,14 @@ Start = Callable[..., Running]
 
 
 class DriverContract(ABC):
-    """Inherit this, and give fixtures `driver`, `other` (a second one on the same host) and `config`."""
+    """Subclass this and provide the fixtures `driver`, `other` (a second driver on the same host) and `config`."""
 
     @abstractmethod
     def config(self, script: str) -> dict[str, Any]:
         """Configuration of a task that runs a shell script."""
 
     def leftovers(self, running: Running) -> list[str]:
-        """What is left on the host of a task that was destroyed."""
+        """Whatever a destroyed task left on the host."""
         return []
 
     @pytest.fixture
@@ -85,7 +85,7 @@ class DriverContract(ABC):
             driver.destroy_task(running.handle)
             assert self.leftovers(running) == []
 
-    def test_fingerprint_says_that_it_works(self, driver: Driver) -> None:
+    def test_fingerprint_is_healthy(self, driver: Driver) -> None:
         info = driver.fingerprint()
         assert (info.detected, info.healthy) == (True, True), info.health_description
         assert info.attributes[f"driver.{driver.name}"] == "1"
@@ -98,12 +98,12 @@ class DriverContract(ABC):
         assert (running.output(), running.output("stderr")) == ("green\n", "err\n")
         assert running.driver.inspect(running.handle).state == "exited"
 
-    def test_a_task_that_ends_in_the_middle_of_much_output_loses_none_of_it(self, start: Start) -> None:
+    def test_no_output_is_lost_when_a_task_exits_during_heavy_output(self, start: Start) -> None:
         running = start("seq 20000")
         assert running.driver.wait_task(running.handle, TIMEOUT) is not None
         assert running.output() == "".join(f"{number}\n" for number in range(1, 20001))
 
-    def test_stop_lets_the_task_say_goodbye(self, start: Start) -> None:
+    def test_stop_lets_the_task_shut_down_gracefully(self, start: Start) -> None:
         running = start("trap 'echo bye; exit 4' TERM; echo up; while :; do sleep 0.05; done")
         running.says("up")
         assert running.driver.inspect(running.handle).state == "running"
@@ -113,7 +113,7 @@ class DriverContract(ABC):
         assert result.exit_code == 4
         assert running.output().endswith("bye\n")
 
-    def test_stop_kills_what_does_not_listen(self, start: Start) -> None:
+    def test_stop_kills_a_task_that_ignores_the_signal(self, start: Start) -> None:
         running = start("trap '' TERM; echo up; while :; do sleep 0.05; done")
         running.says("up")
         running.driver.stop_task(running.handle, "SIGTERM", 0.2)
@@ -129,7 +129,7 @@ class DriverContract(ABC):
         with pytest.raises(DriverError, match="there is no signal"):
             running.driver.signal(running.handle, "SIGNOPE")
 
-    def test_exec_runs_beside_the_task(self, start: Start) -> None:
+    def test_exec_runs_in_the_task(self, start: Start) -> None:
         running = start("echo up; while :; do sleep 0.05; done")
         running.says("up")
         result = running.driver.exec(running.handle, ["/bin/sh", "-c", "echo out; echo err >&2; exit 7"], TIMEOUT)
@@ -148,21 +148,21 @@ class DriverContract(ABC):
         for _, data in session.output():
             seen += data
             sizes = re.findall(rb"(\d+ \d+)\r?\n", seen)
-            if len(sizes) > responses:  # ask once for each answer; the terminal hears of its size a little later
+            if len(sizes) > responses:  # query once per response; the terminal gets its size a little later
                 responses = len(sizes)
                 session.write(b"end\n" if sizes[-1] == b"33 99" else b"go\n")
         assert b"33 99" in seen
         assert session.wait() == 5
         session.close()
 
-    def test_stats_count_time_and_memory(self, start: Start) -> None:
+    def test_stats_report_cpu_time_and_memory(self, start: Start) -> None:
         running = start("echo up; while :; do :; done")
         running.says("up")
         first = running.driver.stats(running.handle)
         wait_until(lambda: running.driver.stats(running.handle).cpu_total_ns > first.cpu_total_ns, "CPU time")
         assert first.memory_usage > 0
 
-    def test_another_process_takes_the_task_over(self, start: Start, other: Driver) -> None:
+    def test_another_process_recovers_the_task(self, start: Start, other: Driver) -> None:
         running = start(
             "i=0; while [ ! -e $STOP ]; do i=$((i+1)); echo $i; sleep 0.01; done; exit 6".replace(
                 "$STOP", self.stop_file
@@ -179,21 +179,21 @@ class DriverContract(ABC):
 
     stop_file = "/tmp/stop"
 
-    def test_unknown_keys_are_refused_by_name(self, driver: Driver) -> None:
+    def test_unknown_keys_are_rejected_by_name(self, driver: Driver) -> None:
         problems = driver.validate({**self.config("true"), "colour": "red"})
         assert problems == ('The driver has no setting "colour".',)
 
-    def test_a_missing_program_is_named(self, driver: Driver, tmp_path: Path) -> None:
+    def test_the_error_names_a_missing_program(self, driver: Driver, tmp_path: Path) -> None:
         config = {**self.config("true"), "command": "/no/such/program"}
         with pytest.raises(DriverError, match="/no/such/program"):
             Running(driver, tmp_path, config)
 
 
 class OwnDriverContract(DriverContract):
-    """What orch's own drivers do besides; a plugin may have neither open commands nor limits."""
+    """Additional contract of the built-in drivers; a plugin may support neither streaming exec nor limits."""
 
     @pytest.mark.parametrize("tty", [False, True])
-    def test_a_command_ends_with_whoever_ran_it(self, start: Start, tty: bool) -> None:
+    def test_killing_an_exec_session_kills_its_command(self, start: Start, tty: bool) -> None:
         running = start("echo up; while :; do sleep 0.05; done")
         running.says("up")
         mark = _mark()
@@ -211,7 +211,7 @@ class OwnDriverContract(DriverContract):
         wait_until(lambda: not any(mark in line for line in _command_lines()), "an early one to end", TIMEOUT)
         assert running.driver.inspect(running.handle).state == "running"
 
-    def test_a_task_that_multiplies_leaves_room_for_others(self, start: Start) -> None:
+    def test_the_pids_limit_protects_other_tasks_from_a_forking_task(self, start: Start) -> None:
         mark = _mark()
         many = f"i=0; while [ $i -lt {3 * MOST_PROCESSES} ]; do sleep {mark} & i=$((i+1)); done"  # never endless
         running = start(f"({many}) & exec sleep {mark}", max_processes=MOST_PROCESSES)
@@ -226,12 +226,12 @@ class OwnDriverContract(DriverContract):
 
 
 def _mark() -> str:
-    """A number of seconds to sleep by which a process is known again."""
+    """A unique sleep duration that identifies a process by its command line."""
     return str(uuid.uuid4().int % 10**8 + 10**8)
 
 
 def _command_lines() -> list[str]:
-    """What runs on this host, containers included."""
+    """The command lines of all processes on this host, including those in containers."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
@@ -240,5 +240,5 @@ def _command_lines() -> list[str]:
 
 
 def elapsed(since: float) -> float:
-    """Seconds since a moment."""
+    """Seconds elapsed since the given monotonic time."""
     return time.monotonic() - since

@@ -46,13 +46,13 @@ def _mount(key: str) -> dict[str, str]:
 _CONTAINER: Final = {
     **by("contract.py::DriverContract::test_output_environment_and_exit_code", "image command args"),
     **by(
-        "test_container_keys.py::test_a_key_has_its_effect_inside",
+        "test_container_keys.py::test_a_key_takes_effect_in_the_container",
         "hostname ulimit shm_size sysctl extra_hosts dns_servers dns_search_domains dns_options readonly_rootfs "
         "entrypoint tty",
     ),
     **by("test_container_keys.py::test_capabilities_are_added_and_dropped", "cap_add cap_drop"),
     **by(
-        "test_container_keys.py::test_limits_are_those_of_the_job",
+        "test_container_keys.py::test_limits_match_the_job",
         "cpu_hard_limit cpu_cfs_period pids_limit cpuset_cpus",
     ),
     **by("test_container_effects.py::test_process_and_metadata_keys", "init labels security_opt userns_mode"),
@@ -66,10 +66,10 @@ _CONTAINER: Final = {
         "test_container_effects.py::test_registry_keys",
         "auth.username auth.password auth.server_address auth_soft_fail force_pull",
     ),
-    **by("test_podman.py::test_an_image_comes_from_its_registry", "image_pull_timeout"),
+    **by("test_podman.py::test_an_image_is_pulled_from_its_registry", "image_pull_timeout"),
     **by(UNSUPPORTED, "auth.email"),
 }
-_OWN: Final = "test_container_keys.py::test_own_keys_have_their_effect_inside"
+_OWN: Final = "test_container_keys.py::test_driver_specific_keys_take_effect_in_the_container"
 _ISOLATION: Final = {
     **by(
         "test_clean_start.py::TestExec::test_cve_2021_3283_namespaces_are_private_unless_allowed", "pid_mode ipc_mode"
@@ -84,7 +84,7 @@ KEY_EFFECTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_mount("mount"),
         **_mount("mounts"),
         **by(_OWN, "work_dir group_add pid_mode devices.host_path devices.container_path"),
-        **by("test_container_keys.py::test_limits_are_those_of_the_job", "memory_hard_limit"),
+        **by("test_container_keys.py::test_limits_match_the_job", "memory_hard_limit"),
         **by(
             "test_container_effects.py::test_docker_keys",
             "ipc_mode uts_mode cgroupns oom_score_adj interactive runtime healthchecks.disable "
@@ -98,7 +98,7 @@ KEY_EFFECTS: Final[Mapping[str, Mapping[str, str]]] = {
     "podman": {
         **_CONTAINER,
         **by(_OWN, "working_dir tmpfs devices shm_size"),
-        **by("test_container_keys.py::test_limits_are_those_of_the_job", "memory_reservation memory_swap"),
+        **by("test_container_keys.py::test_limits_match_the_job", "memory_reservation memory_swap"),
         **by("test_container_effects.py::test_podman_keys", "memory_swappiness selinux_opts apparmor_profile userns"),
         **by(UNSUPPORTED, "auth.tls_verify init_path socket"),
     },
@@ -108,23 +108,21 @@ KEY_EFFECTS: Final[Mapping[str, Mapping[str, str]]] = {
         **_ARGUMENTS,
         **by("test_clean_start.py::test_raw_exec_keys", "work_dir oom_score_adj denied_envvars"),
         **by(
-            "test_process.py::TestRawExec::test_a_task_joins_the_control_group_that_it_names_and_leaves_it_there",
+            "test_process.py::TestRawExec::test_a_task_joins_its_override_cgroup_and_destroy_keeps_the_cgroup",
             "cgroup_v1_override cgroup_v2_override",
         ),
     },
     "python": by("test_program_keys.py::test_python_keys", "args"),
     "qemu": {
-        **by("test_qemu.py::test_a_machine_boots_and_is_shut_down_by_its_power_button", "image_path graceful_shutdown"),
+        **by("test_qemu.py::test_a_vm_boots_and_shuts_down_on_the_power_button", "image_path graceful_shutdown"),
         **by(
             "test_program_keys.py::test_qemu_keys",
             "emulator machine_type drive_interface accelerator guest_agent args port_map",
         ),
     },
     "mock_driver": {
-        **by("test_mock.py::test_it_ends_as_planned_and_tells_watchers", "run_for exit_code stdout_string"),
-        **by(
-            "test_mock.py::test_a_planned_start_error_says_whether_to_try_again", "start_error start_error_recoverable"
-        ),
+        **by("test_mock.py::test_a_task_exits_as_configured_and_notifies_watchers", "run_for exit_code stdout_string"),
+        **by("test_mock.py::test_a_configured_start_error_can_be_recoverable", "start_error start_error_recoverable"),
         **by(
             "test_program_keys.py::test_mock_keys",
             "exit_signal exit_err_msg start_block_for kill_after signal_error stdout_repeat",

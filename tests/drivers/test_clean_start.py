@@ -180,7 +180,7 @@ def test_cpu_shares_stay_proportional_on_a_large_host(start: Start, driver: str)
 
 
 @needs_root
-def test_raw_exec_is_killed_above_its_memory_unless_the_node_lifts_limits(start: Start) -> None:
+def test_raw_exec_is_oom_killed_unless_the_node_disables_limits(start: Start) -> None:
     script = "exec dd if=/dev/zero of=/dev/null bs=100M count=1 status=none"
     limited, unlimited = start("raw_exec", script), start("unlimited", script)
     results = [one.driver.wait_task(one.handle, TIMEOUT) for one in (limited, unlimited)]
@@ -240,7 +240,7 @@ class TestExec:
         script = "{ mv /alloc/logs /alloc/old || touch /alloc/logs/x || echo denied; } 2>/dev/null"
         assert printed(start("exec", script)) == ["denied"]
 
-    def test_the_environment_is_in_no_file_on_the_disk(self, start: Start, tmp_path: Path, run_directory: Path) -> None:
+    def test_the_environment_is_never_written_to_disk(self, start: Start, tmp_path: Path, run_directory: Path) -> None:
         running = start("exec", "echo $COLOUR | wc -c; sleep 600")
         running.says("6")
         files = [path for root in (tmp_path, run_directory) for path in root.rglob("*") if path.is_file()]

@@ -1,4 +1,4 @@
-"""What is said of `config` blocks before any node sees them."""
+"""Warnings about driver `config` blocks before the job reaches a node."""
 
 from __future__ import annotations
 
@@ -40,7 +40,9 @@ CASES: dict[str, tuple[str, dict[str, Any] | None, list[tuple[str, str]]]] = {
 
 
 @pytest.mark.parametrize(("driver", "config", "expected"), CASES.values(), ids=CASES)
-def test_what_a_driver_will_refuse(driver: str, config: dict[str, Any] | None, expected: list[tuple[str, str]]) -> None:
+def test_config_that_a_driver_would_reject_gives_warnings(
+    driver: str, config: dict[str, Any] | None, expected: list[tuple[str, str]]
+) -> None:
     job = {"TaskGroups": [{"Tasks": None}, {"Tasks": [{"Driver": driver, "Config": config}]}]}
     found = [(one.path, one.message) for one in config_warnings(job)]
     assert found == [(f"TaskGroups[1].Tasks[0].Config.{key}", text) for key, text in expected]

@@ -44,13 +44,13 @@ class TestDocker(OwnDriverContract):
         found = driver._client.containers(all=True, filters={"label": [f"com.orch.task={running.task.id}"]})
         return [container["Id"] for container in found]
 
-    def test_memory_limit_ends_the_task(self, start: Any) -> None:
+    def test_memory_limit_kills_the_task(self, start: Any) -> None:
         running = start("x=a; while :; do x=$x$x; done")
         result = running.driver.wait_task(running.handle, 30)
         assert result.oom_killed
         assert result.exit_code == 137
 
-    def test_an_image_that_cannot_be_had_is_named(self, driver: Driver, tmp_path: Path) -> None:
+    def test_the_error_names_an_image_that_cannot_be_pulled(self, driver: Driver, tmp_path: Path) -> None:
         config = {"image": "127.0.0.1:1/nothing:1"}
         with pytest.raises(DriverError, match="cannot pull the image 127"):
             Running(driver, tmp_path, config)
@@ -88,9 +88,7 @@ def test_a_container_and_its_log_outlive_a_killed_daemon(supervisors: Supervisor
         driver.destroy_task(running.handle)
 
 
-def test_what_a_terminal_said_is_not_written_twice_when_its_daemon_was_killed(
-    supervisors: Supervisors, tmp_path: Path
-) -> None:
+def test_tty_output_is_not_duplicated_after_the_daemon_is_killed(supervisors: Supervisors, tmp_path: Path) -> None:
     with PrivateDaemon() as daemon:
         make_image(daemon.address)
         driver = ContainerDriver(supervisors, daemon.address)
@@ -105,7 +103,7 @@ def test_what_a_terminal_said_is_not_written_twice_when_its_daemon_was_killed(
         driver.destroy_task(running.handle)
 
 
-def test_what_was_asked_of_a_silent_daemon_is_done_once_it_answers(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_requests_to_a_hung_daemon_complete_once_it_responds(supervisors: Supervisors, tmp_path: Path) -> None:
     config = {"image": IMAGE, "command": "/bin/sh", "args": ["-c", "trap 'exit 3' TERM; while :; do sleep 0.05; done"]}
     with PrivateDaemon() as daemon, ThreadPoolExecutor() as others:
         make_image(daemon.address)

@@ -1,4 +1,4 @@
-"""What keys of a job's `config` block say is so inside the container, with docker and with podman."""
+"""Keys of a task's `config` block take effect inside the container, with docker and with podman."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CAP_CHOWN, CAP_NET_ADMIN = 1 << 0, 1 << 12
 
 
 class Engine(NamedTuple):
-    """A daemon, and what drives it."""
+    """A container daemon and its driver."""
 
     name: str
     address: str
@@ -52,11 +52,13 @@ INSIDE: Final[dict[str, tuple[dict[str, Any], str, str]]] = {
     "entrypoint": ({"entrypoint": ["/bin/sh", "-c", "echo own"], "command": ""}, "", "own"),
     "tty": ({"tty": True}, "test -t 1 && echo terminal", "terminal"),
 }
-"""The keys, a script, and what it prints."""
+"""The config keys, a script, and its expected output."""
 
 
 @pytest.mark.parametrize("key", INSIDE)
-def test_a_key_has_its_effect_inside(engine: Engine, supervisors: Supervisors, tmp_path: Path, key: str) -> None:
+def test_a_key_takes_effect_in_the_container(
+    engine: Engine, supervisors: Supervisors, tmp_path: Path, key: str
+) -> None:
     config, script, expected = INSIDE[key]
     assert run(engine, supervisors, tmp_path, config, script) == expected
 
@@ -79,10 +81,12 @@ OWN: Final[dict[str, dict[str, tuple[dict[str, Any], str, str]]]] = {
         "shm_size": ({"shm_size": "32m"}, "df -k /dev/shm | tail -1 | awk '{print $2}'", "32768"),
     },
 }  # fmt: skip
-"""The same of keys that one of them has alone, or in another form."""
+"""Cases for keys that only one driver has, or that the drivers spell differently."""
 
 
-def test_own_keys_have_their_effect_inside(engine: Engine, supervisors: Supervisors, tmp_path: Path) -> None:
+def test_driver_specific_keys_take_effect_in_the_container(
+    engine: Engine, supervisors: Supervisors, tmp_path: Path
+) -> None:
     for key, (config, script, expected) in OWN[engine.name].items():
         assert run(engine, supervisors, tmp_path, config, script) == expected, key
 
@@ -102,10 +106,10 @@ OWN_LIMITS: Final[dict[str, tuple[dict[str, Any], dict[str, int]]]] = {
         {"MemoryReservation": 20 << 20, "MemorySwap": 200 << 20},
     ),
 }
-"""Keys, and what the daemon says then."""
+"""Config keys, and the values that the daemon then reports."""
 
 
-def test_limits_are_those_of_the_job(engine: Engine, supervisors: Supervisors, tmp_path: Path) -> None:
+def test_limits_match_the_job(engine: Engine, supervisors: Supervisors, tmp_path: Path) -> None:
     driver = engine.driver(supervisors)
     own, expected = OWN_LIMITS[engine.name]
     config = {"cpu_hard_limit": True, "cpu_cfs_period": 50_000, "pids_limit": 77, "cpuset_cpus": "0", **own}
@@ -124,7 +128,7 @@ def started(config: dict[str, Any], script: str) -> dict[str, Any]:
 
 
 def run(engine: Engine, supervisors: Supervisors, directory: Path, config: dict[str, Any], script: str) -> str:
-    """What a container with these keys prints."""
+    """The output of a container with these keys."""
     driver = engine.driver(supervisors)
     running = Running(driver, directory, started(config, script))
     try:

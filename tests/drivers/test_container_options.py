@@ -1,4 +1,4 @@
-"""What a container task's configuration becomes, without any daemon."""
+"""Translation of a container task's config into a create request, without a daemon."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ def test_resources_become_limits() -> None:
     assert (host["CpuShares"], host["CpuQuota"], host["CpuPeriod"]) == (500, 50_000, 100_000)
 
 
-def test_ports_lead_to_the_inner_ones() -> None:
+def test_host_ports_map_to_container_ports() -> None:
     made = request(ports=["web"])
     assert made["HostConfig"]["PortBindings"]["8080/tcp"] == [{"HostIp": "127.0.0.1", "HostPort": "23000"}]
     with pytest.raises(DriverError, match=r'has no port "api" \(its ports: web\)'):
         request(ports=["api"])
 
 
-def test_short_forms_mean_the_same() -> None:
+def test_short_forms_are_equivalent() -> None:
     made = request(
         ContainerPolicy(allowed_devices=("/dev/fuse",)),
         entrypoint="/run",
@@ -71,12 +71,12 @@ REJECTED: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("reason", REJECTED)
-def test_what_the_node_does_not_allow_is_refused(reason: str) -> None:
+def test_options_that_the_node_does_not_allow_are_rejected(reason: str) -> None:
     with pytest.raises(DriverError, match=reason):
         request(**REJECTED[reason])
 
 
-def test_addresses_and_names_in_a_network_are_passed_on() -> None:
+def test_network_addresses_and_names_are_passed_to_the_daemon() -> None:
     made = request(network_mode="net", network_aliases=["db"], ipv4_address="10.0.0.5", mac_address="02:42:ac:11:00:05")
     endpoint = made["NetworkingConfig"]["EndpointsConfig"]["net"]
     assert endpoint == {
@@ -91,7 +91,7 @@ def test_volumes_within_the_allocation_are_allowed() -> None:
     assert binds[3] == "/data/a1/main/local/data:/data:ro"
 
 
-def test_a_wrong_key_is_named_with_the_one_that_was_meant() -> None:
+def test_a_mistyped_key_gets_a_suggestion() -> None:
     problems = check_config(
         {"image": "x", "comand": "y", "args": "z", "mount": {"type": "nfs", "target": "/x"}}, DOCKER
     )

@@ -1,4 +1,4 @@
-"""Container tasks of a node whose registry, daemon or administrator does the unexpected."""
+"""Container tasks under registry failures, daemon failures and manual changes by an administrator."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def containers(daemon: PrivateDaemon) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("part", ["manifests", "blobs"])
-def test_a_stopped_job_ends_its_download(node: TestNode, images: Registry, part: str) -> None:
+def test_stopping_a_job_cancels_its_image_pull(node: TestNode, images: Registry, part: str) -> None:
     images.stops_at = part
     alloc = node.submit(container_job(image=images.image))
     assert images.is_waiting.wait(TIMEOUT)
@@ -91,7 +91,7 @@ def test_a_stopped_job_ends_its_download(node: TestNode, images: Registry, part:
     node.wait(node.submit(container_job(image=images.image)), "running", TIMEOUT)
 
 
-def test_images_come_by_login_and_by_digest(node: TestNode, images: Registry) -> None:
+def test_images_are_pulled_with_credentials_and_by_digest(node: TestNode, images: Registry) -> None:
     images.login = "ann:secret"
     alloc = node.submit(container_job(image=images.image))
     node.wait(alloc, "failed", TIMEOUT)
@@ -101,14 +101,14 @@ def test_images_come_by_login_and_by_digest(node: TestNode, images: Registry) ->
         node.wait(node.submit(container_job(image=name, config=login)), "running", TIMEOUT)
 
 
-def test_a_silent_registry_is_given_up(node: TestNode, images: Registry) -> None:
+def test_a_pull_from_an_unresponsive_registry_times_out(node: TestNode, images: Registry) -> None:
     images.stops_at = "manifests"
     alloc = node.submit(container_job(image=images.image, config={"image_pull_timeout": "1s"}))
     node.wait(alloc, "failed", TIMEOUT)
     assert f"cannot pull the image {images.image}: it took longer than 1 s" in events(node, alloc)
 
 
-def test_a_daemon_that_dies_during_a_download_is_asked_again(tmp_path: Path, images: Registry) -> None:
+def test_a_pull_is_retried_after_the_daemon_dies(tmp_path: Path, images: Registry) -> None:
     with PrivateDaemon() as daemon, node_of(tmp_path, daemon) as node:
         images.stops_at = "blobs"
         alloc = node.submit(container_job(image=images.image, RestartPolicy=AGAIN))
@@ -123,7 +123,7 @@ def test_a_daemon_that_dies_during_a_download_is_asked_again(tmp_path: Path, ima
         wait_until(lambda: not containers(daemon), "containers to go")
 
 
-def test_a_container_that_somebody_removed_is_replaced(node: TestNode, daemon: PrivateDaemon) -> None:
+def test_an_externally_removed_container_is_replaced(node: TestNode, daemon: PrivateDaemon) -> None:
     alloc = node.submit(container_job(RestartPolicy=AGAIN))
     node.wait(alloc, "running", TIMEOUT)
     with contextlib.closing(APIClient(daemon.address)) as client:
@@ -145,8 +145,8 @@ def test_a_paused_container_can_be_stopped(node: TestNode, daemon: PrivateDaemon
     wait_until(lambda: not containers(daemon), "containers to go")
 
 
-def test_a_container_that_runs_without_its_daemon_knowing_ends_too(daemon: PrivateDaemon, tmp_path: Path) -> None:
-    """A daemon that is killed at the wrong moment leaves such a one; here a process only pretends to be in it."""
+def test_destroy_kills_container_processes_that_the_daemon_lost_track_of(daemon: PrivateDaemon, tmp_path: Path) -> None:
+    """A daemon killed at the wrong moment leaves such a container. Here a plain process in its cgroup simulates it."""
     driver = ContainerDriver(Supervisors(tmp_path / "run"), daemon.address)
     with contextlib.closing(APIClient(daemon.address)) as client:
         container = client.create_container(IMAGE, "sleep 1000")["Id"]
@@ -160,7 +160,7 @@ def test_a_container_that_runs_without_its_daemon_knowing_ends_too(daemon: Priva
 
 
 @pytest.mark.parametrize("live_restore", [True, False])
-def test_tasks_run_on_after_their_daemon_was_restarted(tmp_path: Path, live_restore: bool) -> None:
+def test_tasks_keep_running_after_a_daemon_restart(tmp_path: Path, live_restore: bool) -> None:
     with PrivateDaemon(live_restore=live_restore) as daemon, node_of(tmp_path, daemon) as node:
         make_image(daemon.address)
         alloc = node.submit(container_job("trap 'exit 1' TERM; while :; do sleep 0.1; done", RestartPolicy=AGAIN))

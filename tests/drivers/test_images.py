@@ -1,4 +1,4 @@
-"""Images that nobody needs any more are removed, also when the daemon was away at the time."""
+"""Unused images are garbage-collected, even if the daemon was down when they were due."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def test_an_archive_is_loaded_from_local_and_nothing_is_pulled(tmp_path: Path) -
     loaded: list[bytes] = []
 
     class Daemon:
-        """Has what was loaded."""
+        """A fake daemon that holds the loaded images."""
 
         def load_image(self, archive: BinaryIO) -> None:
             loaded.append(archive.read())
@@ -43,7 +43,7 @@ def test_an_image_is_removed_once_the_daemon_is_back(tmp_path: Path) -> None:
     address, removed = f"unix://{tmp_path}/d.sock", list[str]()
 
     class Daemon(BaseHTTPRequestHandler):
-        """Says yes to all that is to be removed."""
+        """Accepts every removal request."""
 
         def do_DELETE(self) -> None:
             removed.append(self.path)
@@ -53,7 +53,7 @@ def test_an_image_is_removed_once_the_daemon_is_back(tmp_path: Path) -> None:
             self.wfile.write(b"[]")
 
         def address_string(self) -> str:
-            """A client of a socket file has no address."""
+            """A Unix socket client has no address."""
             return ""
 
     images = Images(DaemonClient(address, version="1.41"), address, remove_delay=0.02)
@@ -70,12 +70,12 @@ def test_an_image_is_removed_once_the_daemon_is_back(tmp_path: Path) -> None:
     assert [path.partition("?")[0] for path in removed] == ["/v1.41/images/app:1"]
 
 
-def test_images_of_an_earlier_agent_are_removed_once_no_container_has_them(tmp_path: Path) -> None:
+def test_images_of_an_earlier_agent_are_removed_once_no_container_uses_them(tmp_path: Path) -> None:
     removed: list[str] = []
     holders = {"used:1"}
 
     class Daemon:
-        """Keeps images that containers have."""
+        """Rejects the removal of images that containers use."""
 
         def remove_image(self, name: str) -> None:
             if name in holders:

@@ -48,12 +48,12 @@ class TestExec(OwnDriverContract):
     def leftovers(self, running: Running) -> list[str]:
         return list(cgroups.find(running.task.id))
 
-    def test_what_a_killed_agent_left_of_its_test_run_is_removed(self, driver: Driver, bundles: Path) -> None:
+    def test_a_probe_bundle_left_by_a_killed_agent_is_removed(self, driver: Driver, bundles: Path) -> None:
         (bundles / ".probe-exec" / "alloc").mkdir(parents=True)
         assert driver.fingerprint().healthy
         assert not (bundles / ".probe-exec").exists()
 
-    def test_a_task_sees_only_what_it_may(self, start: Any) -> None:
+    def test_a_task_sees_only_what_its_isolation_allows(self, start: Any) -> None:
         running = start("id -un; ls /; ps ax | wc -l; touch /usr/x; touch /local/y && echo wrote; cat /etc/shadow")
         assert running.driver.wait_task(running.handle, 30).exit_code != 0
         words = running.output().split()
@@ -77,13 +77,13 @@ class TestExec(OwnDriverContract):
         mounted = replace(running.task, mounts=(Mount(host_path=str(shared.parent), task_path="/srv"),))
         assert driver.find_inside("/srv/prog", mounted) == "/srv/prog"
 
-    def test_memory_limit_ends_the_task(self, start: Any) -> None:
+    def test_memory_limit_kills_the_task(self, start: Any) -> None:
         running = start("x=a; while :; do x=$x$x; done")
         result = running.driver.wait_task(running.handle, 30)
         assert result.oom_killed
         assert result.exit_code == 137
 
-    def test_what_a_runtime_that_hung_left_is_removed_later(
+    def test_leftovers_of_a_hung_runtime_are_reaped_later(
         self, driver: IsolatedDriver, start: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
     ) -> None:
         running = start("sleep 100")

@@ -1,4 +1,4 @@
-"""The mock driver does what it is told."""
+"""The mock driver behaves as configured."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orch.model.errors import DriverError
 from tests.drivers.contract import Running
 
 
-def test_it_ends_as_planned_and_tells_watchers(tmp_path: Path) -> None:
+def test_a_task_exits_as_configured_and_notifies_watchers(tmp_path: Path) -> None:
     driver = MockDriver()
     running = Running(driver, tmp_path, {"run_for": "10ms", "exit_code": 3, "stdout_string": "hi"})
     results: queue.Queue[ExitResult] = queue.Queue()
@@ -22,7 +22,7 @@ def test_it_ends_as_planned_and_tells_watchers(tmp_path: Path) -> None:
     assert running.output() == "hi"
 
 
-def test_stop_ends_it_early_and_another_process_takes_it_over(tmp_path: Path) -> None:
+def test_stop_ends_a_task_early_and_another_process_recovers_a_task(tmp_path: Path) -> None:
     driver = MockDriver()
     running = Running(driver, tmp_path, {"run_for": "1h"})
     later = MockDriver()
@@ -33,7 +33,7 @@ def test_stop_ends_it_early_and_another_process_takes_it_over(tmp_path: Path) ->
         assert one.wait_task(running.handle, 10) == ExitResult(exit_code=130, signal=2)
 
 
-def test_a_planned_start_error_says_whether_to_try_again(tmp_path: Path) -> None:
+def test_a_configured_start_error_can_be_recoverable(tmp_path: Path) -> None:
     with pytest.raises(DriverError, match="no luck") as caught:
         Running(MockDriver(), tmp_path, {"start_error": "no luck", "start_error_recoverable": True})
     assert caught.value.recoverable

@@ -1,4 +1,4 @@
-"""A driver that is a program of its own, from its greeting to its tasks."""
+"""An external driver plugin, from the handshake to running tasks."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The reference plugin as a file that can be run."""
+    """The reference plugin as an executable file."""
     root = Path(__file__).parents[2]
     path = tmp_path_factory.mktemp("plugins") / "shell-driver"
     path.write_text(f'#!/bin/sh\nPYTHONPATH="{root}" exec "{sys.executable}" -m tests.support.plugin_driver\n')
@@ -59,7 +59,7 @@ class TestPlugin(DriverContract):
         return {"command": "/bin/sh", "args": ["-c", script]}
 
     def test_exec_with_a_terminal(self, start: Any) -> None:
-        """The plugin has none, but takes input."""
+        """The plugin provides no terminal, but accepts input."""
         running = start("exec sleep 100")
         session = running.driver.exec_session(running.handle, ["/bin/sh", "-c", "cat; exit 5"], False)
         session.write(b"one ")
@@ -95,17 +95,17 @@ class TestPlugin(DriverContract):
         numbers = [int(line) for line in running.output().splitlines()]
         assert numbers == list(range(1, len(numbers) + 1))
 
-    def test_exec_runs_beside_the_task(self, start: Any) -> None:
+    def test_exec_runs_in_the_task(self, start: Any) -> None:
         running = start("exec sleep 100")
         result = running.driver.exec(running.handle, ["/bin/sh", "-c", "echo out; echo err >&2; exit 7"], 30)
         assert (result.exit_code, result.stdout, result.stderr) == (7, b"out\n", b"err\n")
 
-    def test_stats_count_time_and_memory(self, start: Any) -> None:
+    def test_stats_report_cpu_time_and_memory(self, start: Any) -> None:
         running = start("exec sleep 100")
         assert running.driver.stats(running.handle).memory_usage > 0
 
 
-def test_a_program_that_is_no_plugin_is_named(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_the_error_names_a_program_that_is_not_a_plugin(supervisors: Supervisors, tmp_path: Path) -> None:
     program = tmp_path / "no-plugin"
     program.write_text("#!/bin/sh\necho hello; echo wrong >&2\n")
     program.chmod(0o755)
@@ -151,7 +151,7 @@ threading.Event().wait()
 """
 
 
-def test_a_folder_of_plugins_gives_drivers_and_devices(
+def test_a_plugin_directory_provides_drivers_and_devices(
     supervisors: Supervisors, program: Path, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     directory = tmp_path / "plugins"

@@ -1,4 +1,4 @@
-"""What travels between orch and a plugin, byte for byte as Nomad's own plugins have it, and their settings."""
+"""Plugin protocol messages, byte-compatible with those of Nomad's plugins, and plugin config specs."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from orch.drivers.plugin.schema import kind, make
 from orch.drivers.schema import check_config
 
 
-def test_messages_of_an_open_command() -> None:
+def test_streaming_exec_messages() -> None:
     assert make("ExecInput", stdin={"data": b"hi"}).SerializeToString() == b"\x1a\x04\x0a\x02hi"
     assert make("ExecInput", stdin={"close": True}).SerializeToString() == b"\x1a\x02\x10\x01"
     told = kind("ExecOutput").FromString(b"\x12\x04\x0a\x02no\x18\x01\x22\x02\x08\x05")
     assert (told.stderr.data, told.exited, told.result.exit_code) == (b"no", True, 5)
 
 
-def test_blocks_and_defaults_as_plugins_describe_them() -> None:
+def test_blocks_and_defaults_follow_the_plugins_config_spec() -> None:
     name = {"attr": {"name": "username", "type": "string"}}
     nested = {"object": {"attributes": {"username": name}}}
     labels = {"attr": {"name": "labels", "type": "list(map(string))"}}

@@ -27,7 +27,7 @@ def service() -> Iterator[str]:
         yield address
 
 
-def test_an_image_comes_from_its_registry(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_an_image_is_pulled_from_its_registry(supervisors: Supervisors, tmp_path: Path) -> None:
     busybox = shutil.which("busybox")
     assert busybox is not None
     with registry(Path(busybox)) as images, podman_service(images.image.partition("/")[0]) as service:

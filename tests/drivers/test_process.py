@@ -45,8 +45,8 @@ class TestRawExec(OwnDriverContract):
         assert running.driver.wait_task(running.handle, 20).exit_code == 0
         assert running.output().split()[0] == "nobody"
 
-    def test_nothing_outlives_a_task_that_keeps_forking_away(self, start: Any) -> None:
-        # It ends by itself after some minutes, should this test be killed.
+    def test_no_process_outlives_a_task_that_keeps_forking_new_sessions(self, start: Any) -> None:
+        # The script exits by itself after a few minutes, in case this test is killed.
         breeder = """breed() { [ $1 = 0 ] || setsid sh -c ". local/b; sleep 0.01; breed $(($1 - 1))" & }"""
         running = start(
             f"cat > local/b <<'E'\n{breeder}; trap '' INT TERM HUP\nE\n"
@@ -65,7 +65,7 @@ class TestRawExec(OwnDriverContract):
         assert (result.exit_code, result.signal) == (137, 9)
         assert family() == []
 
-    def test_a_command_that_left_something_behind_can_be_given_up(self, start: Any) -> None:
+    def test_an_exec_session_with_a_background_process_can_be_killed(self, start: Any) -> None:
         running = start("sleep 100")
         script = "setsid sleep 100 & echo up"
         session = running.driver.exec_session(running.handle, ["/bin/sh", "-c", script], False)
@@ -78,7 +78,7 @@ class TestRawExec(OwnDriverContract):
         session.close()
 
     @pytest.mark.skipif(os.getuid() != 0, reason="only root can make control groups")
-    def test_a_task_joins_the_control_group_that_it_names_and_leaves_it_there(
+    def test_a_task_joins_its_override_cgroup_and_destroy_keeps_the_cgroup(
         self, driver: Driver, tmp_path: Path
     ) -> None:
         name = f"orch-test-{os.getpid()}"
@@ -95,15 +95,15 @@ class TestRawExec(OwnDriverContract):
         finally:
             group.rmdir()
 
-    def test_a_host_without_room_for_a_process_is_tried_again(self, driver: Driver, tmp_path: Path) -> None:
+    def test_a_fork_failure_at_the_pids_limit_is_recoverable(self, driver: Driver, tmp_path: Path) -> None:
         with pytest.raises(DriverError, match="resource temporarily unavailable") as caught:
-            Running(driver, tmp_path, self.config("true"), max_processes=1)  # which is its supervisor, on the way in
+            Running(driver, tmp_path, self.config("true"), max_processes=1)  # the supervisor uses up the limit
         assert caught.value.recoverable
         with pytest.raises(DriverError, match="no such file") as caught:
             Running(driver, tmp_path, {"command": "/bin/sh", "work_dir": "/no/such/folder"})
         assert not caught.value.recoverable
 
-    def test_a_user_that_does_not_exist_is_named(self, driver: Driver, tmp_path: Path) -> None:
+    def test_the_error_names_an_unknown_user(self, driver: Driver, tmp_path: Path) -> None:
         with pytest.raises(DriverError, match='"no-such-user" does not exist'):
             Running(driver, tmp_path, self.config("true"), user="no-such-user")
 
@@ -111,7 +111,7 @@ class TestRawExec(OwnDriverContract):
 def _link(path: Path) -> bytes:
     try:
         return os.fsencode(path.readlink())
-    except OSError:  # it has just ended
+    except OSError:  # the process has just exited
         return b""
 
 

@@ -18,7 +18,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("qemu-system-x86_64") is None, reason="qemu-system-x86 is needed"),
 ]
 
-# A boot sector: says READY on the serial port, waits for the power button, says BYE, and switches the machine off.
+# A boot sector that prints READY on the serial port, waits for the power button, prints BYE and powers off.
 _PRINT = "ac 84c0 7406 baf803 ee ebf5"
 _PROGRAM = f"""
 fc 31c0 8ed8 be407c {_PRINT}
@@ -35,7 +35,7 @@ def boot_sector() -> bytes:
     return data.ljust(510, b"\0") + b"\x55\xaa" + bytes(1 << 20)
 
 
-def test_a_machine_boots_and_is_shut_down_by_its_power_button(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_a_vm_boots_and_shuts_down_on_the_power_button(supervisors: Supervisors, tmp_path: Path) -> None:
     driver = QemuDriver(supervisors, image_paths=[str(tmp_path)])
     assert driver.fingerprint().attributes["driver.qemu.version"]
     image = tmp_path / "disk.img"
@@ -52,7 +52,9 @@ def test_a_machine_boots_and_is_shut_down_by_its_power_button(supervisors: Super
     assert not _monitor(running.task.id).exists()
 
 
-def test_images_from_elsewhere_and_forbidden_arguments_are_refused(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_images_outside_allowed_paths_and_forbidden_arguments_are_rejected(
+    supervisors: Supervisors, tmp_path: Path
+) -> None:
     driver = QemuDriver(supervisors, allowed_args=["-smp"])
     memory = TaskResources(memory=MemoryShare(memory_mb=128))
     with pytest.raises(DriverError, match="image_path /etc/passwd is outside the directories"):

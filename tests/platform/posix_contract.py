@@ -49,7 +49,7 @@ def members(running: Running) -> list[psutil.Process]:
 
 class TestRawExec(OwnDriverContract):
     stop_file = "local/stop"
-    test_a_task_that_multiplies_leaves_room_for_others = None  # a limit on processes needs a cgroup
+    test_the_pids_limit_protects_other_tasks_from_a_forking_task = None  # a limit on processes needs a cgroup
 
     @pytest.fixture
     def driver(self, supervisors: Supervisors) -> Driver:

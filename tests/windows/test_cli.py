@@ -151,7 +151,7 @@ def test_ctrl_c_ends_a_command_that_waits(wine: Wine, work: Path, line: str, tex
         assert opened.exit_code() == 130
 
 
-def test_a_reader_that_exits_is_no_bug(wine: Wine, work: Path) -> None:
+def test_a_closed_output_pipe_prints_no_error(wine: Wine, work: Path) -> None:
     arguments = ("alloc", "exec", "-i=false", "-job", "web", "seq", "1000000")
     with wine.start(*ORCH, *arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stdout is not None and process.stderr is not None

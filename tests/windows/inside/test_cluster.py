@@ -135,7 +135,7 @@ async def test_a_program_is_downloaded_run_and_garbage_collected(cluster: LocalC
 
 
 @pytest.mark.skipif(not shutil.which("javac"), reason="no JDK is installed")
-async def test_a_java_task_shuts_down_in_order(cluster: LocalCluster, tmp_path: Path) -> None:
+async def test_a_java_task_shuts_down_gracefully(cluster: LocalCluster, tmp_path: Path) -> None:
     (tmp_path / "Main.java").write_text(
         "public class Main { public static void main(String[] words) throws Exception {"
         ' Runtime.getRuntime().addShutdownHook(new Thread(() -> System.out.println("bye")));'
@@ -150,7 +150,7 @@ async def test_a_java_task_shuts_down_in_order(cluster: LocalCluster, tmp_path: 
     assert output(cluster, alloc_id) == "up\nbye\n"
 
 
-async def test_a_server_finds_its_state_after_a_restart(tmp_path: Path) -> None:
+async def test_a_server_restores_its_state_after_a_restart(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, http=True) as first:
         await orch(first, "var", "put", "a", "key=line\r\n\x1a")
         await orch(first, "operator", "snapshot", "save", str(tmp_path / "backup"))

@@ -50,7 +50,7 @@ class TestDocker(DriverContract):
         driver.destroy_task(running.handle)
         assert next(tmp_path.glob("*/main/local/made")).read_bytes() == b"x\n"
 
-    def test_a_command_gets_its_input_to_the_end(self, start: Start) -> None:
+    def test_a_command_gets_its_input_until_eof(self, start: Start) -> None:
         running = start("echo up; sleep 300")
         running.says("up")
         session = running.driver.exec_session(running.handle, ["/bin/sh", "-c", "wc -c"], False)

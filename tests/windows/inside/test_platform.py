@@ -107,7 +107,7 @@ def test_an_open_directory_cannot_be_replaced(tmp_path: Path) -> None:
         assert directory.names() == ["né"]
 
 
-def test_a_process_is_known_by_its_start_time_until_it_is_killed() -> None:
+def test_a_process_has_a_start_time_until_it_is_killed() -> None:
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as child:
         assert processes.start_time(child.pid) >= processes.start_time(os.getpid()) > 0
         processes.kill_tree(child.pid)

@@ -78,7 +78,7 @@ def start(driver: Driver, tmp_path: Path) -> Iterator[Start]:
         driver.destroy_task(running.handle)
 
 
-def test_fingerprint_promises_no_limits(driver: Driver) -> None:
+def test_fingerprint_advertises_no_limits(driver: Driver) -> None:
     info = driver.fingerprint()
     assert info.healthy
     assert info.attributes == {"driver.raw_exec": "1", "driver.raw_exec.limits": "none"}
@@ -166,7 +166,7 @@ def test_the_supervisor_survives_the_ctrl_break_of_its_task(start: Start, run_di
     assert (exit_of(running).exit_code, running.output()) == (5, "up\nbye\n")
 
 
-def test_exec_runs_beside_the_task(start: Start) -> None:
+def test_exec_runs_in_the_task(start: Start) -> None:
     running = start(IDLE)
     result = running.driver.exec(running.handle, python("print(os.environ['COLOUR']); sys.exit('e')"), TIMEOUT)
     assert (result.exit_code, result.stdout, result.stderr) == (1, b"green\n", b"e\r\n")
@@ -203,7 +203,7 @@ def test_a_command_is_killed_when_its_client_disconnects(start: Start, tty: bool
     assert running.driver.inspect(running.handle).state == "running"
 
 
-def test_stats_count_time_and_memory(start: Start) -> None:
+def test_stats_report_cpu_time_and_memory(start: Start) -> None:
     running = start("print('up')\nend = time.time() + 300\nwhile time.time() < end: pass")
     running.says("up")
     first = running.driver.stats(running.handle)
@@ -257,7 +257,7 @@ def test_a_task_dies_with_its_supervisor_and_the_loss_is_reported(start: Start, 
     wait_until(lambda: not processes.start_time(state["pid"]), "the task's exit")
 
 
-def test_what_cannot_start_is_named(start: Start) -> None:
+def test_start_errors_name_their_cause(start: Start) -> None:
     with pytest.raises(DriverError, match="/no/such/program"):
         start({"command": "/no/such/program"})
     with pytest.raises(DriverError, match="cannot enter directory"):
