@@ -1,4 +1,4 @@
-"""What all tests share: hypothesis tries other examples at each run of a developer, the same ones in CI."""
+"""Shared test setup: Hypothesis tries new examples in each local run and fixed examples in CI."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ os.environ.update(
     ORCH_CONSUL_ADDR=refusing_address(),
 )
 
-# A busy machine is slow, not wrong: no example has a time limit of its own (pytest's limit holds for the whole test).
+# No per-example deadline, so that a busy machine fails no test (pytest's timeout covers the whole test).
 settings.register_profile("orch", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("ci", settings.get_profile("orch"), derandomize=True)
 settings.load_profile("ci" if os.environ.get("CI") else "orch")

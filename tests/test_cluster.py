@@ -115,7 +115,7 @@ def prepare_servers(data: Path, *servers: tuple[int, str]) -> None:
         prepare(str(data / f"server-{host}"), Identity(server_id=server, cluster_id=name, voters=(1, 2, 3)))
 
 
-def test_a_bare_up_brings_back_every_setting(site: Site) -> None:
+def test_a_bare_up_restores_every_setting(site: Site) -> None:
     site.found({"servers": 3, ACL: 1, "datacenter": "east", "option.driver.raw_exec.enable": 1, "meta.a": 1})
     before = dict(site.started)
     assert site.up().has_acl
@@ -155,7 +155,7 @@ def test_a_server_that_missed_a_change_cannot_drop_a_protection() -> None:
     assert newest(copies).values == on | other
 
 
-def test_damaged_settings_are_not_replaced_by_defaults(site: Site) -> None:
+def test_corrupt_settings_are_not_replaced_by_defaults(site: Site) -> None:
     site.found({ACL: 1})
     (site.data / "server-a" / "settings.json").write_text("{")
     site.rejects("settings.json is damaged")
@@ -215,7 +215,7 @@ def test_the_file_of_one_host_is_no_default_for_the_others(site: Site) -> None:
     assert (len(running.servers), site.node("a").node_pool, site.node("b").node_pool) == (3, "own", "default")
 
 
-def test_wrong_input_gives_one_error_and_changes_nothing(site: Site) -> None:
+def test_invalid_input_gives_one_error_and_changes_nothing(site: Site) -> None:
     base = {"data_dir": site.data, "http_port": free_port()}
     (site.root / "file").touch()
     site.rejects("^hosts a, b, c: cannot write to the data directory.*-data-dir$", {"data_dir": "/proc/orch"})
@@ -230,13 +230,13 @@ def test_wrong_input_gives_one_error_and_changes_nothing(site: Site) -> None:
     assert site.up(base, skips_invalid_hosts=True).nodes == ("10.0.0.1", "10.0.0.2")
 
 
-def test_a_port_in_use_is_named_before_a_cluster_is_created(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_port_in_use_is_reported_before_a_cluster_is_created(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("orch.agent.host_checks.RELEASE_SECONDS", 0)
     with socket.create_server(("127.0.0.1", 0)) as other:
         site.rejects("Choose another port", {"data_dir": site.data, "http_port": other.getsockname()[1]})
 
 
-def test_settings_that_only_a_new_cluster_can_choose_are_named(site: Site) -> None:
+def test_changes_to_creation_only_settings_are_rejected_by_name(site: Site) -> None:
     site.found()
     site.rejects("cannot change the number of servers to 3.*add-peer", {"servers": 3})
     site.rejects("cannot change the region", {"region": "eu"})
@@ -274,14 +274,12 @@ def test_recovery_with_unknown_servers_changes_nothing(site: Site) -> None:
     ],
     ids=["of another cluster", "a copy"],
 )
-def test_a_disk_that_does_not_belong_here_is_named(
-    site: Site, servers: tuple[tuple[int, str], ...], message: str
-) -> None:
+def test_a_foreign_data_directory_is_rejected(site: Site, servers: tuple[tuple[int, str], ...], message: str) -> None:
     prepare_servers(site.data, *servers)
     site.rejects(message, {"servers": 3, "data_dir": site.data})
 
 
-def test_a_ray_that_does_not_start_is_told_in_a_sentence(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_ray_start_failure_is_reported_in_one_sentence(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     def fail(**options: Any) -> None:
         raise Exception("The current node timed out during startup.\n This could happen")
 
@@ -293,7 +291,7 @@ def test_a_ray_that_does_not_start_is_told_in_a_sentence(monkeypatch: pytest.Mon
 
 
 def test_up_waits_for_a_server_that_reads_a_large_state(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A million allocations take longer than a server has that does not start at all."""
+    """Loading a million allocations takes longer than the timeout for a server that does not start at all."""
     ready = {"leader": 1, "trouble": "", "is_open": True}
     responses = [*[GetTimeoutError("busy")] * 10, ready | {"leader": 0}, ready]
     now = 0.0

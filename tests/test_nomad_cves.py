@@ -17,7 +17,7 @@ GATES, CONFINED, ARTIFACT = "drivers/test_gates.py::", "runtime/fs/test_confined
 EXPOSURE, RULES, START = "api/test_exposure.py::", "acl/test_rules.py::", "drivers/test_clean_start.py::"
 HOST_FUNCTIONS: Final = "runtime/templates/test_data.py::test_functions_cannot_reach_the_host"
 DESTINATION: Final = "runtime/templates/test_render.py::test_a_destination_cannot_escape"
-MIGRATION: Final = "runtime/fs/test_migrate.py::test_nothing_is_written_elsewhere"
+MIGRATION: Final = "runtime/fs/test_migrate.py::test_a_malicious_archive_writes_nothing_outside_the_allocation"
 
 TESTED: Final = {
     "CVE-2026-14891": GATES + "test_cve_2026_14891_foreign_namespaces_need_permission",
@@ -53,10 +53,10 @@ TESTED: Final = {
     "CVE-2023-1296": RULES + "test_deny_overrides_a_workloads_own_variables",
     "CVE-2023-0821": ARTIFACT + "test_decompression_bombs_are_rejected",
     "CVE-2022-41606": ARTIFACT + "test_malformed_sources_fail_with_a_reason_and_no_secret",
-    "CVE-2022-30324": "runtime/fetch/test_sandbox.py::test_only_its_own_folder_and_the_programs_of_the_host",
-    "CVE-2022-24683": "runtime/fs/test_files.py::test_what_must_not_be_read_is_refused",
+    "CVE-2022-30324": "runtime/fetch/test_sandbox.py::test_only_the_work_directory_and_host_programs_are_accessible",
+    "CVE-2022-24683": "runtime/fs/test_files.py::test_forbidden_paths_are_rejected",
     "CVE-2022-24684": EXPOSURE + "test_a_spread_on_an_attribute_that_no_node_has_is_scheduled",
-    "CVE-2022-24685": "spec/test_hostile.py::test_every_trap_is_refused_in_bounded_time_and_memory",
+    "CVE-2022-24685": "spec/test_hostile.py::test_every_malicious_file_is_rejected_in_bounded_time_and_memory",
     "CVE-2022-24686": ARTIFACT + "test_concurrent_downloads_do_not_mix",
     "CVE-2022-3867": EXPOSURE + "test_a_stream_ends_when_its_token_expires",
     "CVE-2022-3866": "actors/test_secrets.py::test_a_task_reads_its_own_variables_and_no_others",

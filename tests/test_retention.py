@@ -76,7 +76,7 @@ def stored_kinds(database: Path) -> set[str]:
 
 
 @pytest.mark.slow
-async def test_nothing_keeps_collected_jobs(tmp_path: Path) -> None:
+async def test_garbage_collected_jobs_are_not_retained(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
         client = Client(cluster.address)
         await asyncio.to_thread(client.put, "/v1/jobs", {"Job": JOB})

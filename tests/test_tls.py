@@ -1,4 +1,4 @@
-"""A whole cluster by TLS, as its users start it and speak to it."""
+"""A whole cluster with TLS, started and accessed as users do."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ job "hello" {
 PROGRAM = "import orch; job = orch.submit('hello.hcl'); job.wait(timeout=120); print(*job.logs())"
 
 
-def test_wrong_files_are_refused_before_anything_starts(tmp_path: Path) -> None:
+def test_invalid_tls_files_are_rejected_before_anything_starts(tmp_path: Path) -> None:
     make(tmp_path, "-server")
     (tmp_path / f"{SERVER}-key.pem").unlink()
     settings = ClusterSettings(http_port=free_port(), server_options=server_options(tmp_path))
@@ -48,10 +48,10 @@ def test_wrong_files_are_refused_before_anything_starts(tmp_path: Path) -> None:
         pass
 
 
-def test_a_server_without_its_files_says_so_and_listens_once_they_are_there(
+def test_a_server_reports_missing_tls_files_and_listens_once_they_exist(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """As when Ray starts it again while somebody works on them."""
+    """This happens when Ray restarts the server while an operator is replacing the files."""
     make(tmp_path, "-server")
     make(tmp_path, "-cli")
     key, away = tmp_path / f"{SERVER}-key.pem", tmp_path / "away.pem"
@@ -76,7 +76,7 @@ def test_a_server_without_its_files_says_so_and_listens_once_they_are_there(
 
 
 @pytest.mark.slow
-def test_command_line_and_python_speak_tls_to_a_whole_cluster(tmp_path: Path) -> None:
+def test_cli_and_sdk_use_tls_with_a_whole_cluster(tmp_path: Path) -> None:
     make(tmp_path, "-server")
     make(tmp_path, "-cli")
     (tmp_path / "hello.hcl").write_text(JOB)

@@ -61,7 +61,7 @@ def test_applier_rejects_the_whole_plan_if_one_node_does_not_fit() -> None:
     assert not result.node_allocation and result.refresh_index
 
 
-def test_group_with_few_choices_gets_its_node() -> None:
+def test_most_constrained_group_of_a_gang_gets_its_node() -> None:
     world = World(2)
     for number in (1, 2):
         pinned = {"Constraints": [{"LTarget": "${attr.rack}", "Operand": "=", "RTarget": f"r{number}"}]}
@@ -71,7 +71,7 @@ def test_group_with_few_choices_gets_its_node() -> None:
         world.wait(20)
 
 
-def test_gang_within_takes_the_fullest_value_that_fits() -> None:
+def test_gang_within_picks_the_fullest_datacenter_that_fits() -> None:
     world = World(7)  # dc2 has three nodes; dc1 and dc3 have two
     within = {"Gang": True, "GangWithin": "${node.datacenter}"}
     for name, count in (("a", 2), ("b", 3), ("c", 2), ("d", 2)):
@@ -82,7 +82,7 @@ def test_gang_within_takes_the_fullest_value_that_fits() -> None:
 
 
 @pytest.mark.parametrize("attribute", ["${attr.rack}", "${meta.missing}"])
-def test_gang_within_says_why_no_value_fits(attribute: str) -> None:
+def test_gang_within_reports_why_no_value_fits(attribute: str) -> None:
     world = World(3)
     world.submit("gang", group(2, cpu=WHOLE_NODE), Gang=True, GangWithin=attribute)
     world.wait(2)
@@ -128,7 +128,7 @@ def test_member_that_had_finished_runs_again_with_the_gang() -> None:
 
 
 @pytest.mark.parametrize("event", ["drain", "node loss", "alloc stop"])
-def test_gang_moves_together_without_using_an_attempt(event: str) -> None:
+def test_gang_migrates_together_without_using_an_attempt(event: str) -> None:
     world = World(3)
     world.submit("gang", group(2, cpu=WHOLE_NODE, kill_after="3s", **LONG), Gang=True)
     world.submit("next", After=["gang"])
@@ -146,7 +146,7 @@ def test_gang_moves_together_without_using_an_attempt(event: str) -> None:
     assert world.job("next").status == "pending"
 
 
-def test_preemption_takes_one_whole_gang_and_the_gang_returns() -> None:
+def test_preemption_evicts_one_whole_gang_and_the_gang_is_placed_again() -> None:
     world = World(4)
     world.allow_preemption()
     for name in "ab":
@@ -194,7 +194,7 @@ def test_update_is_in_place_unless_a_task_or_the_size_changes() -> None:
     assert [one.gang.size for one in world.live("gang")] == [3] * 3
 
 
-def test_time_limit_ends_the_gang_for_good() -> None:
+def test_time_limit_stops_the_gang_permanently() -> None:
     world = World(1)
     world.submit("gang", group(2, **LONG), Gang=True)
     world.wait(3)
@@ -208,7 +208,7 @@ def test_time_limit_ends_the_gang_for_good() -> None:
 
 
 @pytest.mark.parametrize(("count", "fits"), [(2, True), (3, False)])
-def test_dry_run_says_whether_the_next_version_fits(count: int, fits: bool) -> None:
+def test_dry_run_reports_whether_the_next_version_fits(count: int, fits: bool) -> None:
     world = World(2)
     world.submit("gang", group(2, cpu=WHOLE_NODE, **LONG), Gang=True)
     world.wait(3)

@@ -30,7 +30,7 @@ def _children(world: World) -> list[str]:
     return [one.id for one in sorted(children, key=lambda one: one.create_index)]
 
 
-def test_dependant_waits_for_all_and_outlasts_garbage_collection() -> None:
+def test_dependant_waits_for_all_dependencies_and_survives_garbage_collection() -> None:
     world = World(1)
     world.submit("a")
     world.submit("b", group(1, run_for="60s"))
@@ -51,7 +51,7 @@ def test_dependant_waits_for_all_and_outlasts_garbage_collection() -> None:
 
 
 @pytest.mark.parametrize("before_writing", [False, True])
-def test_leader_may_die_at_any_write(before_writing: bool) -> None:
+def test_leader_may_crash_at_any_write(before_writing: bool) -> None:
     def run(dies_at: int) -> int:
         world = World(1, dies_at=dies_at, before_writing=before_writing)
         world.submit("a", group(2, run_for="1s"), MaxParallel=1)
@@ -94,7 +94,7 @@ def test_failure_fails_all_dependants_and_resubmission_retries() -> None:
     assert _succeeded(world, "b") and not _succeeded(world, "c")
 
 
-def test_rescheduled_dependency_has_not_failed() -> None:
+def test_rescheduled_dependency_does_not_count_as_failed() -> None:
     retry = {"ReschedulePolicy": {"Attempts": 1, "Delay": 5 * SECOND, "Interval": HOUR}}
     world = World(1)
     world.submit("a", group(1, more=retry))
@@ -106,7 +106,7 @@ def test_rescheduled_dependency_has_not_failed() -> None:
 
 
 @pytest.mark.parametrize(("purge", "why"), [(False, "the job was stopped"), (True, "the job was purged")])
-def test_stopped_dependency_has_failed(purge: bool, why: str) -> None:
+def test_stopped_dependency_counts_as_failed(purge: bool, why: str) -> None:
     world = World(1)
     world.submit("a")
     world.submit("b", After=["a"])
@@ -216,7 +216,7 @@ def test_raising_the_parents_limit_releases_children() -> None:
     assert [len(world.live(one)) for one in _children(world)] == [1, 1, 1, 0]
 
 
-def test_children_inherit_a_dependency_that_was_collected() -> None:
+def test_children_inherit_a_dependency_that_was_garbage_collected() -> None:
     world = World(1)
     world.submit("a")
     world.submit("parent", After=["a"], MaxParallel=1, more=TEMPLATE)

@@ -42,7 +42,7 @@ class World(SmallWorld):
     def report(self) -> None:
         leadership = self.leadership
         super().report()
-        if self.leadership is not leadership:  # the caller must not go on with the old leader's broker
+        if self.leadership is not leadership:  # the caller must not keep using the old leader's broker
             raise LeaderDied
 
     def submit(self, job_id: str, *groups: dict, more: dict[str, Any] | None = None, **options: Any) -> None:

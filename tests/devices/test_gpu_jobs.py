@@ -97,7 +97,7 @@ async def gpus(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
             connection.close()
 
 
-async def test_tasks_see_only_their_own_cards_and_holders_are_named(gpus: Gpus) -> None:
+async def test_tasks_see_only_their_own_gpus_and_blocked_jobs_name_the_holders(gpus: Gpus) -> None:
     assert await gpus.run("none", "") == ["cuda="]
     assert await gpus.run("one", "orch { gpus = 1 }") == ["cuda=GPU-0"]
     assert await gpus.run("linked", "orch { gpus = 2 }") == ["cuda=GPU-1,GPU-3"]

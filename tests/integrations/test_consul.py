@@ -24,7 +24,7 @@ def test_addresses(address: str, place: Place) -> None:
     assert place_of(address) == place
 
 
-def test_wrong_addresses_are_refused_with_an_example() -> None:
+def test_invalid_addresses_are_rejected_with_an_example() -> None:
     with pytest.raises(UserError) as rejected:
         check_options({"consul.address": "ftp://x", "consul.east.address": "a:b", "consul.east.tokn": "x"})
     told = str(rejected.value).splitlines()

@@ -1,4 +1,4 @@
-"""Identity providers whose keys change, that go away, and that are slow."""
+"""Identity providers that rotate their keys, become unreachable or respond slowly."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ONE, TWO = Head("RS256", "one"), Head("RS256", "two")
 
 
 class Clock:
-    """Time that goes on when somebody says so."""
+    """A fake clock that the test advances."""
 
     now = 0.0
 
@@ -37,7 +37,7 @@ def names(keys: Any) -> list[str]:
     return [key.kid for key in keys]
 
 
-async def test_keys_are_remembered_and_asked_again_for_a_new_one_but_not_at_once(issuer: Issuer) -> None:
+async def test_keys_are_cached_and_refetched_for_an_unknown_key_id_at_a_limited_rate(issuer: Issuer) -> None:
     clock, settings = Clock(), LoginSettings(discovery_url=issuer.address)
     known = Issuers(clock)
     for _ in range(3):
@@ -56,7 +56,7 @@ async def test_keys_are_remembered_and_asked_again_for_a_new_one_but_not_at_once
     assert names(await known.keys(settings, ONE)) == ["one"]
 
 
-async def test_known_keys_count_for_a_while_when_the_issuer_is_gone(issuer: Issuer) -> None:
+async def test_cached_keys_stay_valid_for_a_limited_time_while_the_issuer_fails(issuer: Issuer) -> None:
     clock, settings = Clock(), LoginSettings(jwks_url=f"{issuer.address}/keys")
     known = Issuers(clock)
     assert await known.keys(settings, ONE)
@@ -74,7 +74,7 @@ async def test_known_keys_count_for_a_while_when_the_issuer_is_gone(issuer: Issu
     assert await known.keys(settings, ONE)
 
 
-async def test_nobody_with_a_known_key_waits_for_a_slow_issuer(issuer: Issuer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_cached_key_does_not_wait_for_a_slow_issuer(issuer: Issuer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(issuers, "DEADLINE", 0.5)
     clock, settings = Clock(), LoginSettings(jwks_url=f"{issuer.address}/keys")
     known = Issuers(clock)
@@ -91,7 +91,7 @@ async def test_nobody_with_a_known_key_waits_for_a_slow_issuer(issuer: Issuer, m
         await Issuers(clock).keys(settings, ONE)
 
 
-async def test_what_is_no_issuer_is_said(issuer: Issuer) -> None:
+async def test_an_invalid_issuer_is_reported(issuer: Issuer) -> None:
     wrong = {
         "http://127.0.0.1:1": "cannot reach the issuer",
         f"{issuer.address}/other": "identifies as",

@@ -1,4 +1,4 @@
-"""The client of Vault: its options, and whom it trusts."""
+"""The Vault client: options and TLS verification."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_each_cluster_has_its_options() -> None:
     }
 
 
-def test_wrong_options_are_refused_together() -> None:
+def test_invalid_options_are_reported_together() -> None:
     wrong = {
         "vault.address": "127.0.0.1:8200",
         "vault.refresh": "often",
@@ -49,7 +49,7 @@ def test_wrong_options_are_refused_together() -> None:
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
-    """Settings of a Vault that speaks TLS, with the certificate that vouches for it."""
+    """Settings for a Vault that serves TLS, including its CA certificate."""
     program, directory, port = vault_program(), tmp_path_factory.mktemp("tls"), free_port()
     command = [
         program, "server", "-dev-tls", f"-dev-tls-cert-dir={directory}", "-dev-root-token-id=root",
@@ -66,7 +66,7 @@ def tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
 
 
 @pytest.mark.slow
-def test_only_a_vault_that_can_prove_its_name_is_told_tokens(tls: dict[str, str], tmp_path: Path) -> None:
+def test_tokens_go_only_to_a_vault_that_passes_tls_verification(tls: dict[str, str], tmp_path: Path) -> None:
     for good in (tls, {**tls, "tls_server_name": "localhost"}, {"address": tls["address"], "tls_skip_verify": "1"}):
         assert VaultServer(good).ask("GET", "auth/token/lookup-self", token="root").data["id"] == "root"
         assert VaultServer(good).fingerprint()["accessible"] == "true"

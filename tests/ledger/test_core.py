@@ -100,14 +100,14 @@ class Host:
         return {f"GPU-{card}" for _, _, card in table.values() if card}
 
 
-def test_the_host_searches_for_its_card_and_returns_the_others() -> None:
+def test_the_host_searches_for_its_gpu_and_releases_the_others() -> None:
     host = Host()
     host.submit("a", gpus(2))
     host.run(3)
     assert (list(host.running), host.cards(host.granted)) == (["a"], {"GPU-2"})
 
 
-def test_a_card_that_ray_holds_is_reported_and_only_movable_allocations_are_declined() -> None:
+def test_a_gpu_that_ray_holds_is_reported_and_only_movable_allocations_are_declined() -> None:
     host = Host()
     host.take("actor", "GPU", 1, host.work)
     host.submit("batch", gpus(0))
@@ -131,14 +131,14 @@ def test_short_allocations_share_a_block_without_calls_to_ray() -> None:
     assert not host.ledger.request("third", Claim(cpu_mhz=2_000), host.now)
 
 
-def test_capacity_that_ray_does_not_advertise_needs_no_group() -> None:
+def test_capacity_that_ray_does_not_advertise_needs_no_placement_group() -> None:
     host = Host({})
     host.submit("all", Claim(35_000, 10_000, frozenset({"GPU-0"})))
     host.run(1)
     assert (list(host.running), host.granted) == (["all"], {})
 
 
-def test_the_scheduler_hears_only_of_steady_use_and_may_place_only_what_can_be_reserved() -> None:
+def test_only_steady_ray_usage_is_reported_and_the_remainder_can_be_reserved() -> None:
     host = Host()
     host.take("cpu", CPU, 3, host.work)
     host.take("memory", MEMORY, 100, host.work)
@@ -163,7 +163,7 @@ def test_without_ray_only_allocations_without_gpus_start_and_they_are_reserved_l
     assert (list(host.running), host.free(CPU), host.cards(host.granted)) == (["web", "train"], 32, {"GPU-1"})
 
 
-def test_a_card_stays_reserved_when_the_next_agent_cannot_list_it() -> None:
+def test_a_gpu_stays_reserved_when_the_next_agent_cannot_list_it() -> None:
     host = Host()
     host.submit("a", gpus(1))
     host.run(3)
@@ -173,7 +173,7 @@ def test_a_card_stays_reserved_when_the_next_agent_cannot_list_it() -> None:
     assert host.cards(host.granted) == {"GPU-1"}
 
 
-def test_device_masks_and_mig_instances_map_to_rays_cards() -> None:
+def test_device_masks_and_mig_instances_map_to_rays_gpus() -> None:
     parts = tuple(DeviceInstance(id=f"MIG-{n}", locality={"Index": 4, "Parent": "GPU-4abc"}) for n in range(2))
     group = DeviceGroup(vendor="nvidia", type="gpu", name="h", instances=(*GPUS[:2], *parts))
     node = replace(NODE, node_resources=replace(NODE.node_resources, devices=(group,)))
@@ -183,7 +183,7 @@ def test_device_masks_and_mig_instances_map_to_rays_cards() -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_nothing_is_booked_twice_and_nothing_leaks(seed: int) -> None:
+def test_nothing_is_reserved_twice_and_nothing_leaks(seed: int) -> None:
     rng, host, names = random.Random(seed), Host(), map(str, count())
     for _ in range(150):
         claims = {**host.running, **host.waiting}

@@ -23,7 +23,7 @@ def test_granted_demand_backs_off_until_the_job_makes_progress() -> None:
     assert demand.groups({}, 90) == {}
 
 
-async def test_blocked_groups_become_bundles_of_whole_cpus_and_cards(tmp_path: Path) -> None:
+async def test_blocked_groups_become_bundles_of_whole_cpus_and_gpus(tmp_path: Path) -> None:
     def group(name: str, count: int, gpus: float) -> dict[str, object]:
         task = {"Name": "t", "Driver": "docker", "Config": {"image": "x"}, "Orch": {"GPUs": gpus}}
         return {"Name": name, "Count": count, "Tasks": [{**task, "Resources": {"CPU": 1000, "MemoryMB": 100}}]}

@@ -33,7 +33,7 @@ def host(cluster: SharedHost) -> Iterator[SharedHost]:
     assert cluster.double_bookings() == []
 
 
-def test_gpus_are_shared_by_identity(host: SharedHost) -> None:
+def test_orch_and_ray_never_hold_the_same_gpu(host: SharedHost) -> None:
     rays = host.actor("first", 1)
     host.submit("train", 2)
     assert sorted(rays + host.running("train")) == ["GPU-0", "GPU-1", "GPU-2"]
@@ -69,7 +69,7 @@ def test_a_task_can_be_a_ray_driver(host: SharedHost) -> None:
         assert host.allocs(name, "complete"), host.events(name)
 
 
-def test_reservations_survive_down_and_are_retaken_after_the_loss_of_ray(host: SharedHost) -> None:
+def test_reservations_survive_orch_down_and_are_reacquired_after_the_loss_of_ray(host: SharedHost) -> None:
     host.submit("one", 1)
     assert host.running("one") == ["GPU-0"]
     host.submit("two", 1)

@@ -17,7 +17,7 @@ Hook = dict[str, Any]
 
 
 class Played:
-    """A machine with a clock, that remembers what was asked for."""
+    """An allocation state machine with a fake clock; records the effects that the machine requests."""
 
     def __init__(
         self,
@@ -85,7 +85,7 @@ def test_tasks_start_in_the_order_of_their_hooks() -> None:
     assert played.machine.status == ("complete", "All tasks have completed")
 
 
-def test_a_prestart_task_that_fails_takes_the_others_with_it() -> None:
+def test_a_failed_prestart_task_fails_the_other_tasks() -> None:
     played = Played(task("pre", "prestart"), task("main"))
     played.begin()
     played.started("pre")
@@ -95,7 +95,7 @@ def test_a_prestart_task_that_fails_takes_the_others_with_it() -> None:
     assert played.machine.status == ("failed", "Failed tasks")
 
 
-def test_stopping_goes_leader_then_others_then_sidecars() -> None:
+def test_stop_order_is_leader_then_other_tasks_then_sidecars() -> None:
     played = Played(task("lead", Leader=True), task("other"), task("side", "prestart", sidecar=True))
     played.begin()
     for name in ("side", "lead", "other"):
@@ -107,7 +107,7 @@ def test_stopping_goes_leader_then_others_then_sidecars() -> None:
     assert played.machine.is_finished
 
 
-def test_the_end_of_the_leader_ends_the_others() -> None:
+def test_the_exit_of_the_leader_task_stops_the_other_tasks() -> None:
     played = Played(task("lead", Leader=True), task("other"), job_type="batch")
     played.begin()
     played.started("lead")
@@ -116,7 +116,7 @@ def test_the_end_of_the_leader_ends_the_others() -> None:
     assert "Leader Task Dead" in played.types("other")
 
 
-def test_shutdown_delays_come_before_the_signal_unless_somebody_is_in_a_hurry() -> None:
+def test_shutdown_delays_precede_the_signal_unless_no_delay_is_requested() -> None:
     def running() -> Played:
         played = Played(task("main", ShutdownDelay=SECOND), ShutdownDelay=2 * SECOND)
         played.begin()
@@ -132,7 +132,7 @@ def test_shutdown_delays_come_before_the_signal_unless_somebody_is_in_a_hurry() 
     assert running().stop(no_delay=True) == ["-main"]
 
 
-def test_a_task_is_restarted_after_its_delay_and_stopped_meanwhile_at_once() -> None:
+def test_a_task_restarts_after_its_delay_and_stops_at_once_during_the_delay() -> None:
     policy = {"Attempts": 3, "Interval": 60 * SECOND, "Delay": 5 * SECOND, "Mode": "fail"}
     played = Played(task("main", RestartPolicy=policy))
     played.begin()
@@ -147,7 +147,7 @@ def test_a_task_is_restarted_after_its_delay_and_stopped_meanwhile_at_once() -> 
     assert played.machine.is_finished
 
 
-def test_a_stop_during_the_start_calls_it_off_or_ends_what_came_of_it() -> None:
+def test_a_stop_during_start_cancels_the_start_or_kills_the_started_task() -> None:
     early = Played(task("main"))
     early.begin()
     assert early.stop() == ["!main"]
@@ -161,7 +161,7 @@ def test_a_stop_during_the_start_calls_it_off_or_ends_what_came_of_it() -> None:
     assert late.types("main")[-1] == "Killed"
 
 
-def test_an_allocation_ends_when_its_time_is_over() -> None:
+def test_an_allocation_stops_at_its_time_limit() -> None:
     played = Played(task("main"), job_type="batch", MaxRunDuration=10 * SECOND)
     played.begin()
     played.started("main")
@@ -170,7 +170,7 @@ def test_an_allocation_ends_when_its_time_is_over() -> None:
     assert played.machine.status == ("complete", "allocation exceeded max_run_duration")
 
 
-def test_an_allocation_without_surroundings_fails_with_the_reason() -> None:
+def test_a_setup_failure_fails_the_allocation_with_the_reason() -> None:
     played = Played(task("main"), task("last", "poststop"))
     played.take(played.machine.setup_failed("no space", played.now))
     assert played.machine.is_finished
@@ -178,7 +178,7 @@ def test_an_allocation_without_surroundings_fails_with_the_reason() -> None:
     assert played.machine.states["main"].events[-1].setup_error == "no space"
 
 
-def test_a_task_of_an_earlier_process_is_asked_to_end_even_before_it_was_found() -> None:
+def test_a_restored_task_is_stopped_even_before_it_is_recovered() -> None:
     played = Played({"Name": "main"}, states={"main": TaskState(state=TASK_RUNNING)})
     assert played.stop() == ["-main"]
     assert Finish() not in played.asked

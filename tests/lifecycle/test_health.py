@@ -31,21 +31,21 @@ def look(
     return health.observe({"main": task}, checks, START + seconds * SECOND)
 
 
-def test_running_long_enough_is_healthy() -> None:
+def test_running_for_min_healthy_time_is_healthy() -> None:
     health = tracker()
     assert look(health, 1) is None
     assert health.deadline == START + 10 * SECOND
     assert look(health, 10) == HealthResult(True, {})
 
 
-def test_a_restart_begins_the_time_anew() -> None:
+def test_a_restart_resets_min_healthy_time() -> None:
     health = tracker()
     assert look(health, 1) is None
     assert look(health, 11, since=5) is None
     assert look(health, 15, since=5) == HealthResult(True, {})
 
 
-def test_checks_must_pass_for_as_long() -> None:
+def test_checks_must_pass_for_min_healthy_time() -> None:
     health = tracker(uses_checks=True)
     assert look(health, 12, "running", "pending") is None
     assert look(health, 13, "running", "success") is None
@@ -54,12 +54,12 @@ def test_checks_must_pass_for_as_long() -> None:
     assert look(health, 31, "running", "success") == HealthResult(True, {})
 
 
-def test_a_failed_task_decides_at_once() -> None:
+def test_a_failed_task_is_unhealthy_at_once() -> None:
     result = look(tracker(), 2, "dead", failed=True)
     assert result == HealthResult(False, {"main": "The task has failed"})
 
 
-def test_the_deadline_says_why() -> None:
+def test_a_missed_healthy_deadline_gives_the_reason() -> None:
     reason = "healthy_deadline (1m0s) passed before the allocation was healthy for min_healthy_time (10s)"
     assert look(tracker(), 60, since=55) == HealthResult(False, {"main": reason})
     assert look(tracker(), 60, "pending") == HealthResult(
@@ -67,12 +67,12 @@ def test_the_deadline_says_why() -> None:
     )
 
 
-def test_a_hook_that_ended_well_is_healthy() -> None:
+def test_a_successful_prestart_task_is_healthy() -> None:
     health = tracker(Lifecycle={"Hook": "prestart", "Sidecar": False})
     assert look(health, 10, "dead") == HealthResult(True, {})
 
 
-def test_a_check_restarts_its_task_after_enough_failures_beyond_the_grace() -> None:
+def test_check_restart_triggers_after_enough_failures_past_the_grace_period() -> None:
     check = ServiceCheck.model_validate({"CheckRestart": {"Limit": 2, "Grace": 5 * SECOND}})
     restart = CheckRestart(check, now=0)
     assert not restart.observe("failure", 4 * SECOND)
@@ -83,7 +83,7 @@ def test_a_check_restarts_its_task_after_enough_failures_beyond_the_grace() -> N
     assert not restart.observe("failure", 9 * SECOND)
 
 
-def test_a_check_changes_its_mind_after_as_many_equal_results_as_it_wants() -> None:
+def test_check_status_changes_after_the_configured_consecutive_results() -> None:
     steady = SteadyStatus(ServiceCheck(success_before_passing=2, failures_before_critical=3))
     results: tuple[CheckStatus, ...] = ("success", "failure", "success", "success", "failure", "failure", "success")
     seen = [steady.observe(result) for result in results]
@@ -91,12 +91,12 @@ def test_a_check_changes_its_mind_after_as_many_equal_results_as_it_wants() -> N
     assert [steady.observe("failure") for _ in range(3)] == ["success", "success", "failure"]
 
 
-def test_a_check_may_begin_as_passing() -> None:
+def test_the_initial_status_of_a_check_may_be_passing() -> None:
     assert SteadyStatus(ServiceCheck(initial_status="passing")).status == "success"
     assert SteadyStatus(ServiceCheck()).status == "pending"
 
 
-def test_a_check_that_consul_runs_restarts_its_task_when_it_has_failed_for_long_enough() -> None:
+def test_a_consul_check_restarts_its_task_after_failing_for_long_enough() -> None:
     policy = {"Limit": 3, "Grace": 5 * SECOND, "IgnoreWarnings": True}
     restart = OverdueRestart(ServiceCheck.model_validate({"Interval": 2 * SECOND, "CheckRestart": policy}), now=0)
     assert not restart.observe("critical", 4 * SECOND)  # too early to count
@@ -105,4 +105,4 @@ def test_a_check_that_consul_runs_restarts_its_task_when_it_has_failed_for_long_
     assert not restart.observe("critical", 7 * SECOND)
     assert not restart.observe("critical", 10 * SECOND)
     assert restart.observe("critical", 11 * SECOND)
-    assert not restart.observe("critical", 15 * SECOND)  # the task has only just begun again
+    assert not restart.observe("critical", 15 * SECOND)  # the task has only just restarted

@@ -25,7 +25,7 @@ def test_a_secret_is_redacted_however_an_error_quotes_it(before: str, after: str
         assert "MARKER" not in str(to_json(redactor.event(events.driver_failure(f"cannot use {quoted}."))))
 
 
-def test_short_values_and_fixed_sentences_stay_and_url_passwords_go() -> None:
+def test_short_values_and_fixed_messages_are_kept_and_url_passwords_are_redacted() -> None:
     redactor = Redactor()
     redactor.add(["1", "true", "client"])
     assert redactor.text("exit 1: true") == "exit 1: true"
@@ -33,7 +33,7 @@ def test_short_values_and_fixed_sentences_stay_and_url_passwords_go() -> None:
     assert redactor.text("get http://ann:p@ss@host/a@b") == "get http://ann:<redacted>@host/a@b"
 
 
-def test_events_that_the_machine_makes_itself_are_redacted() -> None:
+def test_events_from_the_state_machine_itself_are_redacted() -> None:
     redactor = Redactor()
     redactor.add(["MARKER"])
     machine = AllocMachine(job({}).task_groups[0], "batch", now=1, draw=lambda: 0.5, redact=redactor.event)

@@ -18,7 +18,7 @@ from tests.metrics.probe import DECLARED
 ROOT = Path(__file__).parents[2]
 
 
-def test_every_metric_has_a_test_that_moves_it() -> None:
+def test_every_metric_has_a_test_that_changes_its_value() -> None:
     for path in Path(__file__).parent.glob("test_*.py"):
         importlib.import_module(f"tests.metrics.{path.stem}")
     assert sorted(CATALOG.keys() - DECLARED) == [], "write a test with `@moves` for each of these metrics"
@@ -30,7 +30,7 @@ def test_the_manual_lists_exactly_the_exported_metrics() -> None:
     assert {name for row in rows for name in expand(row)} == {name.replace(".", "_") for name in CATALOG}
 
 
-def test_quantiles_are_recent_and_sums_are_forever() -> None:
+def test_quantiles_are_windowed_and_sums_are_cumulative() -> None:
     telemetry = Telemetry()
     for milliseconds in range(1, 101):
         telemetry.sample("took", milliseconds / 1000)

@@ -39,7 +39,7 @@ def waits_for(path: Path, then: str = "") -> str:
     "client.tasks.{pending,running,dead}", "client.allocated.{cpu,memory,max_memory,disk}",
     "client.unallocated.{cpu,memory,disk}",
 )  # fmt: skip
-async def test_the_life_of_tasks_and_garbage_collection(probe: Probe, tmp_path: Path) -> None:
+async def test_task_lifecycle_and_garbage_collection(probe: Probe, tmp_path: Path) -> None:
     probe.cluster.start_scheduler("scheduler")
     node_id = await probe.node("n1")
     await probe.sees({"client.unallocated.{cpu,memory,disk}": positive})

@@ -1,4 +1,4 @@
-"""Allocations as columns: the same comes out, and what is equal is held once."""
+"""Columnar encoding of allocations: they round-trip, and equal values are stored once."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ METRICS = AllocMetric(nodes_evaluated=3, nodes_available={"dc1": 3})
 
 
 def placed(number: int, *scores: NodeScore) -> Allocation:
-    """An allocation of a plan, by default with nothing but the score of its node."""
+    """A planned allocation, by default with only the score of its node."""
     node = f"node-{number % 2}"
     told = scores or (NodeScore(node_id=node, norm_score=number / 10),)
     return Allocation(
@@ -37,12 +37,12 @@ PLANS = {
 
 
 @pytest.mark.parametrize("allocs", PLANS.values(), ids=PLANS)
-def test_columns_say_the_same(allocs: list[Allocation]) -> None:
+def test_allocations_round_trip_through_columns(allocs: list[Allocation]) -> None:
     written = pack(to_blocks(allocs))
     assert list(from_blocks(unpack(written, tuple[AllocBlock, ...]))) == allocs
 
 
-def test_what_is_equal_is_held_once() -> None:
+def test_equal_values_are_shared_after_decoding() -> None:
     _, first, _, second = from_blocks(unpack(pack(to_blocks(PLANS["alike"][:4])), tuple[AllocBlock, ...]))
     assert first.metrics is not None and second.metrics is not None
     assert first.node_id is second.node_id is first.metrics.score_meta_data[0].node_id

@@ -1,4 +1,4 @@
-"""Jobs on their way between processes."""
+"""Serialization of jobs between processes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ def job(name: str, groups: tuple[TaskGroup, ...]) -> Job:
     return Job(id=name, name=name, priority=50, meta={"seed": name}, task_groups=groups)
 
 
-def test_jobs_that_are_alike_share_their_groups_after_a_journey() -> None:
+def test_decoded_jobs_share_equal_task_groups() -> None:
     def groups(count: int) -> tuple[TaskGroup, ...]:
         return (TaskGroup(name="g", count=count, tasks=(Task(name="main", driver="exec", env={"A": "b"}),)),)
 
@@ -21,5 +21,5 @@ def test_jobs_that_are_alike_share_their_groups_after_a_journey() -> None:
     assert read[2].task_groups[0].count == 2
 
 
-def test_a_job_without_groups_has_none_after_a_journey() -> None:
+def test_a_job_without_groups_round_trips() -> None:
     assert unpack(pack(job("empty", ())), Job).task_groups == ()

@@ -1,4 +1,4 @@
-"""Documents are the same, whether their JSON was trusted or checked by pydantic."""
+"""Documents are equal whether their JSON was trusted or validated by pydantic."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ EVERY_SHAPE = {
 
 
 def kinds(value: Any) -> Any:
-    """The types of a value and of all that is in it."""
+    """The types of a value and of everything nested in it."""
     if isinstance(value, Document):
         return type(value), kinds(value.__dict__), value.model_fields_set
     if isinstance(value, Mapping):
@@ -35,7 +35,7 @@ def kinds(value: Any) -> Any:
     return (type(value), *map(kinds, value)) if isinstance(value, tuple) else type(value)
 
 
-def test_a_trusted_document_is_the_validated_one() -> None:
+def test_a_trusted_document_equals_the_validated_document() -> None:
     trusted, validated = Job.trusted(EVERY_SHAPE), Job.model_validate(EVERY_SHAPE)
     assert trusted == validated
     assert kinds(trusted) == kinds(validated)

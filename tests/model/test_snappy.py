@@ -1,4 +1,4 @@
-"""Payload blocks: what is wrapped comes back, and compressed ones of others are read."""
+"""Snappy payload blocks: wrapped data round-trips, and blocks compressed by other encoders are decoded."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from orch.model.snappy import unwrap, wrap
 
 
 @given(st.binary(max_size=9), st.sampled_from([0, 1, 100, 65_530, 140_000]))
-def test_wrapped_data_comes_back(data: bytes, more: int) -> None:
+def test_wrapped_data_round_trips(data: bytes, more: int) -> None:
     assert unwrap(wrap(data + bytes(more))) == data + bytes(more)
 
 
 def test_compressed_block_with_copies_is_read() -> None:
-    # "ab", then four bytes from two back, then six more from one back.
+    # The literal "ab", then a copy of four bytes at offset 2, then a copy of six bytes at offset 1.
     assert unwrap(b"\x0c\x04ab\x01\x02\x16\x01\x00") == b"ababab" + b"b" * 6
 
 
 @pytest.mark.parametrize("block", [b"", b"\x05\x10ab", b"\x04\x01\x09"], ids=["empty", "cut off", "copy of nothing"])
-def test_damaged_block_is_refused(block: bytes) -> None:
+def test_corrupt_block_is_rejected(block: bytes) -> None:
     with pytest.raises(ValueError, match="the payload"):
         unwrap(block)

@@ -1,4 +1,4 @@
-"""Timers against a plain dictionary."""
+"""The timer heap, checked against a plain dictionary as its model."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ steps = st.lists(st.tuples(st.sampled_from(["put", "put", "drop", "take"]), st.i
 
 
 @given(steps)
-def test_agenda_gives_each_key_at_its_latest_time(script: list[tuple[str, int, int]]) -> None:
+def test_timer_heap_yields_each_key_at_its_most_recently_set_time(script: list[tuple[str, int, int]]) -> None:
     timers: TimerHeap[int] = TimerHeap()
     times: dict[int, int] = {}
     for operation, key, time in script:

@@ -45,7 +45,7 @@ def test_old_days_are_dropped() -> None:
     assert len(world.state.daily_usage("default")) == KEPT_DAYS
 
 
-def test_decay_halves_in_a_half_life_however_often_the_account_is_written() -> None:
+def test_decay_halves_in_a_half_life_regardless_of_write_frequency() -> None:
     idle = NamespaceUsage(updated_at=1, decayed=Consumption(gpu=8))
     assert usage_at(idle, 1 + 2 * HALF_LIFE).decayed.gpu == pytest.approx(2)
     busy = stepped = NamespaceUsage(updated_at=DAY, rate=Consumption(cpu=1))
@@ -56,7 +56,7 @@ def test_decay_halves_in_a_half_life_however_often_the_account_is_written() -> N
     assert usage_at(stepped, DAY) is stepped  # a new leader's clock may be behind
 
 
-def test_accounts_of_an_upgraded_cluster_start_with_what_runs() -> None:
+def test_accounts_of_an_upgraded_cluster_start_with_the_running_allocations() -> None:
     cluster = Cluster(make_node("n1"))
     cluster.place(make_alloc("a", "n1", cpu=500))
     assert cluster.store.snapshot().namespace_usage("default") is None

@@ -41,14 +41,14 @@ def test_inflight_plans_count_once() -> None:
     assert admission.admits("default", placing(make_alloc("d", "n1")), cluster.store.snapshot())
 
 
-def test_a_failed_write_frees_its_amounts() -> None:
+def test_a_failed_write_releases_its_reserved_quota() -> None:
     state, admission = limited(300).store.snapshot(), QuotaAdmission()
     admission.expect(1, placing(make_alloc("c", "n1")), state)
     admission.drop(1)
     assert admission.admits("default", placing(make_alloc("d", "n1")), state)
 
 
-def test_stops_pay_for_placements_and_updates_in_place_cost_nothing() -> None:
+def test_stops_offset_placements_and_in_place_updates_cost_nothing() -> None:
     state, admission = limited(100).store.snapshot(), QuotaAdmission()
     stop = {"n1": (make_alloc("a", "n1"),)}
     assert admission.admits("default", placing(make_alloc("a", "n1")), state)

@@ -100,7 +100,7 @@ async def test_a_borrower_saves_its_checkpoint_before_the_owner_starts(tmp_path:
         assert victim.desired_description.endswith("to reclaim borrowed capacity")
 
 
-async def test_the_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+async def test_quota_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     async with secured(tmp_path) as api:
 
         async def run(command: str, *words: str, code: int = 0) -> str:
@@ -129,7 +129,7 @@ async def test_the_commands(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -
 
 
 @pytest.mark.parametrize("form", [(), ("-json",)])
-async def test_the_starter_applies_in_any_region(tmp_path: Path, form: tuple[str, ...]) -> None:
+async def test_the_example_spec_applies_in_any_region(tmp_path: Path, form: tuple[str, ...]) -> None:
     async with secured(tmp_path, region="eu") as api:
         spec, at = str(tmp_path / "starter"), (f"-address={api.cluster.address}", f"-token={api.root}")
         assert main(("quota", "init", *form, spec)) == 0

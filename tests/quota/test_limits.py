@@ -45,7 +45,7 @@ GANG = {"Type": "batch", "Orch": {"Gang": True}}
         ),
     ],
 )
-def test_each_limit_holds(limits: dict[str, Any], asked: dict[str, Any], placed: int, reason: str) -> None:
+def test_each_limit_is_enforced(limits: dict[str, Any], asked: dict[str, Any], placed: int, reason: str) -> None:
     world = QuotaWorld()
     world.limit("ml", **limits)
     world.submit("ml", "web", 4, **asked)

@@ -1,4 +1,4 @@
-"""What must hold of every answer, whatever was asked (the numbers are those of the rules, R-401 to R-417)."""
+"""Invariants of every reconciler result, for any input (the numbers refer to rules R-401 to R-417)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orch.reconcile.view import ClusterReconcileInput, NodeReconcileInput
 
 
 def check_cluster(view: ClusterReconcileInput, result: ReconcileResult) -> None:
-    """Fail with the rule that an answer of `reconcile_cluster` breaks."""
+    """Assert the invariants of a `reconcile_cluster` result; a failure names the violated rule."""
     _check_records(view, result)
     _check_followups(view, result)
     _check_deployment(view, result)
@@ -98,14 +98,14 @@ def _check_group(
     assert stay >= counts.reschedule_later, "who waits for a replacement is still dealt with (R-417)"
     stopped = {stop.alloc.id for stop in result.stops if stop.alloc.task_group == group.name}
     assert len(stopped) >= counts.migrate, "who moves is stopped (R-416)"
-    unseen = {alloc.id for alloc in (*result.disconnect_updates, *result.reconnect_updates)}  # or only just back
+    unseen = {alloc.id for alloc in (*result.disconnect_updates, *result.reconnect_updates)}  # or just reconnected
     _check_canaries(view, group, counts, stopped, unseen=unseen)
     fresh = [place.name for place in places if place.previous is None and not place.is_canary]
     assert len(set(fresh)) == len(fresh), "fresh allocations have names of their own"
 
 
 def check_nodes(view: NodeReconcileInput, result: NodeReconcileResult) -> None:
-    """Fail with the rule that an answer of `reconcile_nodes` breaks."""
+    """Assert the invariants of a `reconcile_nodes` result; a failure names the violated rule."""
     results = chain(
         (update.alloc for update in result.updates),
         result.migrates, result.stops, result.ignores, result.lost, result.disconnecting, result.reconnecting,

@@ -1,7 +1,7 @@
-"""A small cluster that does what the reconciler says: places, stops and updates, lets nodes fall silent and return.
+"""A model cluster that applies the reconciler's placements, stops and updates while nodes disconnect and reconnect.
 
-It plays the scheduler (every node has room), the nodes' agents, the drainer and the deployment watcher, each in its
-simplest honest form, so that whole histories can be driven through `reconcile_cluster`.
+It simulates the scheduler (every node has capacity), the node agents, the drainer and the deployment watcher, each in
+its simplest correct form, so that whole histories can be driven through `reconcile_cluster`.
 """
 
 from __future__ import annotations
@@ -47,14 +47,14 @@ from orch.reconcile.view import (
 )
 
 MAX_PASSES: Final = 400
-"""A cluster that is not calm after so many evaluations never will be."""
+"""A cluster that has not converged after this many evaluations never will."""
 
 
 EVENTS: Final = ("job", "fail", "fail", "silent", "down", "back", "back", "drain", "pass", "pass", "pass", "wait")
 
 
 class ModelCluster:
-    """One service or batch job on a few nodes, and the time."""
+    """One service or batch job on a few nodes, with a simulated clock."""
 
     def __init__(self, job: Job, nodes: int = 5) -> None:
         self.now = 1_767_225_600 * SECOND
@@ -66,7 +66,7 @@ class ModelCluster:
         self.due: dict[str, int] = {}
         self.passes = 0
 
-    # --- what people and machines do ------------------------------------------------------------------------
+    # --- external events ------------------------------------------------------------------------------------
 
     def register(self, job: Job) -> None:
         """Submit a new version."""
@@ -78,18 +78,18 @@ class ModelCluster:
         self.versions[self.job.version, self.job.create_index] = self.job
 
     def fail(self, alloc: Allocation) -> None:
-        """A task fails for good. In a running deployment that is a verdict on the version."""
+        """Fail a task permanently. In a running deployment this marks the allocation unhealthy."""
         self._report(alloc, FAILED)
         if self._is_watched(alloc) and self.deployment is not None:
             self.deployment = replace(self.deployment, status=deployments.FAILED)
 
     def finish(self, allocs: Iterable[Allocation]) -> None:
-        """Their work is done."""
+        """Complete the allocations successfully."""
         for alloc in allocs:
             self._report(alloc, COMPLETE)
 
     def set_node(self, node_id: str, status: str, *, drains: bool = False) -> None:
-        """A node falls silent, dies, returns, or begins to drain."""
+        """Make a node disconnect, go down, reconnect or start to drain."""
         drain = DrainStrategy() if drains else None
         self.nodes[node_id] = replace(self.nodes[node_id], status=status, drain_strategy=drain)
         if drains:
@@ -99,7 +99,7 @@ class ModelCluster:
     # --- one evaluation ------------------------------------------------------------------------------------
 
     def evaluate(self, eval_id: str = "") -> ReconcileResult:
-        """Ask the reconciler, and do what it says."""
+        """Run the reconciler and apply its result."""
         self.passes += 1
         view = ClusterReconcileInput(
             eval=Evaluation(id=eval_id or f"eval-{self.passes}", priority=50),
@@ -154,7 +154,7 @@ class ModelCluster:
         )
 
     def _place(self, placement: Placement, result: ReconcileResult) -> None:
-        """On any node that takes it; a node that fell silent or drains does not."""
+        """Place on any eligible node; disconnected and draining nodes are not eligible."""
         number = len(self.allocs)
         ready = [node.id for node in self.nodes.values() if node.status == READY and node.drain_strategy is None]
         if not ready:
@@ -189,14 +189,14 @@ class ModelCluster:
             self._count(placement.group.name, canary=alloc.id)
 
     def _good_version(self, placement: Placement) -> Job:
-        """While canaries are on trial: the newest version that is not."""
+        """While canaries are unpromoted: the newest job version that is not the canaries' version."""
         older = [job for job in self.versions.values() if placement.min_job_version <= job.version < self.job.version]
         return max(older, key=lambda job: job.version, default=self.job)
 
     # --- nodes and the deployment watcher ------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Agents of working nodes start and stop what they should, and report; the watcher judges the deployment."""
+        """Agents of ready nodes start and stop allocations and report; the watcher updates the deployment."""
         self.now += SECOND
         for alloc in list(self.allocs.values()):
             node = self.nodes[alloc.node_id]
@@ -254,10 +254,10 @@ class ModelCluster:
     def _on(self, node_id: str) -> list[Allocation]:
         return [alloc for alloc in self.allocs.values() if alloc.node_id == node_id and not alloc.is_terminal]
 
-    # --- until nothing happens any more --------------------------------------------------------------------
+    # --- convergence ---------------------------------------------------------------------------------------
 
     def settle(self) -> None:
-        """Evaluate, and let time pass to the next follow-up, until there is nothing left to do."""
+        """Evaluate and advance the clock to the next follow-up evaluation until nothing is left to do."""
         for _ in range(MAX_PASSES):
             result = self.evaluate()
             self.tick()
@@ -272,7 +272,7 @@ class ModelCluster:
         raise AssertionError(f"still not calm after {MAX_PASSES} evaluations")
 
     def running(self, group: str) -> list[Allocation]:
-        """What runs, and is meant to."""
+        """The running allocations whose desired status is `run`."""
         return [
             alloc
             for alloc in self.allocs.values()
@@ -290,7 +290,7 @@ def _does_something(result: ReconcileResult) -> bool:
 
 
 def disturb(cluster: ModelCluster, draw: Random, jobs: Iterable[Job]) -> str:
-    """Let one thing happen, and say what."""
+    """Apply one random event and return its description."""
     node_id = draw.choice(sorted(cluster.nodes))
     match draw.choice(
         ["job", "fail", "fail", "silent", "down", "back", "back", "drain", "pass", "pass", "pass", "wait"]

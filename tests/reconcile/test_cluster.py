@@ -1,4 +1,4 @@
-"""Service and batch jobs by example: what a reader of the rules would try first, and where orch betters Nomad."""
+"""Example cases for service and batch jobs: the basic rules, and the cases in which orch improves on Nomad."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ AT_ONCE: Final = ReschedulePolicy(unlimited=True, delay_function="constant")
 
 
 def _view(allocs: list[Allocation], *, version: int = 0, **more: Any) -> ClusterReconcileInput:
-    """A job `web` with the group `api`; further keywords are fields of the group or of the input."""
+    """A job `web` with the group `api`; other keyword arguments set fields of the group or of the input."""
     fields = {name: more.pop(name) for name in tuple(more) if name in TaskGroup.model_fields}
     group = TaskGroup(name="api", **({"count": 3} | fields))
     jobs = [_job(number, group) for number in range(version + 1)]
@@ -81,20 +81,20 @@ def test_scaling_down_stops_the_highest_names() -> None:
     assert _stopped(result) == dict.fromkeys(["a4", "a3", "a2"], descriptions.NOT_NEEDED)
 
 
-def test_of_two_with_one_name_the_one_that_runs_the_newest_version_stays() -> None:
+def test_of_two_allocations_with_one_name_the_newest_job_version_stays() -> None:
     twins = [_alloc(0), _alloc(1, id="old"), _alloc(1, id="new", job_version=1), _alloc(2, job_version=1)]
     result = reconcile_cluster(_view(twins, version=1))
     assert _stopped(result) == {"old": descriptions.NOT_NEEDED}
 
 
-def test_what_ran_on_a_dead_node_is_replaced_under_its_name() -> None:
+def test_an_allocation_on_a_down_node_is_replaced_under_its_name() -> None:
     view = _view([_alloc(0), _alloc(1), _alloc(2)], tainted={"n1": Node(id="n1", status=DOWN)})
     result = reconcile_cluster(view)
     assert _placed(result) == [("web.api[1]", "a1")]
     assert [(stop.alloc.id, stop.client_status) for stop in result.stops] == [("a1", "lost")]
 
 
-def test_a_silent_node_gets_time_to_return() -> None:
+def test_a_disconnected_node_gets_time_to_reconnect() -> None:
     view = _view(
         [_alloc(0), _alloc(1), _alloc(2)],
         tainted={"n1": Node(id="n1", status=DISCONNECTED)},
@@ -108,7 +108,7 @@ def test_a_silent_node_gets_time_to_return() -> None:
     assert _placed(result) == [] and _stopped(result) == {}
 
 
-def test_when_it_returns_its_replacement_goes() -> None:
+def test_keep_original_stops_the_replacement_on_reconnect() -> None:
     away = (AllocState(value="unknown", time=NOW - MINUTE),)
     original = _alloc(1, alloc_states=away, next_allocation="r")
     view = _view(
@@ -120,7 +120,7 @@ def test_when_it_returns_its_replacement_goes() -> None:
     assert [alloc.alloc_states[-1].value for alloc in result.reconnect_updates] == ["running"]
 
 
-def test_a_failure_waits_for_its_delay_and_keeps_its_name_meanwhile() -> None:
+def test_a_failed_allocation_waits_for_its_reschedule_delay_and_keeps_its_name() -> None:
     policy = ReschedulePolicy(unlimited=True, delay=10 * MINUTE, delay_function="constant")
     result = reconcile_cluster(_view([_alloc(0), _alloc(1, "failed"), _alloc(2)], reschedule_policy=policy))
     (later,) = result.followup_evals["api"]
@@ -137,20 +137,20 @@ def test_a_new_version_starts_with_canaries() -> None:
     assert result.deployment is not None and result.deployment.status_description == descriptions.NEEDS_PROMOTION
 
 
-def test_when_more_failed_than_are_wanted_each_name_is_placed_once() -> None:
+def test_with_more_failures_than_the_count_each_name_is_placed_once() -> None:
     failed = [_alloc(0, "failed"), _alloc(0, "failed", id="twin"), _alloc(1, "failed")]
     result = reconcile_cluster(_view(failed, count=2, reschedule_policy=AT_ONCE))
     assert [name for name, _ in _placed(result)] == ["web.api[0]", "web.api[1]"]
 
 
-def test_links_between_allocations_that_go_round_come_to_an_end() -> None:
+def test_a_cycle_of_next_allocation_links_terminates() -> None:
     away = (AllocState(value="unknown", time=NOW - MINUTE),)
     circle = [_alloc(0, alloc_states=away, next_allocation="b"), _alloc(0, id="b", next_allocation="a0")]
     result = reconcile_cluster(_view(circle, count=1, disconnect=DisconnectStrategy(reconcile="keep_original")))
     assert _stopped(result) == {"b": descriptions.CLIENT_BACK}
 
 
-def test_a_forced_replacement_without_a_policy_remembers_its_attempt() -> None:
+def test_a_forced_reschedule_without_a_policy_records_its_attempt() -> None:
     """Nomad's scheduler panics on an earlier attempt under a version that has no reschedule policy (R-218)."""
     earlier = RescheduleTracker(events=(RescheduleEvent(reschedule_time=NOW - HOUR, prev_alloc_id="p"),))
     tracker = tracker_of_replacement(_alloc(0, "failed", reschedule_tracker=earlier), None, NOW)
@@ -162,7 +162,7 @@ def test_a_forced_replacement_without_a_policy_remembers_its_attempt() -> None:
 
 
 def _held_up() -> ClusterReconcileInput:
-    """A paused deployment, one allocation lost with its node, one failed and due."""
+    """A paused deployment with one lost allocation and one failed allocation that is due for rescheduling."""
     return _view(
         [_alloc(0), _alloc(1, "failed"), _alloc(2)],
         reschedule_policy=AT_ONCE,
@@ -173,8 +173,8 @@ def _held_up() -> ClusterReconcileInput:
     )
 
 
-def test_a_held_up_group_replaces_the_lost_and_the_failed_once_each() -> None:
-    """In Nomad the failure is placed twice and the lost allocation not at all (R-254)."""
+def test_a_paused_deployment_replaces_lost_and_failed_allocations_once_each() -> None:
+    """Nomad replaces the failed allocation twice and the lost allocation not at all (R-254)."""
     assert _placed(reconcile_cluster(_held_up())) == [("web.api[2]", "a2"), ("web.api[1]", "a1")]
 
 
@@ -182,7 +182,9 @@ def test_a_held_up_group_replaces_the_lost_and_the_failed_once_each() -> None:
 @pytest.mark.parametrize(
     ("status", "wanted_canaries"), [("running", 1), ("paused", 0), ("failed", 0)], ids=["canaries", "paused", "failed"]
 )
-def test_a_held_up_group_gets_back_what_found_no_node_at_first(because: str, status: str, wanted_canaries: int) -> None:
+def test_a_held_deployment_retries_replacements_that_found_no_node(
+    because: str, status: str, wanted_canaries: int
+) -> None:
     gone = _alloc(1, "complete", desired_description=because)
     newcomer = _alloc(2, "complete", id="later", create_index=9, desired_description=descriptions.NOT_NEEDED)
     group = GroupDeployment(desired_canaries=wanted_canaries, desired_total=3)
@@ -203,29 +205,29 @@ def test_a_held_up_group_gets_back_what_found_no_node_at_first(because: str, sta
     assert not [place for place in reconcile_cluster(replace(view, allocs=tuple(replaced))).places if place.is_lost]
 
 
-def test_a_deployment_waits_for_no_more_than_the_count() -> None:
-    """Nomad also counts failures beyond the count, which it never places: the deployment cannot end (R-210/20)."""
+def test_desired_total_of_a_deployment_never_exceeds_the_count() -> None:
+    """Nomad also counts failures beyond the count but never places them, so the deployment never ends (R-210/20)."""
     failed = [_alloc(index, "failed") for index in range(4)]
     view = _view(failed, count=2, version=1, reschedule_policy=AT_ONCE, update=UpdateStrategy(max_parallel=1))
     deployment = reconcile_cluster(view).deployment
     assert deployment is not None and deployment.task_groups["api"].desired_total == 2
 
 
-def test_no_more_are_replaced_at_once_than_the_count() -> None:
-    """An unknown allocation does not count for scaling down, so Nomad replaces it beside the one that runs (R-409)."""
+def test_destructive_updates_never_exceed_the_count() -> None:
+    """Scaling down ignores an unknown allocation, so Nomad replaces it as well as the running one (R-409)."""
     disconnected = {"n1": Node(id="n1", status=DISCONNECTED)}
     both = [_alloc(0), _alloc(1, "unknown")]
     view = _view(both, version=1, count=1, tainted=disconnected, update=UpdateStrategy(max_parallel=2))
     assert [update.stop.id for update in reconcile_cluster(view).destructive_updates] == ["a0"]
 
 
-def test_scaling_down_first_stops_who_has_a_name_twice() -> None:
-    """Nomad goes by the highest name alone, and keeps the double one (R-238)."""
+def test_scaling_down_stops_duplicate_names_first() -> None:
+    """Nomad only stops the highest name index, and keeps the duplicate (R-238)."""
     view = _view([_alloc(0), _alloc(0, id="twin"), _alloc(1), _alloc(2)])
     assert list(_stopped(reconcile_cluster(view))) == ["twin"]
 
 
-def test_a_promoted_canary_stays_when_there_are_too_many() -> None:
+def test_a_promoted_canary_stays_when_the_group_is_over_its_count() -> None:
     canary = _alloc(0, id="canary", job_version=1)
     promoted = GroupDeployment(desired_canaries=1, placed_canaries=("canary",), promoted=True, desired_total=1)
     deployment = Deployment(id="d", job_version=1, job_create_index=10, status="running", task_groups={"api": promoted})
@@ -233,8 +235,8 @@ def test_a_promoted_canary_stays_when_there_are_too_many() -> None:
     assert sorted(_stopped(reconcile_cluster(view))) == ["a0", "a1"]
 
 
-def test_after_scaling_down_a_name_that_was_double_is_not() -> None:
-    """In Nomad it stays marked, so that the survivor's next replacement gets another name (R-235)."""
+def test_scaling_down_clears_the_duplicate_mark_of_a_name() -> None:
+    """In Nomad the name stays marked as a duplicate, so the survivor's next replacement is renamed (R-235)."""
     result = reconcile_cluster(_view([_alloc(0), _alloc(0, id="twin"), _alloc(1), _alloc(2)]))
     assert result.name_indexes["api"].duplicates == {}
 
@@ -242,7 +244,7 @@ def test_after_scaling_down_a_name_that_was_double_is_not() -> None:
 # --- reasons -----------------------------------------------------------------------------------------------
 
 
-def test_reasons_are_told_on_request_only() -> None:
+def test_reasons_are_returned_only_on_request() -> None:
     view = _held_up()
     assert reconcile_cluster(view).reasons == ()
     told = {
@@ -255,7 +257,7 @@ def test_reasons_are_told_on_request_only() -> None:
     }
 
 
-def test_reasons_tell_what_is_waited_for() -> None:
+def test_reasons_explain_disconnects_and_delayed_reschedules() -> None:
     view = _view(
         [_alloc(0), _alloc(1), _alloc(2, "failed")],
         tainted={"n1": Node(id="n1", status=DISCONNECTED)},
@@ -267,7 +269,7 @@ def test_reasons_tell_what_is_waited_for() -> None:
     assert told["a2"] == ("looked at again when its follow-up evaluation is due", "left alone: it is up to date")
 
 
-def test_reasons_tell_who_is_replaced_and_who_waits_for_that() -> None:
+def test_reasons_explain_which_allocations_are_updated_and_which_wait() -> None:
     view = _view([_alloc(0), _alloc(1)], version=1, count=2, update=UpdateStrategy(max_parallel=1))
     told = {reason.alloc_id: reason.decisions for reason in reconcile_cluster(view, explain=True).reasons}
     assert told == {
@@ -281,7 +283,7 @@ def test_asking_for_reasons_changes_no_decision() -> None:
     assert replace(reconcile_cluster(view, explain=True), reasons=()) == reconcile_cluster(view)
 
 
-def test_an_allocation_of_a_forgotten_version_follows_the_current_one() -> None:
+def test_an_allocation_of_a_garbage_collected_version_uses_the_current_version() -> None:
     view = replace(_view([_alloc(0), _alloc(1, "failed"), _alloc(2)], reschedule_policy=AT_ONCE), versions={})
     assert _placed(reconcile_cluster(view)) == [("web.api[1]", "a1")]
 

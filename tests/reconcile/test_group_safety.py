@@ -46,7 +46,7 @@ def test_a_canary_that_leaves_its_node_is_stopped_and_replaced(canary: dict[str,
     assert [one.is_canary for one in result.places] == [True]
 
 
-def test_a_new_deployment_says_whether_it_waits_for_a_promotion() -> None:
+def test_a_new_deployment_describes_whether_it_waits_for_promotion() -> None:
     def description(**update: Any) -> str:
         view = _view([_alloc(0)], count=1, version=1, update=UpdateStrategy(max_parallel=1, **update))
         deployment = reconcile_cluster(view).deployment
@@ -73,7 +73,9 @@ def test_a_new_deployment_says_whether_it_waits_for_a_promotion() -> None:
         ("failed", {"desired_transition": DesiredTransition(migrate_disable_placement=True)}, MAY_BE_REPLACED, STAYS),
     ],
 )
-def test_what_the_reschedule_policy_may_replace(status: str, fields: Any, in_service: str, in_batch: str) -> None:
+def test_which_allocations_the_reschedule_policy_may_replace(
+    status: str, fields: Any, in_service: str, in_batch: str
+) -> None:
     alloc = replace(_alloc(0, status), **fields)
     assert (fate_of(alloc, is_batch=False), fate_of(alloc, is_batch=True)) == (in_service, in_batch)
 
@@ -103,7 +105,7 @@ def test_scaling_down_keeps_the_duplicate_that_runs_and_prefers_migrating_alloca
     assert len(reconcile_cluster(_view([], count=1)).places) == 1
 
 
-def test_count_zero_stops_everything_and_counts_what_has_ended() -> None:
+def test_count_zero_stops_everything_and_counts_terminal_allocations() -> None:
     result = reconcile_cluster(_view([_alloc(0), _alloc(1, "complete"), _alloc(2)], count=0, tainted={"n2": None}))
     assert ({"a0", "a2"} <= _stopped(result).keys(), _counts(result), _placed(result)) == (True, {"stop": 3}, [])
 

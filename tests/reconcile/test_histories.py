@@ -1,4 +1,4 @@
-"""Whole histories of a small cluster: whatever happened, it becomes calm, and then runs exactly what the job wants."""
+"""Random histories of a model cluster: it always converges, and then runs exactly what the job specifies."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ UPDATES: Final = (
 
 
 def _jobs(draw: Random, kind: str) -> list[Job]:
-    """Some versions of one job, of which people submit one after the other."""
+    """Several versions of one job, to be submitted in turn."""
     return [
         Job(
             id="shop",
@@ -57,7 +57,7 @@ def _jobs(draw: Random, kind: str) -> list[Job]:
 
 
 def _disturbed(seed: int, kind: str) -> tuple[ModelCluster, str]:
-    """A cluster after many events, then at rest again, and what had happened."""
+    """A cluster that has converged after many random events, and the log of those events."""
     draw = Random(seed)
     jobs = _jobs(draw, kind)
     cluster = ModelCluster(jobs[0])
@@ -65,7 +65,7 @@ def _disturbed(seed: int, kind: str) -> tuple[ModelCluster, str]:
     for node_id in cluster.nodes:
         cluster.set_node(node_id, READY)
     cluster.tick()
-    cluster.register(draw.choice(jobs))  # a fresh deployment, should the last one have failed
+    cluster.register(draw.choice(jobs))  # starts a new deployment, in case the last one failed
     try:
         cluster.settle()
     except AssertionError as error:
@@ -74,7 +74,7 @@ def _disturbed(seed: int, kind: str) -> tuple[ModelCluster, str]:
 
 
 @pytest.mark.parametrize("kind", [SERVICE, BATCH])
-def test_a_disturbed_cluster_comes_to_rest_with_exactly_what_the_job_wants(kind: str) -> None:
+def test_a_disturbed_cluster_converges_to_exactly_the_desired_state(kind: str) -> None:
     for seed in range(HISTORIES):
         cluster, story = _disturbed(seed, kind)
         group = cluster.job.task_groups[0]
@@ -82,11 +82,11 @@ def test_a_disturbed_cluster_comes_to_rest_with_exactly_what_the_job_wants(kind:
         assert len(running) == group.count, story
         assert {alloc.job_version for alloc in running} == {cluster.job.version}, story
         if group.update is None or group.update.canary == 0:
-            # A new canary and the replacement of a failed one can get the same name; the next placement parts them.
+            # A new canary and the replacement of a failed canary can share a name; the next placement fixes that.
             assert len({alloc.name for alloc in running}) == group.count, story
 
 
-def test_batch_work_that_is_done_is_not_done_again() -> None:
+def test_completed_batch_allocations_do_not_run_again() -> None:
     for seed in range(HISTORIES):
         cluster, story = _disturbed(seed, BATCH)
         cluster.finish(cluster.running("api"))

@@ -1,4 +1,4 @@
-"""Names of a group: each once, without holes, as far as that is possible."""
+"""Allocation names within a group: unique and without gaps, where possible."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def _index(count: int, *held: int) -> NameIndex:
     return NameIndex.of("web", "api", count, holders)
 
 
-def test_taking_names_leaves_the_index_as_it_was_and_returns_another() -> None:
+def test_taking_names_returns_a_new_index_and_leaves_the_original_unchanged() -> None:
     index = _index(3, 1)
     names, after = index.take(2)
     assert names == ("web.api[0]", "web.api[2]")
@@ -32,7 +32,7 @@ def test_taking_names_leaves_the_index_as_it_was_and_returns_another() -> None:
     ],
     ids=["it is the only one of its name", "another has the name, and one is free", "none is free"],
 )
-def test_a_replacement_gets_a_name_of_its_own(held: tuple[int, ...], index: int, expected: str) -> None:
+def test_a_replacement_gets_a_unique_name(held: tuple[int, ...], index: int, expected: str) -> None:
     name, after = _index(3, *held).instead_of(f"web.api[{index}]", index)
     assert name == expected
     assert (index in after.duplicates) is (held.count(index) > 1 and name == f"web.api[{index}]")

@@ -1,4 +1,4 @@
-"""System and sysbatch jobs by example."""
+"""Example cases for system and sysbatch jobs."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _alloc(node: int, status: str = "running", **more: Any) -> Allocation:
     return Allocation(node_id=f"n{node}", job_id="logs", client_status=status, **fields)
 
 
-def test_every_ready_node_gets_one() -> None:
+def test_every_ready_node_gets_one_allocation() -> None:
     result = reconcile_nodes(_view([_alloc(2)]))
     assert [(place.node_id, place.name) for place in result.places] == [
         ("n1", "logs.agent[0]"),
@@ -41,7 +41,7 @@ def test_every_ready_node_gets_one() -> None:
     assert result.ignores.ids == {"a2"}
 
 
-def test_a_silent_node_keeps_its_own_and_a_dead_one_loses_it() -> None:
+def test_an_allocation_is_unknown_on_a_disconnected_node_and_lost_on_a_down_node() -> None:
     tainted = {"n1": Node(id="n1", status=DISCONNECTED), "n2": Node(id="n2", status=DOWN)}
     result = reconcile_nodes(_view([_alloc(1), _alloc(2), _alloc(3)], tainted=tainted))
     assert [(alloc.id, alloc.client_status) for alloc in result.disconnecting] == [("a1", "unknown")]
@@ -49,13 +49,13 @@ def test_a_silent_node_keeps_its_own_and_a_dead_one_loses_it() -> None:
     assert result.places == ()
 
 
-def test_when_a_node_returns_its_allocation_is_in_service_again() -> None:
+def test_an_allocation_resumes_when_its_node_reconnects() -> None:
     away = (AllocState(value="unknown", time=NOW - SECOND),)
     result = reconcile_nodes(_view([_alloc(1, alloc_states=away), _alloc(2), _alloc(3)]))
     assert [alloc.alloc_states[-1].value for alloc in result.reconnecting] == ["running"]
 
 
-def test_sysbatch_work_that_is_done_is_done_again_for_a_new_version_only() -> None:
+def test_completed_sysbatch_allocations_run_again_only_for_a_new_version() -> None:
     done = [_alloc(node, "complete", task_states={"main": TaskState(state="dead")}) for node in (1, 2, 3)]
     same = reconcile_nodes(_view(done, kind=SYSBATCH))
     assert (same.places, same.updates) == ((), ())

@@ -1,4 +1,4 @@
-"""Properties of the reconcilers on random states: what always holds, and that order and hash seeds change nothing."""
+"""Property tests of the reconcilers on random states: invariants, and independence of input order and hash seed."""
 
 from __future__ import annotations
 
@@ -29,27 +29,27 @@ from tests.reconcile.worlds import cluster_view, nodes_view
 from tests.tidy.mutation import fingerprint
 
 SEEDS: Final = int(os.environ.get("ORCH_EXAMPLES", "500"))
-"""How many states the longer tests look at; a run by hand may ask for a million."""
+"""Number of states that the longer tests check; a manual run can set a million."""
 
 draws = st.randoms(use_true_random=False)
 
 
 @settings(max_examples=60, deadline=None)
 @given(draws)
-def test_a_service_or_batch_job_is_answered_within_the_rules(draw: Random) -> None:
+def test_service_and_batch_results_satisfy_the_invariants(draw: Random) -> None:
     view = cluster_view(draw)
     check_cluster(view, reconcile_cluster(view))
 
 
 @settings(max_examples=60, deadline=None)
 @given(draws)
-def test_a_system_job_is_answered_within_the_rules(draw: Random) -> None:
+def test_system_job_results_satisfy_the_invariants(draw: Random) -> None:
     view = nodes_view(draw)
     check_nodes(view, reconcile_nodes(view))
 
 
 def _for_many(check: Callable[[Random], None]) -> None:
-    """Run a check on many seeds, and name the one that fails."""
+    """Run a check with many seeds, and report the seed that fails."""
     for seed in range(SEEDS):
         try:
             check(Random(seed))
@@ -57,7 +57,7 @@ def _for_many(check: Callable[[Random], None]) -> None:
             raise AssertionError(f"seed {seed}: {error}") from error
 
 
-def test_many_states_are_answered_within_the_rules() -> None:
+def test_results_for_many_random_states_satisfy_the_invariants() -> None:
     def check(draw: Random) -> None:
         view = cluster_view(draw)
         check_cluster(view, reconcile_cluster(view))
@@ -67,8 +67,8 @@ def test_many_states_are_answered_within_the_rules() -> None:
     _for_many(check)
 
 
-def test_what_is_told_at_a_glance_is_what_the_rules_say() -> None:
-    """The shortcuts for the steady majority against the slow and obvious way: asking the table for each."""
+def test_fast_paths_agree_with_the_rule_tables() -> None:
+    """Compare the fast paths for steady allocations with a rule table lookup for each allocation."""
 
     def check(draw: Random) -> None:
         view = cluster_view(draw)
@@ -85,8 +85,8 @@ def test_what_is_told_at_a_glance_is_what_the_rules_say() -> None:
     _for_many(check)
 
 
-def test_of_an_original_and_its_replacement_one_stays() -> None:
-    """Who came back either stays or goes; where one goes for the other's sake, somebody stays (R-430)."""
+def test_a_reconnect_keeps_the_original_or_a_replacement() -> None:
+    """A reconnecting allocation is kept or stopped; if an original or a replacement is stopped, one stays (R-430)."""
 
     def check(draw: Random) -> None:
         view = cluster_view(draw)
@@ -101,7 +101,7 @@ def test_of_an_original_and_its_replacement_one_stays() -> None:
             followers = {one.id for alloc in reconnecting for one in replacements_of(alloc, by_id)}
             for alloc in reconnecting - rivals:
                 if alloc.id in followers:
-                    continue  # it is in the line of another one
+                    continue  # it is in the replacement chain of another reconnecting allocation
                 line = (alloc, *replacements_of(alloc, by_id))
                 if any(rival in line for rival in rivals):
                     assert {one.id for one in line if not one.is_server_terminal} - stopped, f"all of {alloc.id} go"
@@ -109,11 +109,11 @@ def test_of_an_original_and_its_replacement_one_stays() -> None:
     _for_many(check)
 
 
-# --- the same question, the same answer --------------------------------------------------------------------
+# --- determinism -------------------------------------------------------------------------------------------
 
 
 def _sorted(value: Any) -> Any:
-    """An answer in which the order of what has none does not matter."""
+    """A result with its unordered collections sorted, for comparison."""
     if isinstance(value, AllocSet):
         return sorted(map(fingerprint, value), key=repr)
     if isinstance(value, tuple):

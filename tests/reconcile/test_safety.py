@@ -98,7 +98,7 @@ def test_old_allocations_stay_until_the_canaries_are_promoted() -> None:
         assert list(_stopped(_rolling(allocs, ended, canary=1))) == ["c"]
 
 
-def test_during_canaries_a_lost_allocation_comes_back_on_the_old_version() -> None:
+def test_during_canaries_a_lost_allocation_is_replaced_on_the_old_version() -> None:
     allocs = [*(_alloc(index) for index in range(3)), _new(0, None, canary=True, id="c", node_id="n9")]
     deployment = _deployment(desired_canaries=1, placed_canaries=("c",))
     result = _rolling(allocs, deployment, canary=1, tainted={"n1": None, "n9": None})
@@ -128,7 +128,9 @@ def test_a_deployment_starts_for_a_new_version_but_not_for_a_replacement() -> No
 @pytest.mark.parametrize(
     ("status", "asked", "placed"), [("running", False, 0), ("running", True, 1), ("failed", True, 0)]
 )
-def test_a_deployment_decides_about_its_own_failures(status: str, asked: bool, placed: int) -> None:
+def test_a_deployment_controls_the_rescheduling_of_its_failed_allocations(
+    status: str, asked: bool, placed: int
+) -> None:
     failed = _new(0, False, "failed", desired_transition=DesiredTransition(reschedule=asked))
     result = _rolling([failed, _new(1, True), _new(2, True)], _deployment(status), reschedule_policy=AT_ONCE)
     assert len(result.places) == placed
@@ -153,7 +155,7 @@ def test_a_stopped_job_stops_everything_and_cancels_its_deployment() -> None:
         {"VolumeMounts": [{"Volume": "v"}]}, {"Consul": {"Partition": "b"}},
     ],
 )  # fmt: skip
-def test_a_change_that_a_running_task_cannot_see_replaces_it(change: dict[str, Any]) -> None:
+def test_a_change_that_a_running_task_cannot_pick_up_is_destructive(change: dict[str, Any]) -> None:
     def job(**fields: Any) -> Job:
         task = {"Name": "t", "Consul": {"Partition": "a"}, **fields}
         return Job.model_validate({"TaskGroups": [{"Name": "g", "Tasks": [task]}]})
@@ -221,14 +223,14 @@ def test_a_failure_is_replaced_once_and_only_by_its_policy() -> None:
         ("running", "evict", 1),
     ],
 )
-def test_finished_batch_work_never_runs_again(status: str, desired: str, again: int) -> None:
+def test_completed_batch_allocations_never_run_again(status: str, desired: str, again: int) -> None:
     alloc = replace(_alloc(0, status), desired_status=desired)
     for tainted in ({}, {"n0": None}):
         view = _view([alloc], count=1, reschedule_policy=AT_ONCE, tainted=tainted)
         assert len(reconcile_cluster(_as(view, type="batch")).places) == again
 
 
-def test_a_drain_moves_only_what_the_drainer_has_marked() -> None:
+def test_a_drain_migrates_only_allocations_that_the_drainer_marked() -> None:
     allocs = [_alloc(0, desired_transition=DesiredTransition(migrate=True)), _alloc(1), _alloc(2)]
     draining = {name: Node(id=name, status="ready") for name in ("n0", "n1")}
     result = reconcile_cluster(_view(allocs, tainted=draining))
@@ -325,7 +327,7 @@ def test_a_disconnected_allocation_is_replaced_but_never_stopped() -> None:
     assert list(_stopped(failed)) == ["a0"]
 
 
-def test_a_canary_does_not_stand_in_for_a_lost_allocation() -> None:
+def test_a_canary_does_not_substitute_for_a_lost_allocation() -> None:
     allocs = [*(_alloc(index) for index in range(3)), _new(0, True, canary=True, id="c")]
     result = _rolling(allocs, _deployment(desired_canaries=1, placed_canaries=("c",)), canary=1, tainted={"n1": None})
     assert _placed(result) == [("web.api[1]", "a1")]

@@ -1,4 +1,4 @@
-"""The table in the folder's page of theory says the truth about every step."""
+"""The table of steps in the documentation of `orch.reconcile` matches the code."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _rows() -> list[tuple[str, str, str, str]]:
 
 
 @pytest.mark.parametrize(("nomad", "here", "reads", "writes"), _rows())
-def test_a_step_reads_and_writes_what_the_table_says(nomad: str, here: str, reads: str, writes: str) -> None:
+def test_each_step_reads_and_writes_as_the_table_documents(nomad: str, here: str, reads: str, writes: str) -> None:
     module_name, function_name = here.split(".")
     function = getattr(importlib.import_module(f"orch.reconcile.{module_name}"), function_name)
     assert function.__doc__, f"{here} (in Nomad {nomad}) must say why it exists"
@@ -38,7 +38,7 @@ def test_a_step_reads_and_writes_what_the_table_says(nomad: str, here: str, read
 
 
 def _verbs(function: object) -> set[str]:
-    """The verbs of the ledger that a function uses itself."""
+    """The ledger methods that a function calls directly."""
     tree = ast.parse(inspect.getsource(function))  # type: ignore[arg-type]  # it is a function
     return {
         node.func.attr
@@ -49,7 +49,7 @@ def _verbs(function: object) -> set[str]:
     }
 
 
-def test_every_step_that_writes_is_in_the_table_or_part_of_one_that_is() -> None:
+def test_every_step_that_writes_is_in_the_table_or_part_of_a_listed_step() -> None:
     named = {here for _, here, _, _ in _rows()}
     writing = set()
     for module in ("cluster", "alloc_status", "surplus", "placements"):
@@ -61,8 +61,8 @@ def test_every_step_that_writes_is_in_the_table_or_part_of_one_that_is() -> None
     assert writing - named == own, "steps that Nomad has no name for"
 
 
-def test_no_step_changes_what_it_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every step of the table is watched wherever it is called, in random states."""
+def test_no_step_mutates_its_inputs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Wrap every step of the table at all its call sites, and run the reconciler on random states."""
     seen: set[str] = set()
 
     def watched(here: str, step: Callable[..., Any]) -> Callable[..., Any]:

@@ -1,4 +1,4 @@
-"""What a new version means, where the recorded answers say nothing."""
+"""In-place or destructive updates, in cases that the recorded vectors do not cover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the callers of the reconcilers get to prepare their questions."""
+"""Helpers with which callers build the input of the reconcilers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NODES = {
 }
 
 
-def test_tainted_are_nodes_that_are_gone_down_silent_or_draining() -> None:
+def test_missing_down_disconnected_and_draining_nodes_are_tainted() -> None:
     allocs = [Allocation(id=node_id, node_id=node_id) for node_id in (*NODES, "gone")]
     assert tainted_nodes(allocs, NODES.get) == {
         "gone": None,
@@ -44,7 +44,7 @@ def test_an_allocation_is_outdated_when_the_job_changed_since(version: int, crea
         assert is_outdated(alloc, new, versions_by_key(known)) is outdated
 
 
-def test_a_forgotten_version_is_stood_in_for_by_the_current_one() -> None:
+def test_a_garbage_collected_version_falls_back_to_the_current_version() -> None:
     old, new = Job(id="web"), Job(id="web", version=1)
     alloc = Allocation(id="a")
     assert version_of(alloc, new, versions_by_key([old])) is old

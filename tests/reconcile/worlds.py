@@ -1,7 +1,7 @@
-"""Random jobs, allocations, nodes and deployments to ask the reconcilers about.
+"""Random jobs, allocations, nodes and deployments as input for the reconcilers.
 
-Everything is drawn from one `Random`. Hypothesis can hand one in whose choices it controls, so that it finds small
-examples; long runs use a seed each, which is much faster.
+Everything is drawn from one `Random`. Hypothesis can pass an instance whose choices it controls, so that it can shrink
+examples; long runs use one seed per case, which is much faster.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ from orch.reconcile.view import (
 
 NOW: Final = 1_767_225_600 * SECOND
 LIVES: Final = 10
-"""Create index of the jobs that are made here."""
+"""Create index of the generated jobs."""
 _CLIENT: Final = ("running",) * 6 + ("pending", "complete", "failed", "failed", "lost", "unknown")
 _DESIRED: Final = ("run",) * 8 + ("stop", "evict")
 
@@ -258,7 +258,7 @@ def _tracker(draw: Random) -> RescheduleTracker:
 
 
 def _linked(draw: Random, allocs: list[Allocation]) -> list[Allocation]:
-    """Some allocations replace others of their group; the links go both ways."""
+    """Make some allocations replacements of others in their group, linked in both directions."""
     linked = {alloc.id: alloc for alloc in allocs}
     for before, after in itertools.pairwise(allocs):
         if before.task_group == after.task_group and draw.random() < 0.3:
@@ -268,7 +268,7 @@ def _linked(draw: Random, allocs: list[Allocation]) -> list[Allocation]:
 
 
 def _decider(draw: Random, job: Job) -> DecideUpdates:
-    """Older versions are updated in place, replaced, or left, the same in each group."""
+    """Older versions are updated in place, replaced or ignored; the outcome is the same in every group."""
     outcome = draw.choice(["nothing", "in place", "destructive", "destructive"])
 
     def decide(group: TaskGroup, allocs: AllocSet) -> UpdateDecisions:

@@ -78,7 +78,7 @@ def test_the_query_reaches_the_server_as_written() -> None:
         ("https://a/x", "https://cdn.a/y", False),
     ],
 )
-def test_headers_stay_with_their_origin(origin: str, target: str, is_sent: bool) -> None:
+def test_headers_are_not_sent_to_another_origin(origin: str, target: str, is_sent: bool) -> None:
     kept = headers_for(target, origin, {"Private-Token": "t", "Accept": "a"})
     assert kept == ({"Private-Token": "t", "Accept": "a"} if is_sent else {"Accept": "a"})
 
@@ -220,7 +220,7 @@ def test_an_oversized_download_is_rejected(site: Site, tmp_path: Path) -> None:
         download(tmp_path / "a", f"{site.url}/f", limits=limits_of({"artifact.max_size_mb": "2"}))
 
 
-def test_a_silent_server_times_out_or_is_cancelled(tmp_path: Path) -> None:
+def test_an_unresponsive_server_times_out_or_is_cancelled(tmp_path: Path) -> None:
     cancelled = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}/f"

@@ -1,4 +1,4 @@
-"""What users get wrong: each task fails with a sentence that says what and where, and leaves nothing behind."""
+"""User errors: each task fails with a message that says what is wrong and where, and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestNode]:
 
 @pytest.fixture(scope="module")
 def ended(node: TestNode) -> dict[str, Allocation]:
-    """All of them run at the same time."""
+    """Run all cases concurrently."""
     allocs = {}
     for name, (task, _) in CASES.items():
         allocs[name] = node.submit(job(dict(task), type="batch"))
@@ -118,13 +118,13 @@ def ended(node: TestNode) -> dict[str, Allocation]:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_mistake_is_told(ended: dict[str, Allocation], name: str) -> None:
+def test_a_task_event_explains_the_user_error(ended: dict[str, Allocation], name: str) -> None:
     told = [event.display_message for event in ended[name].task_states["main"].events]
     assert any(CASES[name][1] in text for text in told), told
     assert not any("internal error" in text for text in told)
 
 
-def test_nothing_is_left_of_them(node: TestNode, ended: dict[str, Allocation]) -> None:
+def test_failed_tasks_leave_no_cgroup_mount_or_supervisor(node: TestNode, ended: dict[str, Allocation]) -> None:
     for alloc in ended.values():
         assert node.client.runner(alloc.id).wait_until_finished(30)
         assert cgroups.find(f"{alloc.id}.main") == ()
@@ -132,7 +132,7 @@ def test_nothing_is_left_of_them(node: TestNode, ended: dict[str, Allocation]) -
     assert node.supervisors.known() == ()
 
 
-def test_a_port_that_somebody_holds_fails_the_allocation_with_his_name(node: TestNode) -> None:
+def test_a_port_in_use_fails_the_allocation_with_the_port_number(node: TestNode) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = {"Label": "http", "Value": other.getsockname()[1]}
         alloc = node.submit(job(raw(), Networks=[{"ReservedPorts": [port]}]))
@@ -141,7 +141,7 @@ def test_a_port_that_somebody_holds_fails_the_allocation_with_his_name(node: Tes
     assert any(str(port["Value"]) in text for text in told), told
 
 
-def test_a_template_that_waits_for_its_data_says_so_and_can_be_stopped(node: TestNode) -> None:
+def test_a_template_that_waits_for_data_reports_it_and_can_be_stopped(node: TestNode) -> None:
     missing = template(EmbeddedTmpl='{{ with nomadVar "a/b" }}{{ .c }}{{ end }}')
     alloc = node.submit(job(missing))
     said = "Missing: nomad.var.block(a/b@default.global)"

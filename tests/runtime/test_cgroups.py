@@ -1,4 +1,4 @@
-"""Both kinds of control groups on the real kernel: nothing of a task escapes them, nothing of them stays."""
+"""cgroup v1 and v2 on the real kernel: no process of a task escapes its cgroup, and no cgroup is left behind."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.wait import wait_until
 
 @pytest.fixture(params=["v1", "v2"])
 def root(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
-    """A tree of control groups of that version."""
+    """A cgroup hierarchy of the parametrized version."""
     directory = tmp_path / "cgroup"
     place = directory / "pids" if request.param == "v1" else directory
     place.mkdir(parents=True)
@@ -32,7 +32,7 @@ def root(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", place], check=True)
 
 
-def test_a_task_is_in_its_group_from_its_first_instruction(root: Path, tmp_path: Path) -> None:
+def test_a_task_is_in_its_cgroup_from_its_first_instruction(root: Path, tmp_path: Path) -> None:
     supervisors = Supervisors(tmp_path / "run")
     groups = cgroups.create("test-first", root=root)
     home = Path(cgroups.home(root))
@@ -63,7 +63,7 @@ def test_a_task_is_in_its_group_from_its_first_instruction(root: Path, tmp_path:
         cgroups.remove(groups)
 
 
-def test_a_daemon_that_left_its_session_and_parent_ends_with_its_task(root: Path, tmp_path: Path) -> None:
+def test_a_daemonized_child_is_killed_with_its_task(root: Path, tmp_path: Path) -> None:
     supervisors = Supervisors(tmp_path / "run")
     groups = cgroups.create("test-daemon", root=root)
     assert cgroups.find("test-daemon", root) == groups != ()
@@ -91,7 +91,7 @@ def test_a_daemon_that_left_its_session_and_parent_ends_with_its_task(root: Path
         supervisors.close()
 
 
-def test_a_task_whose_node_was_deleted_leaves_no_group(root: Path, tmp_path: Path) -> None:
+def test_a_task_whose_node_was_deleted_leaves_no_cgroup(root: Path, tmp_path: Path) -> None:
     supervisors = Supervisors(tmp_path / "run")
     groups = cgroups.create("test-deleted", root=root)
     started = supervisors.start(

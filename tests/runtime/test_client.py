@@ -34,7 +34,7 @@ def node(tmp_path: Path) -> Iterator[TestNode]:
     made.close()
 
 
-def test_batch_task_runs_to_its_end(node: TestNode) -> None:
+def test_batch_task_runs_to_completion(node: TestNode) -> None:
     alloc = node.submit(job({"script": "echo hello; pwd"}, type="batch"))
     done = node.wait(alloc, "complete")
     assert [event.type for event in done.task_states["main"].events] == [
@@ -54,7 +54,7 @@ def test_failing_task_is_restarted_within_its_policy(node: TestNode) -> None:
     assert node.log(alloc) == "run\n" * 3
 
 
-def test_a_task_whose_supervisor_is_killed_ends_with_it_and_starts_again_by_its_policy(node: TestNode) -> None:
+def test_a_task_dies_with_its_supervisor_and_restarts_by_its_policy(node: TestNode) -> None:
     restart = {"Attempts": 1, "Interval": 60_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
     alloc = node.submit(job({"script": "exec sleep 1000", "RestartPolicy": restart}))
     node.wait(alloc, "running")
@@ -74,7 +74,7 @@ def test_a_task_whose_supervisor_is_killed_ends_with_it_and_starts_again_by_its_
     assert node.wait(alloc, "failed").task_states["main"].failed
 
 
-def test_stop_ends_a_service(node: TestNode) -> None:
+def test_stop_terminates_a_service(node: TestNode) -> None:
     alloc = node.submit(job({"script": "trap 'echo bye; exit 0' INT; echo up; while :; do sleep 0.01; done"}))
     node.wait(alloc, "running")
     node.stop(alloc)
@@ -82,19 +82,19 @@ def test_stop_ends_a_service(node: TestNode) -> None:
     assert [event.type for event in done.task_states["main"].events][-3:] == ["Killing", "Terminated", "Killed"]
 
 
-def test_a_stopped_allocation_that_comes_back_from_the_servers_is_not_reported_again(node: TestNode) -> None:
+def test_a_stopped_allocation_echoed_by_the_servers_is_not_reported_again(node: TestNode) -> None:
     alloc = node.submit(job({"script": "sleep 100"}))
     node.wait(alloc, "running")
     node.stop(alloc)
     done = node.wait(alloc, "complete")
-    node.wait(node.submit(job({"script": "true"}, type="batch")), "complete")  # whatever was under way has arrived
+    node.wait(node.submit(job({"script": "true"}, type="batch")), "complete")  # any in-flight reports have now arrived
     reports = len(node.seen[alloc.id])
     node.client.sync(NodeAllocs(allocs=(replace(done, modify_index=99),)))
     node.wait(node.submit(job({"script": "true"}, type="batch")), "complete")
     assert len(node.seen[alloc.id]) == reports
 
 
-def test_a_forgotten_allocation_is_removed_once_however_often_the_servers_repeat_it(node: TestNode) -> None:
+def test_a_garbage_collected_allocation_is_removed_once_despite_repeated_updates(node: TestNode) -> None:
     script = "trap '' INT; echo up; while :; do sleep 0.01; done"
     alloc = node.submit(job({"script": script, "KillTimeout": 1_000_000_000}))
     node.wait(alloc, "running")
@@ -102,7 +102,7 @@ def test_a_forgotten_allocation_is_removed_once_however_often_the_servers_repeat
     threads = threading.active_count()
     for _ in range(200):
         node.client.sync(NodeAllocs(removed=(alloc.id,)))
-    assert threading.active_count() < threads + 100  # one waits for the task; the others are short
+    assert threading.active_count() < threads + 100  # one thread waits for the task; the others are short-lived
     wait_until(lambda: alloc.id not in {known.id for known in node.client.allocs()})
 
 
@@ -132,19 +132,19 @@ def test_a_replacement_waits_for_its_predecessor_and_takes_over_its_sticky_disk(
     reader = job({"script": "cat ../alloc/data/d local/l"}, type="batch", EphemeralDisk=disk)
     stopped = replace(old, desired_status="stop", alloc_modify_index=node.index + 1)
     new = node.place(reader, previous_allocation=old.id)
-    # The new one comes first in the message, and must not begin before the old one has ended.
+    # The new allocation comes first in the message, but must not start before the old one has stopped.
     node.client.sync(NodeAllocs(allocs=(new, stopped), jobs=(reader,)))
     node.wait(new, "complete")
     assert node.log(new) == "kept\ngone\nl\n"
 
 
-def test_a_job_stops_by_itself_when_its_servers_are_silent_for_too_long(node: TestNode) -> None:
+def test_stop_on_client_after_stops_an_allocation_without_server_contact(node: TestNode) -> None:
     disconnect = {"StopOnClientAfter": 300_000_000}
     alone = node.submit(job({"script": "exec sleep 1000"}, Disconnect=disconnect))
     other = node.submit(job({"script": "exec sleep 1000"}))
 
     def both_run() -> bool:
-        node.client.heard_from_servers()  # a busy machine may need longer than 300 ms to start something
+        node.client.heard_from_servers()  # a busy machine may need more than 300 ms to start a task
         return all(node.client.runner(one.id).running_tasks() for one in (alone, other))
 
     wait_until(both_run, "both to run")
@@ -173,7 +173,7 @@ def test_a_newer_version_of_the_job_changes_running_services_without_a_restart(n
 
 
 @pytest.mark.slow
-def test_a_failing_check_restarts_its_task_and_a_passing_one_makes_it_healthy(node: TestNode) -> None:
+def test_a_failing_check_restarts_its_task_and_a_passing_check_makes_it_healthy(node: TestNode) -> None:
     restart = {"Attempts": 9, "Interval": 600_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
     check = {"Name": "up", "Type": "tcp", "Interval": 100_000_000, "Timeout": 1_000_000_000}
     check["CheckRestart"] = {"Limit": 15, "Grace": 1_000_000}
@@ -199,7 +199,7 @@ def test_a_failing_check_restarts_its_task_and_a_passing_one_makes_it_healthy(no
     assert [result.status for result in node.client.runner(alloc.id).checks.values()] == ["success"]
 
 
-def test_operators_requests_are_carried_out_or_refused_in_nomads_words(node: TestNode) -> None:
+def test_operator_requests_are_executed_or_rejected_with_nomads_messages(node: TestNode) -> None:
     ask = Operations(node.client)
     alloc = node.submit(job({"script": "trap 'echo usr1' USR1; echo up; while :; do sleep 0.01; done"}))
     node.wait(alloc, "running")
@@ -234,12 +234,12 @@ def test_operators_requests_are_carried_out_or_refused_in_nomads_words(node: Tes
     assert not directory.exists()
 
 
-def test_a_token_is_renewed_before_it_expires_and_the_task_hears_of_it(
+def test_an_identity_is_renewed_before_it_expires_and_the_task_is_signalled(
     node: TestNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     numbers = itertools.count(1)
     monkeypatch.setattr(node.servers, "identity", lambda alloc, task, name: f"{name}-{next(numbers)}")
-    # a signal that comes before the trap is set ends the task, so the first one must leave it some time
+    # a signal that arrives before the trap is set kills the task, so the first renewal must not come too early
     script = (
         "trap 'cat secrets/nomad_api.jwt; echo' USR1; cat secrets/nomad_api.jwt; echo; while :; do sleep 0.01; done"
     )
@@ -251,7 +251,7 @@ def test_a_token_is_renewed_before_it_expires_and_the_task_hears_of_it(
     assert sorted(set(tokens), key=tokens.index) == sorted(set(tokens), key=lambda token: int(token[4:]))
 
 
-def test_metadata_changed_at_run_time_stays(tmp_path: Path) -> None:
+def test_dynamic_metadata_survives_a_restart(tmp_path: Path) -> None:
     first = TestNode(tmp_path, meta={"rack": "r1"})
     Operations(first.client).change_metadata({"zone": "z1", "rack": None})
     first.close()
@@ -262,7 +262,7 @@ def test_metadata_changed_at_run_time_stays(tmp_path: Path) -> None:
     second.close()
 
 
-def test_a_task_that_the_disk_does_not_remember_is_ended_and_never_called_running(node: TestNode) -> None:
+def test_a_task_whose_state_cannot_be_stored_fails_and_is_never_reported_running(node: TestNode) -> None:
     database = sqlite3.connect(node.folder / "data" / "node.db")
     reject = "BEFORE INSERT ON records WHEN NEW.kind = 'run' BEGIN SELECT RAISE(ABORT, 'no room'); END"
     database.execute(f"CREATE TRIGGER refuse {reject}")
@@ -273,8 +273,8 @@ def test_a_task_that_the_disk_does_not_remember_is_ended_and_never_called_runnin
     assert {report.client_status for report in node.seen[alloc.id]} <= {"pending", "failed"}
 
 
-def test_links_that_a_task_leaves_do_not_open_the_host_to_it(node: TestNode, tmp_path: Path) -> None:
-    """What orch does as root when the task starts again must not follow them."""
+def test_symlinks_left_by_a_task_give_it_no_access_to_the_host(node: TestNode, tmp_path: Path) -> None:
+    """When the task restarts, orch works on its directory as root and must not follow the symlinks."""
     victim = tmp_path / "victim"
     victim.mkdir(mode=0o700)
     (victim / "file").write_text("old")
@@ -294,7 +294,7 @@ def test_links_that_a_task_leaves_do_not_open_the_host_to_it(node: TestNode, tmp
     assert victim.stat().st_mode & 0o777 == 0o700
 
 
-def test_jobs_that_no_allocation_needs_are_forgotten_when_the_node_comes_back(tmp_path: Path) -> None:
+def test_unused_jobs_are_removed_when_the_node_restarts(tmp_path: Path) -> None:
     node = TestNode(tmp_path)
     gone, kept = (node.submit(job({"script": "true"}, type="batch")) for _ in range(2))
     for alloc in (gone, kept):

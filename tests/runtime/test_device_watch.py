@@ -1,4 +1,4 @@
-"""Tasks whose devices break."""
+"""Tasks whose devices become unhealthy."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.node import TestNode, job
 
 
 class Gpus:
-    """A device plugin whose GPUs a test can break. `health`: what is wrong with each, by id."""
+    """A device plugin whose GPUs a test can make unhealthy. `health` maps a GPU id to its error."""
 
     name = "acme"
 
@@ -59,7 +59,7 @@ def holding(node: TestNode, device: str) -> Allocation:
     return alloc
 
 
-def test_a_task_is_given_up_when_its_device_is_broken_at_two_looks_in_a_row(tmp_path: Path) -> None:
+def test_a_task_fails_after_two_consecutive_failed_device_health_checks(tmp_path: Path) -> None:
     node = TestNode(tmp_path)
     gpus = Gpus()
     object.__setattr__(node.client._shared, "devices", (gpus,))
@@ -72,9 +72,9 @@ def test_a_task_is_given_up_when_its_device_is_broken_at_two_looks_in_a_row(tmp_
         first, second = holding(node, "g1"), holding(node, "g2")
         gpus.health["g1"] = "3 uncorrected memory errors"
         poll()
-        gpus.health["g1"] = ""  # it was but slow
+        gpus.health["g1"] = ""  # the error was transient
         poll()
-        gpus.is_silent = True  # says nothing about the devices
+        gpus.is_silent = True  # a plugin that does not respond is no evidence of device failure
         poll()
         poll()
         gpus.is_silent = False

@@ -52,7 +52,7 @@ def test_output_and_exit_code_are_kept(supervisors: Supervisors, tmp_path: Path)
     assert (tmp_path / "t.stderr.0").read_text() == "err\n"
 
 
-def test_nothing_of_the_starter_reaches_a_task(
+def test_a_task_inherits_nothing_from_the_starting_process(
     supervisors: Supervisors, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("RAY_SECRET", "x")
@@ -61,19 +61,19 @@ def test_nothing_of_the_starter_reaches_a_task(
     assert (tmp_path / "t.stdout.0").read_text().split() == ["0", "0", "0022", "A=1", f"PWD={tmp_path}"]
 
 
-def test_a_program_that_does_not_exist_is_named(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_the_error_names_a_missing_program(supervisors: Supervisors, tmp_path: Path) -> None:
     with pytest.raises(DriverError, match=r"cannot run /no/such: no such file or directory"):
         supervisors.start("t1", shell(tmp_path, "", path="/no/such"))
     assert supervisors.known() == ()
 
 
-def test_what_no_environment_can_hold_is_told(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_an_illegal_environment_variable_name_is_reported(supervisors: Supervisors, tmp_path: Path) -> None:
     with pytest.raises(DriverError, match=r"cannot run /bin/sh: illegal environment variable name"):
         supervisors.start("t1", shell(tmp_path, "", env={"A=B": "1"}))
 
 
-def test_a_task_gets_no_open_file_but_its_own_three(supervisors: Supervisors, tmp_path: Path) -> None:
-    supervisors.start("t1", shell(tmp_path, "exec ls /proc/self/fd"))  # ls opens the fourth to look
+def test_a_task_gets_only_the_three_standard_file_descriptors(supervisors: Supervisors, tmp_path: Path) -> None:
+    supervisors.start("t1", shell(tmp_path, "exec ls /proc/self/fd"))  # ls opens the fourth to list the directory
     outcome(supervisors, "t1")
     assert (tmp_path / "t.stdout.0").read_text().split() == ["0", "1", "2", "3"]
 
@@ -92,7 +92,7 @@ def test_stop_is_graceful_first_then_kills_everything(supervisors: Supervisors, 
     assert start_time(child) == 0
 
 
-def test_another_node_process_finds_the_task_again(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_another_node_process_recovers_the_task(supervisors: Supervisors, tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "fifo")
     supervisors.start("t1", shell(tmp_path, "read x < fifo; exit $x"))
     later = Supervisors(tmp_path / "run")
@@ -119,9 +119,9 @@ def test_tasks_outlive_the_zygote_and_a_lost_supervisor_is_reported(supervisors:
     assert start_time(second["pid"]) == second["start"]
 
 
-def test_a_stopped_reader_of_output_does_not_hold_up_its_task(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_a_stopped_output_reader_does_not_block_its_task(supervisors: Supervisors, tmp_path: Path) -> None:
     block = "x=$(head -c 60000 /dev/zero | tr '\\0' x)"
-    loud = f"{block}; n=0; while [ $n -lt 60 ]; do n=$((n+1)); echo $x; done"  # three times what a pipe holds
+    loud = f"{block}; n=0; while [ $n -lt 60 ]; do n=$((n+1)); echo $x; done"  # three times the pipe capacity
     os.mkfifo(tmp_path / "fifo")
     started = supervisors.start("t1", shell(tmp_path, f"read go < fifo; {loud}; exit 5"))
     os.kill(started["supervisor"], signal.SIGSTOP)
@@ -129,7 +129,9 @@ def test_a_stopped_reader_of_output_does_not_hold_up_its_task(supervisors: Super
     assert outcome(supervisors, "t1") == ExitResult(exit_code=5)
 
 
-def test_a_stranger_with_the_pid_of_a_task_is_never_signalled(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_an_unrelated_process_that_reuses_a_task_pid_is_never_signalled(
+    supervisors: Supervisors, tmp_path: Path
+) -> None:
     directory = supervisors.run_folder("old")
     directory.mkdir()
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
@@ -139,12 +141,12 @@ def test_a_stranger_with_the_pid_of_a_task_is_never_signalled(supervisors: Super
     assert supervisors.known() == ()
 
 
-def test_a_supervisor_holds_one_task_after_the_other_and_keeps_nothing_of_them(
+def test_a_supervisor_is_reused_for_many_tasks_and_leaks_no_descriptors(
     supervisors: Supervisors, tmp_path: Path
 ) -> None:
     holders: list[int] = []
     files = []
-    for number in range(2000):  # it leaves at the first pause after two hundred
+    for number in range(2000):  # a supervisor exits when first idle after 200 tasks
         if len(set(holders)) == 2:
             break
         task = f"t{number}"
@@ -153,13 +155,13 @@ def test_a_supervisor_holds_one_task_after_the_other_and_keeps_nothing_of_them(
         assert outcome(supervisors, task) == ExitResult(exit_code=number % 7)
         assert (tmp_path / f"{task}.stdout.0").read_text() == f"{number}\n"
         holders.append(state["supervisor"])
-        with contextlib.suppress(FileNotFoundError):  # it has just left
+        with contextlib.suppress(FileNotFoundError):  # the supervisor has just exited
             files.append(len(list(Path(f"/proc/{state['supervisor']}/fd").iterdir())))
     assert holders.count(holders[0]) >= 200 and len(set(holders)) == 2
     assert max(files) < 20
 
 
-def test_a_spare_supervisor_that_died_is_not_missed(supervisors: Supervisors, tmp_path: Path) -> None:
+def test_a_dead_spare_supervisor_is_replaced(supervisors: Supervisors, tmp_path: Path) -> None:
     first = supervisors.start("t1", shell(tmp_path, "exit 1"))
     assert outcome(supervisors, "t1").exit_code == 1
     os.kill(first["supervisor"], signal.SIGKILL)
@@ -169,7 +171,7 @@ def test_a_spare_supervisor_that_died_is_not_missed(supervisors: Supervisors, tm
     assert first["supervisor"] != second["supervisor"]
 
 
-def test_spare_supervisors_go_with_their_node(tmp_path: Path) -> None:
+def test_spare_supervisors_exit_with_their_node(tmp_path: Path) -> None:
     node = Supervisors(tmp_path / "run")
     state = node.start("t1", shell(tmp_path, "true"))
     outcome(node, "t1")
@@ -180,7 +182,7 @@ def test_spare_supervisors_go_with_their_node(tmp_path: Path) -> None:
     wait_until(lambda: start_time(state["supervisor"]) == 0, "the supervisor to end")
 
 
-def test_a_connection_that_a_busy_host_gave_up_is_not_the_end_of_a_task(
+def test_a_dropped_supervisor_connection_is_not_a_task_exit(
     supervisors: Supervisors, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started = supervisors.start("t1", shell(tmp_path, "exec sleep 1000"))
@@ -197,7 +199,7 @@ def test_a_connection_that_a_busy_host_gave_up_is_not_the_end_of_a_task(
         assert later.recover("t1")
         exits: queue.SimpleQueue[ExitResult] = queue.SimpleQueue()
         later.watch("t1", exits.put)
-        for connection in list(later._watcher._selector.get_map().values()):  # now one that breaks without a word
+        for connection in list(later._watcher._selector.get_map().values()):  # now break the connection mid-watch
             if connection.data is not None and isinstance(connection.fileobj, socket.socket):
                 connection.fileobj.shutdown(socket.SHUT_RDWR)
         later.signal("t1", 0)

@@ -1,4 +1,4 @@
-"""A full disk: what runs goes on, what cannot start says why, and all is well when there is room again."""
+"""A full disk: running tasks continue, new tasks fail with a reason, and the node recovers once space is freed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def fill(directory: Path) -> Path:
-    """A file that takes all the room there is."""
+    """Create a file that takes all the free space."""
     path = directory / "ballast"
     with path.open("wb", buffering=0) as file:
         try:
@@ -41,7 +41,7 @@ def written(count: Path) -> int:
     return int(count.read_text().strip() or 0) if count.exists() else 0
 
 
-def test_tasks_live_through_a_full_disk_and_new_ones_fail_with_a_reason(small_disk: Path, tmp_path: Path) -> None:
+def test_tasks_survive_a_full_disk_and_new_tasks_fail_with_a_reason(small_disk: Path, tmp_path: Path) -> None:
     node = TestNode(small_disk)
     try:
         count = tmp_path / "count"

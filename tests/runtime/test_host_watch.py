@@ -1,4 +1,4 @@
-"""A node notices when something that it offers stops working, and when it works again."""
+"""A node detects when something that it fingerprints becomes unhealthy, and when it recovers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HEALTHY = DriverInfo(detected=True, healthy=True, health_description="Healthy")
 GONE = DriverInfo(detected=True, healthy=False, health_description="the daemon is gone")
 
 
-def test_a_driver_that_fails_and_heals_is_told_once_each(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_driver_failure_and_recovery_are_each_reported_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     driver, responses = MockDriver(), [HEALTHY]
     monkeypatch.setattr(driver, "fingerprint", lambda: responses[-1])
     node = TestNode(tmp_path, drivers={"mock_driver": driver})

@@ -1,4 +1,4 @@
-"""One thread at a time, and nobody for long."""
+"""The prepare lock admits one thread at a time, and blocks no thread for long."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DEADLINE = 30.0
 
 @pytest.fixture
 def other(monkeypatch: pytest.MonkeyPatch) -> Iterator[ThreadPoolExecutor]:
-    """Another thread, which is more patient than the test."""
+    """Another thread, whose lock timeout is longer than the test's deadline."""
     monkeypatch.setattr(prepare_lock, "LOCK_TIMEOUT", 2 * DEADLINE)
     with ThreadPoolExecutor(1) as executor:
         yield executor
@@ -26,13 +26,13 @@ def work() -> None:
         pass
 
 
-def test_who_waits_for_others_gives_way(other: ThreadPoolExecutor) -> None:
+def test_a_thread_that_gives_way_releases_the_lock(other: ThreadPoolExecutor) -> None:
     with hold_prepare_lock():
         give_way()
         other.submit(work).result(DEADLINE)
 
 
-def test_who_works_for_long_holds_up_nobody_for_long(
+def test_a_long_holder_blocks_others_only_until_the_lock_timeout(
     other: ThreadPoolExecutor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(prepare_lock, "LOCK_TIMEOUT", 0.01)
@@ -40,7 +40,7 @@ def test_who_works_for_long_holds_up_nobody_for_long(
         other.submit(work).result(DEADLINE)
 
 
-def test_a_turn_is_ended_by_the_thread_that_has_it(other: ThreadPoolExecutor) -> None:
+def test_only_the_holding_thread_can_release_the_lock(other: ThreadPoolExecutor) -> None:
     with hold_prepare_lock():
         other.submit(give_way).result(DEADLINE)
         later = other.submit(work)

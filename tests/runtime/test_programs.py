@@ -1,4 +1,4 @@
-"""Programs of others, run for a while."""
+"""Running external programs with a timeout."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_input_output_and_exit_code() -> None:
     assert (done.returncode, done.stdout, done.stderr) == (3, b"yes", b"no\n")
 
 
-def test_one_that_takes_too_long_ends_with_its_children(tmp_path: Path) -> None:
+def test_a_program_that_times_out_is_killed_with_its_children(tmp_path: Path) -> None:
     script = f"sleep 1000 & echo $! > {tmp_path}/draft; mv {tmp_path}/draft {tmp_path}/child; wait"
     with pytest.raises(subprocess.TimeoutExpired):
         run_program(["sh", "-c", script], PATHS, timeout=3)

@@ -1,4 +1,4 @@
-"""Tasks outlive the process that started them, killed with kill -9, and are taken over by the next one."""
+"""Tasks survive a kill -9 of the process that started them, and the next process recovers them."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ pytestmark = pytest.mark.slow
 
 
 def host(directory: str, document: str) -> None:
-    """What the doomed process does: run one allocation and say so."""
+    """Body of the process that will be killed: run one allocation and report that it runs."""
     node = TestNode(Path(directory))
     alloc = node.submit(type(job()).model_validate_json(document))
-    node.wait(alloc, "running")  # at least one task does
+    node.wait(alloc, "running")  # at least one task is running
     last = wait_until(lambda: all(task.state != "pending" or name == "cleanup"
                                   for name, task in node.seen[alloc.id][-1].task_states.items())
                       and node.seen[alloc.id][-1])  # fmt: skip
@@ -65,7 +65,7 @@ def node_after_kill(
 
 @contextmanager
 def other_process() -> Iterator[subprocess.Popen[bytes]]:
-    """A process of this host that orch has nothing to do with."""
+    """A process on this host that is unrelated to orch."""
     with subprocess.Popen(["sleep", "1000"]) as process:
         try:
             yield process
@@ -78,7 +78,7 @@ def task_pid(node: TestNode, alloc: Allocation) -> int:
     return int(json.loads((directory / "state.json").read_text())["pid"])
 
 
-def test_a_running_task_is_taken_over_without_a_restart_or_a_gap_in_its_log(tmp_path: Path) -> None:
+def test_a_running_task_is_recovered_without_a_restart_or_a_gap_in_its_log(tmp_path: Path) -> None:
     script = "env | grep RAY; n=0; while :; do n=$((n+1)); echo $n; sleep 0.002; done"
     with node_after_kill(tmp_path, {"script": script}) as (node, alloc):
         pid = task_pid(node, alloc)
@@ -96,7 +96,7 @@ def test_a_running_task_is_taken_over_without_a_restart_or_a_gap_in_its_log(tmp_
         assert start_time(pid) == 0
 
 
-def test_an_exit_while_the_node_was_away_is_reported_with_its_code(tmp_path: Path) -> None:
+def test_an_exit_while_the_agent_was_down_is_reported_with_its_code(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "fifo")
     task = {"script": f"read code < {tmp_path}/fifo; exit $code"}
     with node_after_kill(tmp_path, task, type="batch") as (node, alloc):
@@ -109,7 +109,7 @@ def test_an_exit_while_the_node_was_away_is_reported_with_its_code(tmp_path: Pat
         assert [event.exit_code for event in failed.task_states["main"].events if event.type == "Terminated"] == [5]
 
 
-def test_a_task_that_vanished_is_left_to_its_restart_policy(tmp_path: Path) -> None:
+def test_a_vanished_task_follows_its_restart_policy(tmp_path: Path) -> None:
     restart = {"Attempts": 1, "Interval": 60_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
     with node_after_kill(tmp_path, {"script": "exec sleep 1000", "RestartPolicy": restart}) as (node, alloc):
         directory = node.supervisors.run_folder(f"{alloc.id}.main")
@@ -128,14 +128,14 @@ def test_a_task_that_vanished_is_left_to_its_restart_policy(tmp_path: Path) -> N
         assert task_pid(node, alloc) != state["pid"]
 
 
-def test_after_a_reboot_nothing_counts_as_running_and_no_stranger_is_touched(tmp_path: Path) -> None:
+def test_after_a_reboot_no_task_counts_as_running_and_reused_pids_are_left_alone(tmp_path: Path) -> None:
     restart = {"Attempts": 1, "Interval": 60_000_000_000, "Delay": 1_000_000, "Mode": "fail"}
     tasks = [
         {"Name": "main", "script": "exec sleep 1000", "RestartPolicy": restart},
         {"Name": "once", "script": "exec sleep 1000"},
     ]
     with node_after_kill(tmp_path, *tasks) as (node, alloc), other_process() as stranger:
-        for task in ("main", "once"):  # all processes are gone, and their numbers belong to others by now
+        for task in ("main", "once"):  # all processes are gone, and their pids have been reused
             file = node.supervisors.run_folder(f"{alloc.id}.{task}") / "state.json"
             state = json.loads(file.read_text())
             for pid in (state["supervisor"], state["pid"]):
@@ -146,17 +146,17 @@ def test_after_a_reboot_nothing_counts_as_running_and_no_stranger_is_touched(tmp
             file.write_text(json.dumps({**state, **theirs, "boot_id": "an earlier one"}))
         node.client.recover()
         node.client.sync(NodeAllocs(allocs=(alloc,)))
-        failed = node.wait(alloc, "failed", timeout=120)  # one task may not start again, so the other ends too
+        failed = node.wait(alloc, "failed", timeout=120)  # one task may not restart, so the other is stopped too
         lost = [event for event in failed.task_states["once"].events if "exit code is lost" in event.display_message]
         assert len(lost) == 1
         assert failed.task_states["main"].state == failed.task_states["once"].state == "dead"
         assert stranger.poll() is None, "a stranger was killed"
 
 
-def test_a_node_that_lost_its_database_takes_over_what_its_servers_remember(tmp_path: Path) -> None:
+def test_a_node_that_lost_its_database_recovers_the_tasks_that_the_servers_know(tmp_path: Path) -> None:
     with node_after_kill(tmp_path, {"script": "exec sleep 1000"}) as (node, alloc):
         pid = task_pid(node, alloc)
-        # The node comes back without having read its database: all it hears is what the servers send.
+        # The node restarts without reading its database: it knows only what the servers send.
         node.client.sync(NodeAllocs(full=True, allocs=(alloc,), jobs=(node.jobs[alloc.job_id],)))
         node.wait(alloc, "running")
         assert task_pid(node, alloc) == pid
@@ -165,7 +165,7 @@ def test_a_node_that_lost_its_database_takes_over_what_its_servers_remember(tmp_
         assert start_time(pid) == 0
 
 
-def test_templates_of_a_task_that_was_taken_over_are_kept_up_to_date(tmp_path: Path) -> None:
+def test_templates_of_a_recovered_task_are_kept_up_to_date(tmp_path: Path) -> None:
     text = '{{ range nomadService "db" }}{{ .Port }}{{ end }} {{ env "NOMAD_TASK_NAME" }}'
     template = {"EmbeddedTmpl": text, "DestPath": "local/db", "ChangeMode": "signal", "ChangeSignal": "SIGUSR1"}
     script = "trap 'cat local/db; echo' USR1; while :; do sleep 0.01; done"
@@ -177,7 +177,7 @@ def test_templates_of_a_task_that_was_taken_over_are_kept_up_to_date(tmp_path: P
         assert task_pid(node, alloc) == pid
 
 
-def test_a_damaged_database_is_put_aside(tmp_path: Path) -> None:
+def test_a_corrupt_database_is_renamed(tmp_path: Path) -> None:
     directory = tmp_path / "data"
     directory.mkdir()
     (directory / "node.db").write_bytes(b"not a database" * 1000)
@@ -190,10 +190,10 @@ def test_a_damaged_database_is_put_aside(tmp_path: Path) -> None:
         node.close()
 
 
-def test_a_task_that_no_allocation_owns_is_ended(tmp_path: Path) -> None:
+def test_an_orphaned_task_is_killed(tmp_path: Path) -> None:
     with node_after_kill(tmp_path, {"script": "exec sleep 1000"}) as (node, alloc):
         pid = task_pid(node, alloc)
-        # This node neither read its database nor do the servers know the allocation any more.
+        # This node has not read its database, and the servers no longer know the allocation.
         mine = node.submit(job({"script": "exec sleep 1000"}))
         node.wait(mine, "running")
         node.client.sync(NodeAllocs(full=True, allocs=(mine,)))
@@ -201,7 +201,7 @@ def test_a_task_that_no_allocation_owns_is_ended(tmp_path: Path) -> None:
         assert node.client.runner(mine.id).running_tasks() == ("main",)
 
 
-def test_templates_and_tokens_of_a_task_that_was_taken_over_go_on_changing(tmp_path: Path) -> None:
+def test_templates_and_identities_of_a_recovered_task_keep_updating(tmp_path: Path) -> None:
     template = {
         "EmbeddedTmpl": "{{ range nomadVarList }}{{ .Path }} {{ end }}end",
         "DestPath": "local/list",
@@ -226,7 +226,7 @@ def test_templates_and_tokens_of_a_task_that_was_taken_over_go_on_changing(tmp_p
         node.wait(alloc, "complete")
 
 
-def test_a_token_is_renewed_before_its_time_is_over(tmp_path: Path) -> None:
+def test_an_identity_is_renewed_before_its_ttl_expires(tmp_path: Path) -> None:
     identities = [
         {"Name": "quiet", "File": True, "TTL": 400_000_000},
         {"Name": "loud", "File": True, "TTL": 400_000_000, "ChangeMode": "signal", "ChangeSignal": "SIGUSR1"},

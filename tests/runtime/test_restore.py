@@ -95,7 +95,7 @@ def test_a_dead_task_of_a_system_job_restarts_without_the_servers(tmp_path: Path
         wait_until(lambda: (main_state(node, alloc).restarts, main_state(node, alloc).state) == (1, "running"))
 
 
-def test_the_service_of_a_task_that_exited_meanwhile_is_deregistered(tmp_path: Path) -> None:
+def test_the_service_of_a_task_that_exited_during_the_restart_is_deregistered(tmp_path: Path) -> None:
     restarts = {"RestartPolicy": {**RESTARTS["RestartPolicy"], "Delay": 10**12}}
     task = {"script": "exec sleep 1000", "Services": [{"Name": "web", "Provider": "nomad"}], **restarts}
     with node_after_kill(tmp_path, task) as (node, alloc):
@@ -118,7 +118,7 @@ def run_one_task(directory: str) -> None:
 
 
 @pytest.mark.skipif(os.getuid() != 0 or not shutil.which("setpriv"), reason="needs root and setpriv")
-def test_root_without_the_right_to_mount_still_runs_tasks(tmp_path: Path) -> None:
+def test_root_without_mount_permission_still_runs_tasks(tmp_path: Path) -> None:
     code = f"from tests.runtime.test_restore import run_one_task; run_one_task({str(tmp_path)!r})"
     command = ["setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin", sys.executable, "-c", code]
     done = subprocess.run(command, capture_output=True, text=True, cwd=Path(__file__).parents[2], check=False)

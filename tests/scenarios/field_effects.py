@@ -54,7 +54,7 @@ OBSERVED: Final = {
     "blue_green_promotes_itself": "TaskGroup.update  UpdateStrategy.canary auto_promote",
     "unhealthy_version_is_reverted": "UpdateStrategy.auto_revert healthy_deadline progress_deadline",
     "manual_health_waits_for_the_operator": "UpdateStrategy.health_check",
-    "tests/scheduling/test_evaluate.py::test_an_update_that_no_deployment_leads_goes_on_after_a_while": (
+    "tests/scheduling/test_evaluate.py::test_a_rolling_update_without_a_deployment_continues_after_the_stagger": (
         "UpdateStrategy.stagger"
     ),
     "tests/scenarios/test_drain.py::drain_moves_one_allocation_at_a_time": (
@@ -68,10 +68,10 @@ OBSERVED: Final = {
         "TaskGroup.reschedule  ReschedulePolicy.attempts interval delay delay_function max_delay"
     ),
     "job_level_reschedule_applies_to_its_groups": "Job.reschedule  ReschedulePolicy.unlimited",
-    "tests/reconcile/test_cluster.py::test_a_silent_node_gets_time_to_return": (
+    "tests/reconcile/test_cluster.py::test_a_disconnected_node_gets_time_to_reconnect": (
         "TaskGroup.disconnect  DisconnectStrategy.lost_after"
     ),
-    "tests/runtime/test_client.py::test_a_job_stops_by_itself_when_its_servers_are_silent_for_too_long": (
+    "tests/runtime/test_client.py::test_stop_on_client_after_stops_an_allocation_without_server_contact": (
         "DisconnectStrategy.stop_on_client_after"
     ),
     "tests/reconcile/test_safety.py::test_replace_false_never_starts_a_second_instance": "DisconnectStrategy.replace",
@@ -94,20 +94,20 @@ OBSERVED: Final = {
     "tests/drivers/test_clean_start.py::test_the_cgroup_has_the_limits_of_the_job": "Resources.memory_max",
     "exec_task_is_pinned_to_its_reserved_core": "Resources.cores",
     "secrets_directory_is_a_tmpfs_of_the_requested_size": "Resources.secrets",
-    "tests/scheduling/assignment/test_grant.py::test_cores_and_devices_that_lie_together": (
+    "tests/scheduling/assignment/test_grant.py::test_cores_and_devices_come_from_the_same_numa_node": (
         "Resources.numa device  NUMA.affinity devices"
     ),
     _DETAILS + "a_device_constraint_chooses_the_model": "RequestedDevice.label count constraint",
     "tests/scheduling/assignment/test_devices.py"
-    "::test_the_group_that_is_liked_most_wins_else_the_one_with_the_fewest_free": "RequestedDevice.affinity",
-    "tests/devices/test_gpu_jobs.py::test_tasks_see_only_their_own_cards_and_holders_are_named": (
+    "::test_the_device_group_with_the_best_affinity_wins_else_the_fewest_free": "RequestedDevice.affinity",
+    "tests/devices/test_gpu_jobs.py::test_tasks_see_only_their_own_gpus_and_blocked_jobs_name_the_holders": (
         "Task.orch  OrchTask.gpus"
     ),
     "tests/devices/test_gpu_jobs.py::test_shares_are_packed_and_enforced": "OrchTask.gpu_memory",
     "tests/ledger/test_with_ray.py::test_a_task_can_be_a_ray_driver": "OrchTask.ray_driver",
     # Gangs, dependencies and limits
     "tests/batch/test_gangs.py::test_gang_holds_nothing_until_all_groups_fit": "Job.orch  OrchJob.gang",
-    "tests/batch/test_gangs.py::test_gang_within_takes_the_fullest_value_that_fits": "OrchJob.gang_within",
+    "tests/batch/test_gangs.py::test_gang_within_picks_the_fullest_datacenter_that_fits": "OrchJob.gang_within",
     "tests/sdk/test_batch.py::test_failed_dependency_is_reported_everywhere": "OrchJob.after",
     "tests/batch/test_holds.py::test_array_runs_each_index_once_within_its_limit": "OrchJob.max_parallel",
     "tests/multiregion/test_overflow.py::test_commands_follow_the_job": "OrchJob.regions",
@@ -141,7 +141,7 @@ OBSERVED: Final = {
     "read_only_volumes_reject_writes": "VolumeRequest.read_only  VolumeMount.read_only",
     "each_replica_gets_its_own_volume": "VolumeRequest.per_alloc",
     "single_writer_volume_admits_one_allocation": "VolumeRequest.access_mode attachment_mode",
-    "tests/scheduling/feasibility/test_volumes.py::test_reasons": "VolumeRequest.sticky",
+    "tests/scheduling/feasibility/test_volumes.py::test_filter_reasons": "VolumeRequest.sticky",
     "host_to_task_propagation_shows_later_mounts": "VolumeMount.propagation_mode",
     "tests/drivers/test_container_effects.py::test_volumes_inside_the_allocation": "VolumeMount.selinux_label",
     "tests/runtime/csi/test_fields.py::test_read_only_and_mount_options": (
@@ -151,7 +151,7 @@ OBSERVED: Final = {
         "Task.csi_plugin  CSIPluginConfig.id type"
     ),
     _DETAILS + "a_csi_plugin_in_a_container_gets_its_directories": "CSIPluginConfig.mount_dir stage_publish_base_dir",
-    "tests/runtime/csi/test_plugins.py::test_plugin_that_is_sick_for_too_long_is_started_again": (
+    "tests/runtime/csi/test_plugins.py::test_plugin_that_stays_unhealthy_is_restarted": (
         "CSIPluginConfig.health_timeout"
     ),
     # Artifacts and templates
@@ -177,9 +177,9 @@ OBSERVED: Final = {
     "renewed_identity_signals_the_task": "Identity.change_mode change_signal",
     "secret_block_fills_the_environment": "Task.secret  Secret.label provider path",
     "secret_block_waits_for_a_variable_of_another_namespace": "Secret.config",
-    _VAULT + "a_token_that_ends_is_renewed_and_then_replaced": "Task.vault  VaultConfig.role change_mode change_signal",
-    _VAULT + "a_token_that_was_taken_away_is_replaced": "VaultConfig.cluster",
-    _VAULT + "what_the_policy_forbids_is_told_and_waited_for": "VaultConfig.env disable_file",
+    _VAULT + "an_expiring_token_is_renewed_and_then_replaced": "Task.vault  VaultConfig.role change_mode change_signal",
+    _VAULT + "a_revoked_token_is_replaced": "VaultConfig.cluster",
+    _VAULT + "a_denied_secret_is_reported_and_retried_until_the_policy_allows_it": "VaultConfig.env disable_file",
     _SITE + "vault_login_uses_the_task_s_namespace": "VaultConfig.namespace",
     _SITE + "vault_token_is_not_renewed_if_it_may_expire": "VaultConfig.allow_token_expiration",
     # Services
@@ -208,9 +208,9 @@ OBSERVED: Final = {
     _SITE + "consul_gets_the_kind_of_a_service": "Service.kind",
     _SITE + "group_waits_for_a_node_in_its_consul_partition": "TaskGroup.consul  Task.consul  ConsulConfig.partition",
     _CONSUL + "a_canary_has_its_own_tags_until_it_is_promoted": "Service.canary_meta",
-    _CONSUL + "a_node_may_have_several_consuls": "Service.cluster",
+    _CONSUL + "a_node_may_use_several_consul_clusters": "Service.cluster",
     _SITE + "templates_read_from_the_task_s_consul_cluster": "ConsulConfig.cluster",
-    "tests/runtime/consul/test_logins.py::test_services_and_tasks_have_tokens_of_their_own": "Service.identity",
+    "tests/runtime/consul/test_logins.py::test_services_and_tasks_get_their_own_tokens": "Service.identity",
     # Checks
     "checks_report_each_outcome": "Service.check  ServiceCheck.type port path timeout",
     "http_check_sends_its_method_headers_and_body": "ServiceCheck.name method header body",
@@ -225,11 +225,10 @@ OBSERVED: Final = {
     ),
     _SITE + "grpc_checks_ask_for_their_service_over_tls": "ServiceCheck.grpc_service grpc_use_tls",
     _SITE + "test_consul_is_sent_the_check_fields_of_newer_versions": "ServiceCheck.failures_before_warning",
-    "tests/lifecycle/test_health.py::test_a_check_changes_its_mind_after_as_many_equal_results_as_it_wants": (
+    "tests/lifecycle/test_health.py::test_check_status_changes_after_the_configured_consecutive_results": (
         "ServiceCheck.success_before_passing failures_before_critical"
     ),
-    "tests/lifecycle/test_health.py"
-    "::test_a_check_that_consul_runs_restarts_its_task_when_it_has_failed_for_long_enough": (
+    "tests/lifecycle/test_health.py::test_a_consul_check_restarts_its_task_after_failing_for_long_enough": (
         "CheckRestart.ignore_warnings"
     ),
 }

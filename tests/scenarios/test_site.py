@@ -53,7 +53,7 @@ class VaultMock(http.server.BaseHTTPRequestHandler):
         self.do_GET()
 
     def log_message(self, *_: Any) -> None:
-        """Silent."""
+        """Suppress the request log."""
 
 
 @contextmanager

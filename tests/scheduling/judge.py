@@ -1,7 +1,7 @@
-"""The obvious way to choose a node, written from the rules alone: one node after the other, with plain numbers.
+"""A naive reference implementation of node selection, written from the rules alone: node by node, with plain numbers.
 
-It shares no code with the schedulers. `Judge.scores` is the truth about the next allocation, `place` carries it out and
-checks that nothing is given out twice.
+It shares no code with the schedulers. `Judge.scores` gives the expected scores for the next allocation; `place` applies
+a placement and checks that no resource is assigned twice.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ ADDRESS = "10.0.0.1"
 
 @dataclass
 class Machine:
-    """A node with what runs there."""
+    """A node and the resources in use on it."""
 
     node: Node
     cpu: int = 0
@@ -34,7 +34,7 @@ class Machine:
     cores: set[int] = field(default_factory=set)
 
     def take(self, resources: AllocatedResources, *, is_same: bool) -> None:
-        """Run one more allocation here."""
+        """Add one allocation to this node."""
         self.count += 1
         self.same += is_same
         self.disk += resources.shared.disk_mb
@@ -55,13 +55,13 @@ class Machine:
 
 
 def value_of(node: Node, target: str) -> str | None:
-    """What a target such as `${meta.rack}` is on the node."""
+    """Resolve a target such as `${meta.rack}` on the node."""
     kind, _, name = target.strip("${}").partition(".")
     return {"attr": node.attributes, "meta": node.meta, "node": {"datacenter": node.datacenter}}[kind].get(name)
 
 
 class Judge:
-    """A cluster, and the one group of the first job, which is to be placed."""
+    """A cluster, and the group to place: the only group of the first job."""
 
     def __init__(self, nodes: Iterable[Node], job: Job, allocs: Iterable[Allocation], *, prefer_empty: bool) -> None:
         self.job, self.group, self.prefer_empty = job, job.task_groups[0], prefer_empty
@@ -71,13 +71,13 @@ class Judge:
         by_id = {machine.node.id: machine for machine in self.machines}
         for alloc in allocs:
             assert alloc.allocated_resources is not None
-            try:  # a random cluster may be too full from the start; placement must live with that
+            try:  # a random cluster may be overcommitted from the start; placement must tolerate that
                 by_id[alloc.node_id].take(alloc.allocated_resources, is_same=alloc.job_id == job.id)
             except AssertionError:
                 continue
 
     def place(self, row: int, resources: AllocatedResources) -> None:
-        """Run the next allocation there."""
+        """Place the next allocation on the node in `row`."""
         self.machines[row].take(resources, is_same=True)
         self._uses.clear()
 
@@ -85,7 +85,7 @@ class Judge:
         """Final score of every node that can take the next allocation, by its row."""
         return {row: self._score(one) for row, one in enumerate(self.machines) if self._is_possible(one)}
 
-    # --- may it run there --------------------------------------------------------------------------------------
+    # --- feasibility -------------------------------------------------------------------------------------------
 
     def _is_possible(self, one: Machine) -> bool:
         node, ask = one.node, self.ask
@@ -125,14 +125,14 @@ class Judge:
         return (value or "") != item.right_target if item.operand == "!=" else value == item.right_target
 
     def _use(self, target: str) -> Counter[str | None]:
-        """How many of the group run on nodes with each value."""
+        """The number of the group's allocations for each value of the target."""
         if target not in self._uses:
             self._uses[target] = Counter()
             for one in self.machines:
                 self._uses[target][value_of(one.node, target)] += one.same
         return self._uses[target]
 
-    # --- how good is it ----------------------------------------------------------------------------------------
+    # --- scoring -----------------------------------------------------------------------------------------------
 
     def _score(self, one: Machine) -> float:
         has, ask = one.node.node_resources, self.ask

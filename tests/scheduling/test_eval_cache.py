@@ -1,4 +1,4 @@
-"""What is done by precedent equals what would be done step by step."""
+"""A placement from the evaluation cache equals the result of a full evaluation."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def bundle_of(job: Job) -> EvalBundle:
 
 
 def story(seed: int) -> int:
-    """A stream of new jobs of two kinds, while nodes come and change; how many were placed by precedent."""
+    """Submit new jobs of two kinds while nodes join and change. Returns how many were placed from the cache."""
     rng = random.Random(seed)
     nodes, (web, other), allocs = random_world(rng)
     view = view_of(nodes, allocs, (web, other), {})
@@ -62,24 +62,24 @@ def story(seed: int) -> int:
 
 
 def comparable(attempt: Attempt) -> Attempt:
-    """Without what has no equality, and what only failures look at."""
+    """The attempt without its eligibility, which has no equality and matters only for failed placements."""
     return replace(attempt, eligibility=NO_ELIGIBILITY) if not attempt.failed else replace(attempt, eligibility=None)
 
 
 NO_ELIGIBILITY = Eligibility()
 
 
-def test_a_new_job_is_placed_by_precedent_as_if_there_were_none() -> None:
+def test_a_cached_placement_equals_an_uncached_placement() -> None:
     assert sum(map(story, range(40))) > 300
 
 
 @pytest.mark.extended
-def test_new_jobs_are_placed_by_precedent_in_thousands_of_worlds() -> None:
+def test_cached_placements_equal_uncached_placements_in_thousands_of_clusters() -> None:
     for seed in range(1000, 3000):
         story(seed)
 
 
-def test_precedents_are_forgotten_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(eval_cache, "MAX_CACHED_EVALS", 2)
     nodes, (job, _), _ = random_world(random.Random(3))
     view = ClusterView()

@@ -1,4 +1,4 @@
-"""Evaluations as a machine: refused plans, retries, all or nothing, and plans that never ask for too much."""
+"""The evaluation state machine: rejected plans, retries, `all_at_once`, and plans that never overcommit a node."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def make_bundle(job: Job, allocs: tuple[Allocation, ...] = ()) -> EvalBundle:
 
 
 def run(evaluator: Evaluator, result: Any) -> tuple[list[Plan], list[Evaluation], Finish]:
-    """Carry an evaluation out; `result` tells what becomes of each plan."""
+    """Run an evaluation to completion; `result` decides the outcome of each plan."""
     plans: list[Plan] = []
     created: list[Evaluation] = []
     request: Request = evaluator.begin()
@@ -74,7 +74,7 @@ def placed_in(plan: Plan) -> list[Allocation]:
     return [alloc for allocs in plan.node_allocation.values() for alloc in allocs]
 
 
-def test_what_was_refused_is_placed_in_the_next_try() -> None:
+def test_rejected_placements_are_retried_in_the_next_plan() -> None:
     job, nodes = make_job(4), make_nodes(4)
     view = view_of(nodes, [], [job], {})
     accepted: list[Allocation] = []
@@ -96,7 +96,7 @@ def test_what_was_refused_is_placed_in_the_next_try() -> None:
     assert (end.eval.status, dict(end.eval.queued_allocations or {}), created) == (COMPLETE, {"web": 0}, [])
 
 
-def test_an_evaluation_that_gets_nowhere_ends_and_waits() -> None:
+def test_max_plan_attempts_fails_the_evaluation_and_creates_a_blocked_one() -> None:
     job = make_job(1)
     view = view_of(make_nodes(1), [], [job], {})
 
@@ -122,7 +122,7 @@ def test_all_at_once_places_all_or_none(room: int, expected: int) -> None:
     assert [item.status for item in created] == ([] if expected else [BLOCKED])
 
 
-def test_evaluations_on_one_view_do_not_take_the_same_room() -> None:
+def test_evaluations_on_one_view_do_not_claim_the_same_capacity() -> None:
     first, second = make_job(2), make_job(2, ID="api", Name="api")
     view = view_of(make_nodes(2), [], [first, second], {})
 
@@ -150,8 +150,8 @@ def test_the_same_input_gives_the_same_plan_and_another_seed_other_nodes() -> No
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_no_plan_exceeds_a_node(seed: int) -> None:
-    """Amounts, ports, devices and limits hold on every node, whatever the job asks for."""
+def test_no_plan_overcommits_a_node(seed: int) -> None:
+    """No plan exceeds a node's resources, ports, devices or limits, whatever the job requests."""
     rng = random.Random(seed)
     nodes, jobs, allocs = random_world(rng)
     job = jobs[0].changed(type="service", datacenters=("*",), node_pool="all", name="web")
@@ -169,7 +169,7 @@ def test_no_plan_exceeds_a_node(seed: int) -> None:
             assert fit.fits, f"{node.name}: {fit.dimension}"
 
 
-def test_schedulers_side_by_side_prefer_different_nodes_until_theirs_are_full() -> None:
+def test_concurrent_schedulers_prefer_different_nodes_until_theirs_are_full() -> None:
     nodes, job = make_nodes(40), make_job(15)
     used = []
     for number in range(2):
@@ -186,7 +186,7 @@ def test_schedulers_side_by_side_prefer_different_nodes_until_theirs_are_full() 
 
 
 def make_update(kind: str) -> tuple[EvalBundle, ClusterView]:
-    """A new version of a job that runs on three nodes, one of which may change at a time."""
+    """A new version of a job that runs on three nodes, with `max_parallel = 1`."""
     old = make_job(1, Type=kind, Version=0, JobModifyIndex=1, Update={"MaxParallel": 1, "Stagger": 5})
     nodes = make_nodes(3)
     group = old.task_groups[0].model_copy(update={"update": old.update})
@@ -204,7 +204,7 @@ def make_update(kind: str) -> tuple[EvalBundle, ClusterView]:
     return replace(make_bundle(new, allocs), versions=(old,)), view_of(nodes, allocs, [old, new], {})
 
 
-def test_a_failed_deployment_of_an_older_version_does_not_lead_the_next() -> None:
+def test_a_failed_deployment_of_an_older_version_is_not_reused() -> None:
     bundle, view = make_update("system")
     failed = Deployment(id="d0", namespace="default", job_id="web", job_version=0, status="failed")
     plans, _, _ = run(Evaluator(replace(bundle, deployment=failed), view, now=1, seed="s"), accept)
@@ -213,14 +213,14 @@ def test_a_failed_deployment_of_an_older_version_does_not_lead_the_next() -> Non
     assert [alloc.deployment_id for alloc in placed_in(plans[0])] == [started.id]
 
 
-def test_an_update_that_no_deployment_leads_goes_on_after_a_while() -> None:
+def test_a_rolling_update_without_a_deployment_continues_after_the_stagger() -> None:
     bundle, view = make_update("sysbatch")
     plans, created, _ = run(Evaluator(bundle, view, now=100, seed="s"), accept)
     assert len(placed_in(plans[0])) == 1
     assert [(found.triggered_by, found.wait_until) for found in created] == [("rolling-update", 105)]
 
 
-def test_an_update_in_place_that_no_deployment_leads_leaves_the_newest_one_and_health_alone() -> None:
+def test_an_in_place_update_without_a_deployment_keeps_the_last_deployment_and_health() -> None:
     old, new = (make_job(1, Version=number, JobModifyIndex=number, Priority=50 + number) for number in (1, 2))
     health = AllocDeploymentStatus(healthy=True)
     alloc = Allocation(

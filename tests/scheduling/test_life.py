@@ -1,6 +1,6 @@
-"""Clusters live for a while: schedulers, the leader's check of plans and the state together, with all going wrong
-that may. Plans made on the newest state are never refused, no node ever holds more than it has, and an evaluation
-that follows at once finds nothing left to do.
+"""Random cluster simulations: schedulers, the leader's plan verification and the state store together, under every
+possible failure. Plans made on the newest state are never rejected, no node is ever overcommitted, and an
+immediate re-evaluation finds nothing left to do.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ JOBS = ("a", "b", "c", "d")
 
 
 class Life:
-    """One small cluster, all of whose parts run in turn (an owner)."""
+    """One small cluster whose components run sequentially (stateful)."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
@@ -64,10 +64,10 @@ class Life:
         self.store.apply(self.store.index + 1, command)
         self.store.validate()
 
-    # --- what happens to it ------------------------------------------------------------------------------
+    # --- events ------------------------------------------------------------------------------------------
 
     def live(self) -> None:
-        """Something happens, and all evaluations that follow from it are carried out."""
+        """Apply a random event, and process all the evaluations that it triggers."""
         self.now += self.rng.choice([1, 30, 600]) * SECOND
         events = [self._register, self._stop, self._change_node, self._report, self._promote]
         self.rng.choices(events, weights=[3, 1, 2, 3, 1])[0]()
@@ -115,7 +115,7 @@ class Life:
         self._look_at_all(besides=waiting)
 
     def _drain(self, node_id: str) -> None:
-        """Empty a node: what runs there is to move."""
+        """Drain a node: mark its allocations for migration."""
         self.write(
             commands.NodeUpdateDrain(node_id=node_id, drain_strategy=DrainStrategy(deadline=-1), updated_at=self.now)
         )
@@ -123,7 +123,7 @@ class Life:
         self.write(commands.AllocUpdateDesiredTransition(allocs=dict.fromkeys(live, DesiredTransition(migrate=True))))
 
     def _promote(self) -> None:
-        """Somebody likes what the canaries do."""
+        """Promote the canaries, as an operator would."""
         for found in tuple(self.store.snapshot().deployments()):
             if found.is_active:
                 with suppress(UserError):  # canaries that are not healthy
@@ -137,7 +137,7 @@ class Life:
             self.evaluate(evaluation)
 
     def _report(self) -> None:
-        """Nodes tell how their allocations are."""
+        """Nodes report the status of their allocations."""
         reports = []
         for alloc in self.store.snapshot().allocs():
             if alloc.is_client_terminal:
@@ -165,7 +165,7 @@ class Life:
     # --- schedulers and the leader -------------------------------------------------------------------------
 
     def evaluate(self, evaluation: Evaluation, *, is_rival: bool = False) -> int:
-        """Carry out an evaluation as a scheduler does. Returns how many plans it took."""
+        """Process an evaluation as a scheduler does. Returns the number of plans submitted."""
         view = self.rival if is_rival else self.view
         evaluator = Evaluator(self._bundle(evaluation, view), view, now=self.now, seed=str(self.store.index))
         request, plans = evaluator.begin(), 0
@@ -178,7 +178,7 @@ class Life:
                 is_overtaken = not is_rival and self.rng.random() < 0.2 and self._overtake(request)
                 try:
                     committed = self._commit(request, evaluation, view, is_newest=not is_overtaken)
-                except Conflict:  # refused as a whole: the evaluation waits for its next delivery
+                except Conflict:  # the whole plan was rejected: the evaluation waits for redelivery
                     assert is_overtaken
                     return plans
                 request = evaluator.resume(committed)
@@ -191,7 +191,7 @@ class Life:
         return eval_bundle(snapshot, snapshot.eval(evaluation.id) or evaluation)
 
     def _overtake(self, plan: Plan) -> bool:
-        """Another scheduler places another job while this plan is on its way."""
+        """Another scheduler places another job while this plan is in flight."""
         self._register(self.rng.choice([name for name in JOBS if name != plan.job_id]), is_rival=True)
         return True
 
@@ -204,7 +204,7 @@ class Life:
         return Committed(result=result, bundle=self._bundle(evaluation, view) if result.refresh_index else None)
 
     def check_nodes(self) -> None:
-        """No node holds more than it has."""
+        """No node is overcommitted."""
         snapshot = self.store.snapshot()
         for node in snapshot.nodes():
             allocs = [alloc for alloc in snapshot.allocs_by_node(node.id) if not alloc.is_terminal]
@@ -212,7 +212,7 @@ class Life:
             assert found.fits, f"{node.id}: {found.dimension}"
 
     def check_rest(self) -> None:
-        """Once all jobs had their turn in the room that was left, whoever looks again finds nothing to do."""
+        """Once every job has been evaluated against the remaining capacity, re-evaluation changes nothing."""
         for _ in range(20):
             busy = [job for job in tuple(self.store.snapshot().jobs()) if self._look_at(job)]
             if not busy:
@@ -226,7 +226,7 @@ class Life:
 
 
 def random_job(rng: random.Random, name: str, kind: str) -> Job:
-    """Some job with features that meet in practice."""
+    """A random job with a realistic combination of features."""
     resources: dict[str, Any] = {"CPU": rng.choice([100, 500, 900]), "MemoryMB": rng.choice([64, 300, 1000])}
     group: dict[str, Any] = {"Name": "web", "Count": 1 if kind == SYSTEM else rng.randint(0, 6), "Constraints": []}
     if rng.random() < 0.3:
@@ -257,7 +257,7 @@ def random_job(rng: random.Random, name: str, kind: str) -> Job:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_cluster_lives(seed: int) -> None:
+def test_a_randomly_changing_cluster_keeps_its_invariants(seed: int) -> None:
     life = Life(seed)
     for _ in range(12):
         life.live()

@@ -1,4 +1,4 @@
-"""A view that follows deltas is the same as one that was loaded in full."""
+"""A view that is updated by deltas equals a view that was loaded in full."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _check_same(followed: ClusterView, nodes: dict[str, Node], allocs: dict[str,
 
 
 def _use(view: ClusterView, row: int) -> object:
-    """All that is known of ports, devices and cores in use."""
+    """The view's record of the ports, devices and cores in use."""
     use = view.use_of(row)
     assert use.ports is not None
     taken = [port for port in PORTS if use.ports.is_taken(ADDRESS, port)]
@@ -56,7 +56,7 @@ def _use(view: ClusterView, row: int) -> object:
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_following_deltas_equals_loading_everything(seed: int) -> None:
+def test_applying_deltas_equals_a_full_load(seed: int) -> None:
     rng = random.Random(seed)
     pool, jobs, _ = random_world(rng)
     view, nodes, allocs = ClusterView(), dict[str, Node](), dict[str, Allocation]()
@@ -99,7 +99,7 @@ def _random_alloc(rng: random.Random, jobs: list[Job], nodes: list[Node], step: 
     )  # fmt: skip
 
 
-def test_a_view_that_missed_something_says_so() -> None:
+def test_a_view_that_missed_a_delta_detects_the_drift() -> None:
     view = ClusterView()
     with pytest.raises(ViewDrift, match="reloaded"):
         view.apply(ViewDelta(index=5, nodes=(Node(id="n1"),), checksum=12345))

@@ -1,4 +1,4 @@
-"""Clusters for tests, from plain JSON data: defaults laid under entries, allocations joined with their jobs."""
+"""Test clusters from plain JSON data: entries are merged with defaults, and allocations are joined with their jobs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def read_jobs(given: Json) -> dict[tuple[str, str, int], Job]:
 
 
 def read_allocs(given: Json, jobs: Mapping[tuple[str, str, int], Job], key: str = "Allocs") -> list[Allocation]:
-    """Allocations with the index of the job that they belong to."""
+    """Allocations with the create index of their job."""
     defaults = given.get("AllocDefaults") or {}
     return [join(from_json({**defaults, **alloc}, Allocation), jobs) for alloc in given.get(key) or ()]
 
@@ -37,13 +37,13 @@ def join(alloc: Allocation, jobs: Mapping[tuple[str, str, int], Job]) -> Allocat
 
 
 def read_nodes(given: Json) -> list[Node]:
-    """The nodes of a case."""
+    """The nodes of a test case."""
     defaults = given.get("NodeDefaults") or {}
     return [from_json({**defaults, **node}, Node) for node in given.get("Nodes") or ()]
 
 
 def view_of(nodes: Iterable[Node], allocs: Iterable[Allocation], jobs: Iterable[Job], given: Json) -> ClusterView:
-    """A view that holds all of it."""
+    """A view that holds the given nodes, allocations and jobs."""
     config = given.get("SchedulerConfig")
     view = ClusterView()
     view.apply(

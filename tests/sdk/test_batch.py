@@ -92,7 +92,7 @@ def test_restart_of_one_task_restarts_the_gang(running, tmp_path):
     gang.stop()
 
 
-def test_waiting_gang_and_failed_gang_say_why(running):
+def test_waiting_gang_and_failed_gang_report_the_reason(running):
     large = running.cluster.submit(_job("large", "true", count=3, cpu=9000, gang=True))
     wait_until(lambda: large.describe()["StatusDescription"], "the blocked evaluation", timeout=TIMEOUT)
     with pytest.raises(Timeout, match="waiting until all 3 gang members fit at once"):
@@ -140,5 +140,5 @@ def test_max_parallel_keeps_allocations_and_children_from_overlapping(running, t
         assert len(running.cluster.job(child).wait("complete", TIMEOUT).allocations()) == 1
 
 
-def test_the_pipeline_example_adds_up(running, tmp_path):
+def test_the_pipeline_example_computes_the_right_sum(running, tmp_path):
     assert output(running, "examples/pipeline.py", str(tmp_path)) == ["total: 5050"]

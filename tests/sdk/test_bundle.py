@@ -38,7 +38,7 @@ def test_a_directory_past_the_limit_is_rejected_with_its_largest_file(tmp_path):
 
 
 @given(st.binary())
-def test_data_comes_back_whole_or_not_at_all(data):
+def test_split_data_is_joined_completely_or_rejected(data):
     assert runner.join(runner.split(data, {}.__setitem__), {}.__getitem__) == data
     with pytest.raises(ValueError):
         runner.join(data, lambda name: b"")

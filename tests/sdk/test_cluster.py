@@ -19,7 +19,7 @@ TASK = {
 }
 
 
-def test_importing_orch_loads_nothing_else() -> None:
+def test_importing_orch_loads_no_other_modules() -> None:
     code = (
         "import sys\nimport orch\nprint([name for name in sys.modules if name.startswith('orch.')], orch.Job.__name__)"
     )
@@ -27,7 +27,7 @@ def test_importing_orch_loads_nothing_else() -> None:
     assert done.stdout.strip() == "['orch.compat'] Job"
 
 
-def test_a_wrong_file_lists_its_problems(tmp_path: Path) -> None:
+def test_an_invalid_job_file_lists_its_problems(tmp_path: Path) -> None:
     path = tmp_path / "job.hcl"
     path.write_text('job "x" {\n  prioritee = 1\n}\n')
     with pytest.raises(orch.JobFileError) as caught:
@@ -35,18 +35,18 @@ def test_a_wrong_file_lists_its_problems(tmp_path: Path) -> None:
     assert caught.value.problems[0].line == 2
 
 
-def test_a_job_written_in_python_is_checked_before_it_is_sent() -> None:
+def test_a_job_written_in_python_is_validated_before_it_is_sent() -> None:
     job = orch.Job("x", orch.Group("g", orch.Task("t", orch.raw_exec("/bin/true"), cpu=-5)))
     with pytest.raises(orch.JobFileError, match=r"x: TaskGroups\[0\].Tasks\[0\].Resources.CPU: cpu must be at least 1"):
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit(job)
 
 
-def test_a_dict_without_id_is_refused() -> None:
+def test_a_dict_without_id_is_rejected() -> None:
     with pytest.raises(orch.OrchError, match="the job has no ID"):
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit({"TaskGroups": []})
 
 
-def test_slips_in_the_config_of_a_driver_are_warnings_at_the_line_that_submits() -> None:
+def test_driver_config_typos_warn_at_the_line_that_submits() -> None:
     job = {"ID": "x", "TaskGroups": [{"Name": "g", "Tasks": [{**TASK, "Config": {"comand": "/bin/true"}}]}]}
     with pytest.warns(UserWarning, match="x: .*comand") as caught, pytest.raises(orch.OrchError):
         orch.Cluster(orch.Client("http://127.0.0.1:9")).submit(job)
@@ -69,7 +69,7 @@ async def test_a_job_is_submitted_awaited_and_read(address: str) -> None:
 
 
 @pytest.mark.slow
-def test_waiting_for_what_cannot_happen_ends_with_the_reason(address: str) -> None:
+def test_waiting_for_a_failed_job_raises_with_the_reason(address: str) -> None:
     task = {**TASK, "Config": {"command": "/bin/false"}, "RestartPolicy": {"Attempts": 0, "Mode": "fail"}}
     group = {"Name": "g", "Tasks": [task], "ReschedulePolicy": {"Attempts": 0, "Unlimited": False}}
     job = orch.connect(address).submit({"ID": "sdk-bad", "Type": "batch", "TaskGroups": [group]})
@@ -77,6 +77,6 @@ def test_waiting_for_what_cannot_happen_ends_with_the_reason(address: str) -> No
         job.wait("complete", timeout=120)
 
 
-def test_a_python_script_is_not_taken_for_a_job_file() -> None:
+def test_a_python_script_is_not_mistaken_for_a_job_file() -> None:
     with pytest.raises(orch.OrchError, match=r"orch run train\.py"):
         orch.submit("train.py")

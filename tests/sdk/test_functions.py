@@ -74,13 +74,13 @@ def test_bad_input_is_rejected_before_a_job_exists(running, remote, monkeypatch)
     assert len(running.cluster.jobs()) == before
 
 
-def test_another_python_version_is_named(remote, monkeypatch):
+def test_a_python_version_mismatch_is_reported(remote, monkeypatch):
     monkeypatch.setattr(functions, "sys", type("sys", (), {"version_info": (3, 7)}))
     with pytest.raises(orch.OrchError, match=r"submitted from Python 3.7, but this task has Python 3\.1"):
         remote(int).submit().result(TIMEOUT)
 
 
-def test_packages_are_installed_once_and_a_failed_install_says_why(remote, tmp_path):
+def test_packages_are_installed_once_and_a_failed_install_reports_why(remote, tmp_path):
     with zipfile.ZipFile(tmp_path / "tiny-1.0-py3-none-any.whl", "w") as wheel:
         wheel.writestr("tiny.py", "ANSWER = 42")
         wheel.writestr("tiny-1.0.dist-info/METADATA", "Metadata-Version: 2.1\nName: tiny\nVersion: 1.0\n")
@@ -141,7 +141,7 @@ def test_only_a_jobs_own_tasks_write_its_results(running, remote):
         client.put("/v1/blob/part-.tmp", b"x", job="new")
 
 
-def test_servers_copy_missing_blobs_and_collect_those_of_purged_jobs(running, remote):
+def test_servers_replicate_missing_blobs_and_garbage_collect_those_of_purged_jobs(running, remote):
     kept, purged = remote(int).submit("1"), remote(int).submit("2")
     assert [kept.result(TIMEOUT), purged.result(TIMEOUT)] == [1, 2]
     purged.stop(purge=True)

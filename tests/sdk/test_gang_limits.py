@@ -25,7 +25,7 @@ def test_gang_holds_nothing_until_its_quota_allows_every_member(running, tmp_pat
     assert sorted(gang.wait("complete", TIMEOUT).logs()) == ["0", "1", "2"]
 
 
-def test_gang_waits_for_a_rack_that_has_room_for_every_member(running):
+def test_gang_waits_for_a_rack_that_has_capacity_for_every_member(running):
     async def add_nodes(*names):
         for name in names:
             options = {"cpu_total_compute": "1000", "network_interface": "lo"}

@@ -49,14 +49,14 @@ def test_a_time_limit_is_a_failure(cluster):
         job.wait("complete", timeout=120)
 
 
-def test_an_unplaceable_job_says_why_and_what_would_help(cluster):
+def test_an_unplaceable_job_reports_the_reason_and_a_suggestion(cluster):
     job = cluster.submit(shell("huge", "true", memory="900TiB"))
     with pytest.raises(Timeout, match=r"(?s)1 unplaced.*memory.*To fix"):
         job.wait("healthy", timeout=2)
     job.stop(purge=True)
 
 
-def test_output_and_outcome_are_those_of_this_submission(cluster, caplog):
+def test_output_and_outcome_belong_to_this_submission(cluster, caplog):
     first = cluster.submit(shell("twice", "echo a"))
     assert list(first.logs(follow=True)) == ["a"]
     same = cluster.submit(shell("twice", "echo a"))
@@ -72,7 +72,7 @@ def test_output_and_outcome_are_those_of_this_submission(cluster, caplog):
         list(second.logs("x", follow=True))
 
 
-def test_scaling_is_no_replacement(cluster):
+def test_scaling_does_not_count_as_replacement(cluster):
     job = cluster.submit(shell("scaled", "exec sleep 600", type="service", update={"min_healthy_time": "1ms"}))
     job.wait("healthy", timeout=120)
     cluster.client.put("/v1/job/scaled/scale", {"Target": {"Group": "g"}, "Count": 2})

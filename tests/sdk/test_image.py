@@ -67,7 +67,7 @@ def test_function_runs_in_an_image_without_orch(remote, tmp_path):
     assert list(run.logs(follow=True)) == ["called 2", "called 0"]
 
 
-def test_image_without_python_or_pip_says_so(remote):
+def test_image_without_python_or_pip_is_reported(remote):
     with pytest.raises(OrchError, match="python3"):
         remote(abs).options(image=IMAGE).submit(1).result(TIMEOUT)
     with pytest.raises(OrchError, match=r"(?s)No module named pip.*could not install anything"):

@@ -1,6 +1,6 @@
-"""What must hold for any input, by entry point; `python -m tests.spec.fuzzing SECONDS SEED` tries random ones.
+"""Invariants for any input, by entry point; `python -m tests.spec.fuzzing SECONDS SEED` tries random inputs.
 
-With `check_file` as a third word it changes only whole files. `guided.py` looks for inputs that reach new code.
+With `check_file` as a third argument it mutates only whole files. `guided.py` does coverage-guided fuzzing.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from tests.vectors import support as vectors
 
 MOST_SECONDS: Final = 5.0
 FILES: Final = 60
-"""So many valid files are changed: all of `files/`, and the shortest of the recorded ones."""
+"""Number of valid seed files to mutate: all of `files/`, and the shortest of the recorded files."""
 
 
 @cache
@@ -66,7 +66,7 @@ def expressions() -> list[str]:
 
 
 def check_file(number: int, changes: list[Edit]) -> None:
-    """A changed file is a job, or problems of which each has a place; a job can be written, formatted and compared."""
+    """A mutated file gives a job that can be written, formatted and diffed, or problems that each have a position."""
     number %= len(files())
     text = edited(files()[number], changes)
     source = text.encode("utf-8", "surrogateescape")
@@ -82,7 +82,7 @@ def check_file(number: int, changes: list[Edit]) -> None:
 
 
 def check_job(source: bytes, document: dict[str, Any], job: Job, original: Job) -> None:
-    """What holds for every valid job."""
+    """Check the invariants of every valid job."""
     layout, _ = fmt(source)
     assert fmt(layout)[0] == layout
     assert without_spaces(parse_file(layout, "changed.hcl").job) == without_spaces(document)
@@ -95,12 +95,12 @@ def check_job(source: bytes, document: dict[str, Any], job: Job, original: Job) 
 
 
 def without_spaces(document: Any) -> str:
-    """A job without spaces: those of `${ attr.x }` are layout to some and text to others."""
+    """A job as JSON without spaces: those in `${ attr.x }` count as layout in some places and as text in others."""
     return json.dumps(document, default=str).replace(" ", "")
 
 
 def check_document(number: int, changes: list[Edit]) -> None:
-    """Changed JSON is prepared or refused; what is accepted can be written as a file."""
+    """Mutated JSON is prepared or rejected; an accepted job can be written as a file."""
     document: Any = edited_json(json.loads(documents()[number % len(documents())]), changes)
     prepared = prepare(document)
     assert prepared.is_accepted or prepared.problems
@@ -110,7 +110,7 @@ def check_document(number: int, changes: list[Edit]) -> None:
 
 
 def load_kept(text: str) -> str | None:
-    """The id of the job in a file; None if it is refused for what it says."""
+    """The id of the job in a file; None if the file is rejected as invalid."""
     try:
         return load(text).id
     except JobFileError:
@@ -118,7 +118,7 @@ def load_kept(text: str) -> str | None:
 
 
 def check_expression(number: int, changes: list[Edit]) -> None:
-    """A changed expression has a value, or errors that say where."""
+    """A mutated expression gives a value, or errors with positions."""
     text = edited(expressions()[number % len(expressions())], changes)
     expression, problems = parse_expression(Source.of("changed.hcl", text.encode("utf-8", "surrogateescape")))
     found = Diagnostics()
@@ -134,14 +134,14 @@ WEIGHTS: Final = (2, 1, 17)
 
 
 def soon(check: Callable[[int, list[Edit]], None], number: int, changes: list[Edit]) -> None:
-    """The check, which must not take long."""
+    """Run the check, and fail if it takes too long."""
     start = process_time()
     check(number, changes)
     assert process_time() - start < MOST_SECONDS, "it takes too long"
 
 
 def try_random(seconds: float, seed: int, only: str = "") -> None:
-    """Random changes for some time; prints what failed, how to repeat it, and the number of runs."""
+    """Try random mutations for `seconds`; prints each failure, how to reproduce it, and the number of runs."""
     gc.set_threshold(100_000)
     rng, end, runs = random.Random(seed), monotonic() + seconds, Counter[str]()
     weights = [weight * (only in check.__name__) for check, weight in zip(CHECKS, WEIGHTS, strict=True)]
@@ -153,7 +153,7 @@ def try_random(seconds: float, seed: int, only: str = "") -> None:
         runs[run.__name__] += 1
         try:
             soon(run, number, changes)
-        except Exception as error:  # any at all is what is looked for
+        except Exception as error:  # any exception is a finding
             print(f"{run.__name__}({number}, {changes}): {type(error).__name__}: {str(error)[:200]}", flush=True)
         if runs.total() % 10_000 == 0:
             print(f"{runs.total()} runs", dict(runs), flush=True)

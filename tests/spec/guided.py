@@ -14,7 +14,7 @@ with atheris.instrument_imports(include=["orch.spec"]):
 
 
 def try_one(data: bytes) -> None:
-    """The bytes choose what is changed, where and how."""
+    """The bytes select the input, and the position and kind of each mutation."""
     take = atheris.FuzzedDataProvider(data)
     check, number = CHECKS[take.ConsumeIntInRange(0, 2)], take.ConsumeIntInRange(0, 999)
     soon(check, number, [(take.ConsumeIntInRange(0, 5), take.ConsumeUInt(3), take.ConsumeUInt(3)) for _ in range(3)])

@@ -1,4 +1,4 @@
-"""Small changes to valid job files, where people and programs make mistakes: words, values, braces, whole blocks."""
+"""Small mutations of valid job files that mimic typical errors: in words, values, braces and whole blocks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 Edit = tuple[int, int, int]
-"""Which change, where (any number), and which of its variants."""
+"""The kind of mutation, its position (any number), and its variant."""
 
 ODD_VALUES = (
     "null", "true", "-1", "0", "1e400", "9223372036854775808", "0.1", '""', '"${"', '"%{ if true }"', '"\\u0000"',
@@ -26,7 +26,7 @@ _BLOCK = re.compile(r"^( +)[a-z_]+[^\n={]*\{\n(?:.*\n)*?\1\}\n", re.MULTILINE)
 
 
 def edited(text: str, edits: Sequence[Edit]) -> str:
-    """The file after all changes."""
+    """The file after all edits."""
     for kind, where, variant in edits:
         text = _CHANGES[kind % len(_CHANGES)](text, where, variant)
     return text
@@ -58,19 +58,19 @@ def _lost_piece(text: str, where: int, variant: int) -> str:
 
 
 def _moved_block(text: str, where: int, variant: int) -> str:
-    """A block once more, somewhere else."""
+    """Copy a block to another position."""
     one, other = _block(text, where), _block(text, variant)
     return text if one is None or other is None else text[: other.start()] + one[0] + text[other.start() :]
 
 
 def _block(text: str, where: int) -> re.Match[str] | None:
-    """The first whole block inside the job after some place."""
+    """The first complete block inside the job after a position."""
     at = where % (len(text) + 1)
     return _BLOCK.search(text, text.rfind("\n", 0, at) + 1) or _BLOCK.search(text)
 
 
 def _dynamic_block(text: str, where: int, variant: int) -> str:
-    """A block that is made by a loop."""
+    """Turn a block into a `dynamic` block."""
     match = _block(text, where)
     if match is None:
         return text
@@ -92,7 +92,7 @@ _CHANGES: tuple[Callable[[str, int, int], str], ...] = (
 
 
 def edited_json(document: Any, edits: Sequence[Edit]) -> Any:
-    """The same for JSON: a value somewhere is replaced by one of another kind."""
+    """Mutate a JSON document: each edit replaces a value with a value of another type."""
     for _, where, variant in edits:
         places = list(_places(document))
         holder, key = places[where % len(places)]

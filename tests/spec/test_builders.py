@@ -104,7 +104,7 @@ def test_python_and_file_give_the_same_job() -> None:
     assert WEB.checked() == load(FILE) == load(WEB.to_hcl())
 
 
-def test_a_training_job_at_night() -> None:
+def test_a_periodic_gpu_training_job() -> None:
     train = Job(
         "train",
         Group(
@@ -129,21 +129,21 @@ def test_a_training_job_at_night() -> None:
     assert (train.periodic.specs, train.periodic.time_zone) == (("0 3 * * *",), "Europe/Berlin")
 
 
-def test_a_setting_that_does_not_exist_is_refused_at_once() -> None:
+def test_an_unknown_setting_is_rejected_at_once() -> None:
     with pytest.raises(TypeError, match=r'a task has no setting "kil_timeout"\. Did you mean "kill_timeout"'):
         Task("t", exec("/bin/true"), kil_timeout="5s")
     with pytest.raises(TypeError, match=r'Did you mean "memory"\?'):
         Task("t", exec("/bin/true"), memry=100)
 
 
-def test_a_job_that_makes_no_sense_is_refused_with_all_reasons() -> None:
+def test_an_invalid_job_is_rejected_with_all_reasons() -> None:
     with pytest.raises(JobFileError) as caught:
         Job("x", Group("g", Task("a b", exec("/bin/true"), kill_signal="NO"), count=-1), priority=5000).checked()
     assert "x: Priority: priority must be from 1 to 100" in str(caught.value)
     assert len(caught.value.problems) >= 2
 
 
-def test_a_task_alone_is_a_group_of_its_own() -> None:
+def test_a_bare_task_gets_its_own_group() -> None:
     assert Job("a", Task("b", docker("c"))).to_json() == Job("a", Group("b", Task("b", docker("c")))).to_json()
 
 
@@ -154,7 +154,7 @@ def test_environment_variables_may_be_numbers() -> None:
 
 WRONG: dict[str, tuple[Callable[[], object], str]] = {
     "a text as a driver": (
-        lambda: Task("a", "docker"),  # type: ignore[arg-type]  # as in the next ones, this is the mistake
+        lambda: Task("a", "docker"),  # type: ignore[arg-type]  # the wrong type is intended, here and below
         "a task needs a driver, such as orch.docker(\"redis:7\"), not 'docker'",
     ),
     "a text as a group": (lambda: Job("a", "b"), "here a group is expected, not 'b'"),  # type: ignore[arg-type]
@@ -175,7 +175,7 @@ WRONG: dict[str, tuple[Callable[[], object], str]] = {
 
 
 @pytest.mark.parametrize(("make", "message"), WRONG.values(), ids=list(WRONG))
-def test_values_of_another_kind_are_refused_where_they_are_given(make: Callable[[], object], message: str) -> None:
+def test_values_of_the_wrong_type_are_rejected_where_they_are_given(make: Callable[[], object], message: str) -> None:
     with pytest.raises(TypeError) as error:
         make()
     assert str(error.value).startswith(message)

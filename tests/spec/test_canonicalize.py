@@ -1,4 +1,4 @@
-"""Defaults of jobs that recorded answers do not show: Nomad's client library fills them in the same way."""
+"""Job defaults that the recorded responses do not show: Nomad's client library fills them in the same way."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Job files as people write them: valid, and the same job after a round trip through JSON and a new file."""
+"""Typical job files are valid, and give the same job after a round trip through JSON and a new file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FILES = sorted((Path(__file__).parent / "files").iterdir())
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_a_usual_file_is_valid_and_can_be_written_again(path: Path) -> None:
+def test_a_typical_file_is_valid_and_round_trips(path: Path) -> None:
     parsed = parse_file(path.read_bytes(), path.name)
     assert parsed.problems == () and parsed.job is not None
     checked = check(parsed.job, path.name)

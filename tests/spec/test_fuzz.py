@@ -1,4 +1,4 @@
-"""Whatever is done to a job file, the answer is a job or a list of problems, and it comes soon."""
+"""Any mutation of a job file gives a job or a list of problems, in bounded time."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ edits = st.lists(st.tuples(st.integers(0, 5), st.integers(0, 2**20), st.integers
 
 @settings(deadline=None, max_examples=150)
 @given(numbers, edits)
-def test_any_changed_file_is_a_job_or_problems(number: int, changes: list[Edit]) -> None:
+def test_any_mutated_file_gives_a_job_or_problems(number: int, changes: list[Edit]) -> None:
     soon(check_file, number, changes)
 
 
 @settings(deadline=None, max_examples=100)
 @given(numbers, edits)
-def test_any_changed_document_is_prepared_or_refused(number: int, changes: list[Edit]) -> None:
+def test_any_mutated_document_is_prepared_or_rejected(number: int, changes: list[Edit]) -> None:
     soon(check_document, number, changes)
 
 
 @settings(deadline=None, max_examples=200)
 @given(numbers, edits)
-def test_any_changed_expression_has_a_value_or_errors(number: int, changes: list[Edit]) -> None:
+def test_any_mutated_expression_gives_a_value_or_errors(number: int, changes: list[Edit]) -> None:
     soon(check_expression, number, changes)

@@ -50,7 +50,7 @@ def test_the_block_becomes_a_device_request_once(body, devices, share):
         ('orch { gpus = 0.5 }\nresources {\ndevice "amd/gpu" {}\n}', "only NVIDIA"),
     ],
 )
-def test_a_wrong_amount_is_rejected_at_its_line(body, message):
+def test_an_invalid_amount_is_rejected_at_its_line(body, message):
     with pytest.raises(JobFileError, match=message) as caught:
         stored(body)
     assert caught.value.problems[0].line >= 5
@@ -67,7 +67,7 @@ def test_sizes(text, mib):
 
 
 @given(st.text("0123456789.-e kKMGTiIbB\u212a", max_size=24))
-def test_any_text_is_a_size_or_a_value_error(text):
+def test_any_string_is_a_size_or_a_value_error(text):
     try:
         assert parse_mib(text) >= 0
     except ValueError as error:

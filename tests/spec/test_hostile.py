@@ -1,4 +1,4 @@
-"""Files that mean harm are refused with a clear sentence, or read, within half a minute and two gigabytes for all."""
+"""Malicious job files are parsed or rejected with a clear message, within 30 seconds and 2 GB in total."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TOO_MUCH: Final = "This file exceeds the limit on string size, elements or loop 
 
 
 def laughs(step: str) -> str:
-    """Locals of which each holds the one before several times."""
+    """Locals that each contain the previous local several times (a billion laughs attack)."""
     steps = "".join(f"  a{at} = {step.replace('@', f'local.a{at - 1}')}\n" for at in range(1, 60))
     return f'locals {{\n  a0 = "ha"\n{steps}}}\n{TASK % "user = local.a59"}'
 
@@ -69,7 +69,7 @@ CASES: Final = {
 
 
 def answer(text: str) -> list[str]:
-    """What is wrong with a file."""
+    """The error messages for a file."""
     try:
         load(text)
     except JobFileError as error:
@@ -77,7 +77,7 @@ def answer(text: str) -> list[str]:
     return []
 
 
-def test_every_trap_is_refused_in_bounded_time_and_memory() -> None:
+def test_every_malicious_file_is_rejected_in_bounded_time_and_memory() -> None:
     done = subprocess.run([sys.executable, "-m", __name__], capture_output=True, text=True)
     responses = [json.loads(line) for line in done.stdout.splitlines()]
     assert done.returncode == 0, f"after {list(CASES)[: len(responses)]}: {done.stderr[-500:]}"

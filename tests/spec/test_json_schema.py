@@ -1,4 +1,4 @@
-"""The schema for editors accepts jobs and says what is wrong with others."""
+"""The JSON Schema for editors accepts valid jobs and reports the errors of invalid jobs."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ def faults(document: Any) -> list[str]:
     return [one.json_path for one in jsonschema.Draft202012Validator(json_schema()).iter_errors(document)]
 
 
-def test_schema_is_one_and_accepts_jobs() -> None:
+def test_schema_is_valid_and_accepts_jobs() -> None:
     jsonschema.Draft202012Validator.check_schema(json_schema())
     assert faults(WEB.to_json()) == []
     assert faults({"Job": WEB.checked().to_json()}) == []
 
 
-def test_wrong_types_and_unknown_settings_of_orch_are_found() -> None:
+def test_wrong_types_and_unknown_orch_settings_are_found() -> None:
     groups = [{"Name": "g", "Count": "three", "Orch": {"gang": True}, "Newer": 1}]
     wrong = ["$.Job.ID", "$.Job.TaskGroups[0].Count", "$.Job.TaskGroups[0].Orch"]
     assert sorted(faults({"Job": {"ID": 5, "TaskGroups": groups}})) == wrong
 
 
-def test_editors_know_what_fields_mean_and_which_words_they_take() -> None:
+def test_schema_has_field_descriptions_and_enums() -> None:
     schema = json_schema()["$defs"]
     assert schema["Resources"]["properties"]["CPU"]["description"] == "MHz; 100 if absent."
     assert schema["RestartPolicy"]["properties"]["Mode"]["enum"] == ["fail", "delay", "", None]
     assert faults({"Job": {"ID": "a", "Type": "servce"}}) == ["$.Job.Type"]
 
 
-def test_tables_of_words_andmeanings_name_fields_that_exist() -> None:
+def test_enum_and_description_tables_name_existing_fields() -> None:
     described = [f"{block}.{field}" for block, fields in meanings().items() for field in fields]
     for one in (*described, *WORDS, *USUAL):
         block, field = one.split(".")

@@ -1,4 +1,4 @@
-"""Written job files: readable, and the same job when read back."""
+"""Generated job files are readable, and parse back to the same job."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def job(task: dict[str, Any]) -> dict[str, Any]:
     return {"ID": "x", "TaskGroups": [{"Name": "g", "Tasks": [{"Name": "t", "Driver": "exec", **task}]}]}
 
 
-def test_only_what_was_said_is_written() -> None:
+def test_default_values_are_omitted() -> None:
     text = to_hcl(job({"KillTimeout": 90_000_000_000, "Resources": {"CPU": 100, "MemoryMB": 64}}))
     assert (
         text
@@ -45,8 +45,8 @@ job "x" {
 @example("$${attr.x}")
 @example("a\nb\n${x}\nEOT\n")
 @example("line\n\tEOT\nline\n")
-def test_any_text_survives(value: str) -> None:
-    value = normalize("NFC", value)  # HCL keeps texts in this form
+def test_any_string_round_trips(value: str) -> None:
+    value = normalize("NFC", value)  # HCL normalizes strings to this form
     task = load(to_hcl(job({"Meta": {"A": value, "odd name.": value}}))).task_groups[0].tasks[0]
     assert task.meta == {"A": value, "odd name.": value}
 
@@ -58,11 +58,11 @@ def test_durations_are_short(ns: int, text: str) -> None:
     assert f'kill_timeout = "{text}"' in to_hcl(job({"KillTimeout": ns}))
 
 
-def test_what_a_file_cannot_say_becomes_a_comment() -> None:
+def test_a_value_that_hcl_cannot_express_becomes_a_comment() -> None:
     assert '# not expressible in HCL: "a b" = 1' in to_hcl(job({"Config": {"a b": 1, "c": 2}}))
 
 
-def test_what_is_required_is_written_even_if_it_is_null() -> None:
+def test_required_fields_are_written_even_if_null() -> None:
     document = job({"ScalingPolicies": [{"Type": "vertical_mem", "Max": None}]})
     assert "max = null" in to_hcl(document)
     assert load(to_hcl(document)).id == "x"

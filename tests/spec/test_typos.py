@@ -1,4 +1,4 @@
-"""Common slips of the pen are answered with what was meant."""
+"""Common typos get a suggestion of what was meant."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from tests.spec.test_load import TASK, problems
         ("}", "There is one closing brace too many, here or above."),
     ],
 )
-def test_slips_are_answered_with_what_was_meant(slip: str, hint: str) -> None:
+def test_typos_get_a_suggestion(slip: str, hint: str) -> None:
     found = problems(TASK % slip)
     assert hint in [one.hint for one in found]
 
 
-def test_words_without_quotes_and_numbers_without_units_are_doubted() -> None:
+def test_unquoted_words_and_numbers_without_units_give_warnings() -> None:
     parsed = parse_file(TASK.replace('"exec"', "exec").encode() % b'kill_timeout = 30\nuser = "${HOME}"')
     assert [(one.is_warning, one.line, one.message) for one in parsed.problems] == [
         (True, 5, 'Without quotes, this is a name that the node fills in: "${exec}". For the text write "exec".'),

@@ -1,7 +1,7 @@
-"""Services and tasks that log in at Consul, which the Consul of these tests is too old for.
+"""Services and tasks that log in to Consul, which the Consul version used in these tests does not support.
 
-So a small server of the test's own answers logins as the documents of Consul say, and gives out tokens of the real one,
-which has access control.
+A small proxy therefore handles logins as Consul's documentation describes, and issues tokens of the real Consul,
+which has ACLs enabled.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ RULES = {
 
 
 class Proxy(ThreadingHTTPServer):
-    """Passes requests on to Consul, but answers logins itself."""
+    """Forwards requests to Consul, but handles logins itself."""
 
     def __init__(self, agent: TestConsul) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -44,7 +44,7 @@ class Proxy(ThreadingHTTPServer):
         self.lock = threading.Lock()
 
     def log_in(self, body: dict[str, Any]) -> dict[str, Any]:
-        """A token whose rights follow from the auth method."""
+        """Issue a token whose permissions depend on the auth method."""
         kind = body["AuthMethod"].removeprefix("for-")
         made = self.agent.ask("acl/token", {"Policies": [{"Name": kind}]})
         with self.lock:
@@ -54,7 +54,7 @@ class Proxy(ThreadingHTTPServer):
         return {**made, "AuthMethod": body["AuthMethod"]}
 
     def revoke(self, token: str) -> None:
-        """The token is over, as if its time had come."""
+        """Invalidate the token, as if it had expired."""
         address = f"http://127.0.0.1:{self.agent.port}/v1/acl/token/{self.accessors[token]}"
         urllib.request.urlopen(urllib.request.Request(address, None, {"X-Consul-Token": ROOT}, method="DELETE")).close()
 
@@ -87,7 +87,7 @@ class Handler(BaseHTTPRequestHandler):
         except urllib.error.HTTPError as error:
             self._answer(error.code, error.read(), error.headers.get("X-Consul-Index", "0"))
         except OSError:
-            self.close_connection = True  # Consul ended while a question waited there
+            self.close_connection = True  # Consul exited during a blocking query
 
     def _answer(self, status: int, text: bytes, index: str) -> None:
         self.send_response(status)
@@ -114,7 +114,7 @@ def proxy() -> Iterator[Proxy]:
 
 
 @pytest.mark.parametrize("driver", ["raw_exec", "exec"])
-def test_services_and_tasks_have_tokens_of_their_own(proxy: Proxy, tmp_path: Path, driver: str) -> None:
+def test_services_and_tasks_get_their_own_tokens(proxy: Proxy, tmp_path: Path, driver: str) -> None:
     options = {
         "consul.address": f"http://127.0.0.1:{proxy.server_port}",
         "consul.token_file": str(tmp_path / "token"),

@@ -145,7 +145,9 @@ def test_sidecar_task_changes_the_proxy_task(tmp_path: Path) -> None:
         ({"SidecarService": {}}, "api-${node.datacenter}", "its name must be known at submission"),
     ],
 )
-def test_what_cannot_run_is_rejected_at_submission(connect: dict[str, Any], name: str, error: str) -> None:
+def test_unsupported_mesh_configuration_is_rejected_at_submission(
+    connect: dict[str, Any], name: str, error: str
+) -> None:
     with pytest.raises(UserError, match=error):
         registered(connect, Name=name)
 

@@ -1,4 +1,4 @@
-"""What Consul is asked to register for a service, without a Consul."""
+"""The registration requests built for a service, without a running Consul."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ def service(**fields: Any) -> Service:
     return Service.model_validate({"Name": "web", "PortLabel": "http", **fields})
 
 
-def test_ids_are_those_of_nomad() -> None:
+def test_ids_match_those_of_nomad() -> None:
     assert service_id(ALLOC, "", service()) == "_nomad-task-a1-group-g-web-http"
     assert service_id(ALLOC, "main", service()) == "_nomad-task-a1-main-web-http"
 
 
-def test_tagged_addresses_take_the_port_of_the_service_if_they_have_none() -> None:
+def test_tagged_addresses_default_to_the_port_of_the_service() -> None:
     tagged = {"wan": "1.2.3.4:99", "lan": "1.2.3.4", "lan_ipv6": "[fe80::1]:7", "six": "fe80::1"}
     body = service_body(ALLOC, service(TaggedAddresses=tagged, Address="example.org"), "id", PLACE)
     assert body["Address"] == "example.org"
@@ -50,7 +50,7 @@ def test_tagged_addresses_take_the_port_of_the_service_if_they_have_none() -> No
         ({"Type": "script", "Command": "/bin/true"}, {"TTL": "41s"}),
     ],
 )
-def test_checks_say_only_what_they_have_to(fields: dict[str, Any], body: dict[str, Any]) -> None:
+def test_check_registrations_contain_only_the_required_fields(fields: dict[str, Any], body: dict[str, Any]) -> None:
     check = ServiceCheck.model_validate({"Name": "c", "Interval": 10_000_000_000, "Timeout": 1_500_000_000, **fields})
     made = check_body(check, "id", PLACE)
     assert made.pop("CheckID").startswith("_nomad-check-")
@@ -58,12 +58,12 @@ def test_checks_say_only_what_they_have_to(fields: dict[str, Any], body: dict[st
     assert made == {"Name": "c", **timeout, **body}
 
 
-def test_a_changed_check_is_another_one() -> None:
+def test_a_changed_check_gets_a_new_id() -> None:
     checks = [ServiceCheck(type="script", command=command, interval=1) for command in ("a", "b")]
     assert len({check_body(check, owner, PLACE)["CheckID"] for check in checks for owner in ("id1", "id2")}) == 4
 
 
-def test_what_consul_adds_by_itself_is_no_difference() -> None:
+def test_fields_that_consul_adds_do_not_count_as_a_difference() -> None:
     body = service_body(ALLOC, service(Tags=["a"]), "id", PLACE)
     found = {
         "ID": "id", "Service": "web", "Tags": ["a"], "Meta": {"external-source": "nomad"}, "Port": 80,
@@ -78,7 +78,7 @@ def test_what_consul_adds_by_itself_is_no_difference() -> None:
     assert is_current(free, {**found, "Tags": ["b"], "EnableTagOverride": True})
 
 
-def test_a_node_tells_of_each_consul_under_its_name() -> None:
+def test_each_consul_cluster_is_fingerprinted_under_its_name() -> None:
     about = {"Config": {"Version": "1.20.1+ent", "Datacenter": "dc2", "NodeName": "n", "Server": False}}
     found = attributes(about, "east")
     assert found["consul.east.sku"] == "ent"

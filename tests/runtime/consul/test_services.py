@@ -1,4 +1,4 @@
-"""Services of a real node in the catalogue of a real Consul."""
+"""Services of a real node in the catalog of a real Consul."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def web(*services: dict[str, Any], script: str = SERVER, **group: Any) -> Any:
     return job({"script": script}, Services=list(services), Networks=networks, **group)
 
 
-def test_a_service_comes_and_goes_with_its_task(agent: TestConsul, node: TestNode) -> None:
+def test_a_service_is_registered_and_deregistered_with_its_task(agent: TestConsul, node: TestNode) -> None:
     check = {"Name": "up", "Type": "http", "Path": "/", "Interval": SECOND, "Timeout": SECOND}
     wanted = service(Tags=["a", "${NOMAD_GROUP_NAME}"], Meta={"job": "${NOMAD_JOB_ID}"}, Checks=[check])
     running = web(wanted)
@@ -87,7 +87,7 @@ def test_a_failing_check_restarts_its_task_and_counts_in_deployments(agent: Test
     wait_until(lambda: agent.status("api") == "passing", "the check to pass again")
 
 
-def test_scripts_run_in_their_task_and_tell_consul(agent: TestConsul, node: TestNode) -> None:
+def test_script_checks_run_in_their_task_and_report_to_consul(agent: TestConsul, node: TestNode) -> None:
     poll = "echo looked; exit $(cat $NOMAD_TASK_DIR/code)"
     check = {"Name": "look", "Type": "script", "Command": "/bin/sh", "Args": ["-c", poll], "Interval": SECOND}
     alloc = node.submit(
@@ -122,7 +122,7 @@ signal.pause()
 """
 
 
-def test_a_service_has_left_before_its_task_is_told_to_end(agent: TestConsul, node: TestNode) -> None:
+def test_a_service_is_deregistered_before_its_task_is_signalled(agent: TestConsul, node: TestNode) -> None:
     program = {"command": "python3", "args": ["-c", LOOKS_AT_ITS_END.replace("{port}", str(agent.port))]}
     services = [{"Name": "leaver", "Provider": "consul"}]
     alloc = node.submit(job({"Config": program, "Services": services, "KillTimeout": 20 * SECOND}))
@@ -132,7 +132,7 @@ def test_a_service_has_left_before_its_task_is_told_to_end(agent: TestConsul, no
     assert node.log(alloc) == "up\nFalse\n"
 
 
-def test_a_service_leaves_while_its_task_waits_to_be_started_again(agent: TestConsul, node: TestNode) -> None:
+def test_a_service_is_deregistered_while_its_task_waits_to_restart(agent: TestConsul, node: TestNode) -> None:
     script = "until test -e $NOMAD_TASK_DIR/end; do sleep 0.05; done; exit 1"
     restarts = {"Attempts": 3, "Interval": 3600 * SECOND, "Delay": 600 * SECOND, "Mode": "fail"}
     services = [{"Name": "fragile", "Provider": "consul"}]
@@ -143,7 +143,7 @@ def test_a_service_leaves_while_its_task_waits_to_be_started_again(agent: TestCo
     assert node.client.runner(alloc.id).report().client_status != "failed"
 
 
-def test_an_update_in_place_changes_the_service_and_nothing_else(agent: TestConsul, node: TestNode) -> None:
+def test_an_in_place_update_changes_only_the_service(agent: TestConsul, node: TestNode) -> None:
     first = web(service(Name="old", Tags=["v1"]), service(Name="same"), script="exec sleep 1000")
     alloc = node.submit(first)
     wait_until(lambda: agent.service("old") and agent.service("same"), "the services")
@@ -169,7 +169,7 @@ def test_a_canary_has_its_own_tags_until_it_is_promoted(agent: TestConsul, node:
     wait_until(lambda: agent.service("bird")[0]["Service"]["Tags"] == ["live"], "the promotion")
 
 
-def test_what_changed_while_the_node_was_away_is_put_right(agent: TestConsul, tmp_path: Path) -> None:
+def test_services_are_resynced_after_an_agent_restart(agent: TestConsul, tmp_path: Path) -> None:
     node = TestNode(tmp_path, options=agent.options)
     kept, ended = (
         node.submit(web(service(Name=name), script="exec sleep 1000")) for name in ("kept", "ended")
@@ -191,7 +191,7 @@ def test_what_changed_while_the_node_was_away_is_put_right(agent: TestConsul, tm
     assert not agent.service("kept")
 
 
-def test_a_node_may_have_several_consuls(agent: TestConsul, tmp_path: Path) -> None:
+def test_a_node_may_use_several_consul_clusters(agent: TestConsul, tmp_path: Path) -> None:
     with consul() as east:
         east.ask("kv/where", "east")
         agent.ask("kv/where", "here")
@@ -215,7 +215,7 @@ def test_a_node_may_have_several_consuls(agent: TestConsul, tmp_path: Path) -> N
             node.close()
 
 
-def test_consul_may_go_and_come_back_without_its_state(tmp_path: Path) -> None:
+def test_services_are_registered_again_after_consul_loses_its_state(tmp_path: Path) -> None:
     with consul() as agent:
         node = TestNode(tmp_path, options=agent.options)
         try:

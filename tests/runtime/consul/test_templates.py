@@ -44,7 +44,7 @@ def asker(agent: TestConsul) -> Iterator[Querier]:
 
 
 def render(asker: Querier, source: str) -> tuple[str, list[str]]:
-    """What a template gives, and what it waits for."""
+    """The rendered text of a template, and the dependencies that it still waits for."""
     missing: list[str] = []
     functions = {**FUNCTIONS, **ConsulFunctions(asker.ask, missing.append).all()}
     return execute(parse(source, functions), functions), missing
@@ -81,7 +81,7 @@ NODE = "{{ with node }}{{ .Node.Address }}{{ range .Services }} {{ .Service }}{{
         ('{{ range caRoots }}{{ .Active }}{{ end }} {{ with caLeaf "web" }}{{ .Service }}{{ end }}', "true web", ""),
     ],
 )
-def test_functions_give_what_is_in_consul(asker: Querier, source: str, text: str, missing: str) -> None:
+def test_template_functions_return_consul_data(asker: Querier, source: str, text: str, missing: str) -> None:
     assert render(asker, source) == (text, missing.split())
 
 
@@ -95,7 +95,7 @@ def test_functions_give_what_is_in_consul(asker: Querier, source: str, text: str
         ("{{ datacenters true true }}", "datacenters takes at most one boolean, not 2 arguments"),
     ],
 )
-def test_odd_arguments_are_refused(asker: Querier, source: str, reason: str) -> None:
+def test_invalid_arguments_are_rejected(asker: Querier, source: str, reason: str) -> None:
     with pytest.raises(TemplateError) as rejected:
         render(asker, source)
     assert reason in str(rejected.value)

@@ -1,4 +1,4 @@
-"""Tasks that are storage plugins: their node says how they are, and starts them again when they do not work."""
+"""CSI plugin tasks: the node reports their health, and restarts them when they are unhealthy."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ ROOT = Path(__file__).parents[3]
 
 @pytest.fixture
 def node() -> Iterator[TestNode]:
-    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # paths of sockets must be short
+    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # socket paths must be short
         node = TestNode(Path(directory))
         yield node
         node.close()
 
 
-def test_plugin_that_is_sick_for_too_long_is_started_again(node: TestNode) -> None:
+def test_plugin_that_stays_unhealthy_is_restarted(node: TestNode) -> None:
     state = node.folder / "storage"
     state.mkdir()
     (state / "sick").touch()

@@ -1,4 +1,4 @@
-"""Volumes of a real storage plugin on this host, when those who mount them die in the middle."""
+"""Volumes of a real CSI plugin on this host, with agents that are killed while they mount or unmount."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.getuid() != 0, reason="onl
 
 
 class Storage:
-    """A folder with a plugin that has one volume, and a host that uses it."""
+    """A directory with a plugin that has one volume, and a host that uses the volume."""
 
     def __init__(self, directory: Path) -> None:
         self.folder = directory
@@ -45,7 +45,7 @@ class Storage:
         self.host.find_plugin()
 
     def die_in(self, call: str, work: str) -> None:
-        """Another process of the host begins some work, and is killed when the plugin has done this call."""
+        """Start `work` in another process, and kill that process once the plugin has executed `call`."""
         (self.state / "hold").write_text(call)
         self.host.store.close()
         command = [sys.executable, "-m", "tests.support.volume_host", str(self.folder / "host"), work, "v"]
@@ -69,7 +69,7 @@ class Storage:
 
 @pytest.fixture
 def storage() -> Iterator[Storage]:
-    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # paths of sockets must be short
+    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # socket paths must be short
         storage = Storage(Path(directory))
         yield storage
         storage.close()
@@ -77,7 +77,7 @@ def storage() -> Iterator[Storage]:
 
 
 @pytest.mark.parametrize("call", ["NodeStageVolume", "NodePublishVolume"])
-def test_the_next_agent_goes_on_where_a_killed_one_was_mounting(storage: Storage, call: str) -> None:
+def test_the_next_agent_resumes_a_mount_of_a_killed_agent(storage: Storage, call: str) -> None:
     storage.die_in(call, "mount")
     path = storage.host.mount()
     (path / "log").write_text("here")
@@ -88,14 +88,14 @@ def test_the_next_agent_goes_on_where_a_killed_one_was_mounting(storage: Storage
 
 
 @pytest.mark.parametrize("call", ["NodeUnpublishVolume", "NodeUnstageVolume"])
-def test_the_next_agent_takes_down_what_a_killed_one_left(storage: Storage, call: str) -> None:
+def test_the_next_agent_unmounts_what_a_killed_agent_left(storage: Storage, call: str) -> None:
     storage.host.mount()
     storage.die_in(call, "unmount")
     storage.host.volumes.remove_leftovers(lambda alloc_id: False)
     assert storage.mounted() == ()
 
 
-def test_a_volume_is_staged_until_its_last_user_on_the_host_has_ended(storage: Storage) -> None:
+def test_a_volume_stays_staged_until_its_last_allocation_on_the_host_releases_it(storage: Storage) -> None:
     first, second = storage.host.mount("a1"), storage.host.mount("a2")
     storage.host.volumes.unmount("a1")
     assert not first.exists()

@@ -79,7 +79,7 @@ def test_without_credentials_requests_are_unsigned_and_nothing_else_is_contacted
         assert logins(proxy) == {""}
 
 
-def test_a_slow_down_is_retried_and_a_truncated_object_fails(store: Site, tmp_path: Path) -> None:
+def test_a_slow_down_response_is_retried_and_a_truncated_object_fails(store: Site, tmp_path: Path) -> None:
     store.respond = lambda request: Reply(503) if len(store.requests) == 1 else bucket(request)
     assert download(tmp_path / "a", f"s3::{store.url}/b/set/a?{KEYS}") == {"local/a": b"a"}
     store.respond = lambda request: Reply(body=b"x" * 1000, headers={"Content-Length": "1000000"})

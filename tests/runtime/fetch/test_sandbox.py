@@ -1,4 +1,4 @@
-"""What a process that was shut in can still reach."""
+"""What a sandboxed process can still access."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ print(tried(lambda: os.kill(int(sys.argv[3]), 0)))
 
 
 @pytest.mark.skipif(LIBC.syscall(CREATE_RULESET, None, 0, 1) < 6, reason="a kernel with Landlock 6 is needed")
-def test_only_its_own_folder_and_the_programs_of_the_host(tmp_path: Path) -> None:
+def test_only_the_work_directory_and_host_programs_are_accessible(tmp_path: Path) -> None:
     (tmp_path / "work").mkdir()
     secret = tmp_path / "secret"
     secret.write_text("x")

@@ -1,4 +1,4 @@
-"""Folders of an allocation, which its tasks may rearrange as they like."""
+"""Allocation directories, whose contents tasks can rearrange at will."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ME = (os.getuid(), os.getgid())
 
 
 def linked_secrets(directory: Path, target: Path) -> AllocDir:
-    """Folders in which the task has put a link to `target` in the place of its secrets."""
+    """An allocation directory in which the task has replaced its secrets directory with a symlink to `target`."""
     made = AllocDir(directory / "alloc")
     made.build()
     made.build_task("main", ME)
@@ -24,7 +24,7 @@ def linked_secrets(directory: Path, target: Path) -> AllocDir:
     return made
 
 
-def test_a_link_that_a_task_made_does_not_open_or_close_what_it_leads_to(tmp_path: Path) -> None:
+def test_a_symlink_made_by_a_task_does_not_change_the_mode_of_its_target(tmp_path: Path) -> None:
     outside = tmp_path / "outside"
     outside.mkdir(mode=0o755)
     directories = linked_secrets(tmp_path, outside)
@@ -34,7 +34,7 @@ def test_a_link_that_a_task_made_does_not_open_or_close_what_it_leads_to(tmp_pat
 
 
 @pytest.mark.slow
-def test_a_link_that_a_task_made_unmounts_nothing_of_the_host(tmp_path: Path) -> None:
+def test_a_symlink_made_by_a_task_unmounts_nothing_on_the_host(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", disk], check=True)

@@ -1,4 +1,4 @@
-"""Allocations that hold more on the disk than they asked for."""
+"""Allocations that use more disk space than they requested."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 
 
-def test_sparse_files_and_links_count_as_what_they_take(tmp_path: Path) -> None:
+def test_sparse_files_and_symlinks_count_by_their_disk_usage(tmp_path: Path) -> None:
     (tmp_path / "a" / "b").mkdir(parents=True)
     empty = used_bytes(str(tmp_path))
     (tmp_path / "a" / "b" / "full").write_bytes(b"x" * 1_000_000)
@@ -19,7 +19,7 @@ def test_sparse_files_and_links_count_as_what_they_take(tmp_path: Path) -> None:
     assert 1_000_000 <= used_bytes(str(tmp_path)) - empty < 1_100_000
 
 
-def test_an_allocation_hears_once_that_it_holds_too_much(tmp_path: Path) -> None:
+def test_an_allocation_over_its_ephemeral_disk_size_gets_one_event(tmp_path: Path) -> None:
     node = TestNode(tmp_path)
     try:
         script = "head -c 3000000 /dev/zero > ../alloc/data/large; echo up; exec sleep 100"

@@ -1,4 +1,4 @@
-"""Looking into allocation folders from outside, and following logs while they rotate."""
+"""Reading files in allocation directories, and following logs while they rotate."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def directory(tmp_path: Path) -> Path:
     return root
 
 
-def test_files_are_listed_described_and_read_in_parts(directory: Path) -> None:
+def test_list_stat_and_partial_read(directory: Path) -> None:
     files = AllocFiles(directory)
     listed = {info.name: info.file_mode[0] for info in files.list("/main/local")}
     assert listed == {"f": "-", "in": "L", "out": "L", "pipe": "p"}
@@ -47,19 +47,19 @@ REJECTED = {
 
 
 @pytest.mark.parametrize("path", REJECTED)
-def test_what_must_not_be_read_is_refused(directory: Path, path: str) -> None:
+def test_forbidden_paths_are_rejected(directory: Path, path: str) -> None:
     with pytest.raises(OrchError, match=REJECTED[path]):
         list(AllocFiles(directory).read(path))
 
 
-def test_a_missing_file_is_named(directory: Path) -> None:
+def test_the_error_names_a_missing_file(directory: Path) -> None:
     with pytest.raises(NotFound, match=r"stat .*/alloc/nope: no such file or directory"):
         AllocFiles(directory).stat("/nope")
     with pytest.raises(UserError, match="cannot be negative, but is -1"):
         list(AllocFiles(directory).read("/main/local/f", -1))
 
 
-def test_modes_read_as_go_writes_them() -> None:
+def test_file_modes_are_formatted_as_in_go() -> None:
     assert [go_mode(mode) for mode in (0o100644, 0o040755, 0o041777, 0o120777)] == [
         "-rw-r--r--",
         "drwxr-xr-x",
@@ -68,7 +68,7 @@ def test_modes_read_as_go_writes_them() -> None:
     ]
 
 
-def test_a_followed_file_tells_of_growth_truncation_and_removal(directory: Path) -> None:
+def test_a_followed_file_reports_growth_truncation_and_removal(directory: Path) -> None:
     path = directory / "main/local/f"
     pieces = follow_file(AllocFiles(directory), "/main/local/f", offset=4, origin="end")
     assert next(pieces).data == b"6789"
@@ -99,10 +99,10 @@ def test_followed_logs_have_no_gap_while_files_rotate(directory: Path) -> None:
     assert data.decode().split() == [str(number) for number in range(5000)]
 
 
-def test_what_a_task_puts_beside_its_logs_is_not_read(directory: Path, tmp_path: Path) -> None:
+def test_fifos_and_symlinks_in_the_log_directory_are_not_read(directory: Path, tmp_path: Path) -> None:
     logs = directory / "alloc/logs"
     (logs / "a[1].stdout.0").write_text("mine\n")
-    os.mkfifo(logs / "a[1].stdout.1")  # opened like a file, it would hold its reader for ever
+    os.mkfifo(logs / "a[1].stdout.1")  # opened like a regular file, it would block the reader forever
     (logs / "a[1].stdout.2").symlink_to("/etc/hostname")
 
     def read() -> bytes:
@@ -119,16 +119,16 @@ def test_what_a_task_puts_beside_its_logs_is_not_read(directory: Path, tmp_path:
         read()
 
 
-def test_a_log_passes_over_a_pipe_in_its_place(directory: Path) -> None:
+def test_log_rotation_skips_a_fifo_with_the_name_of_a_log_file(directory: Path) -> None:
     logs = directory / "alloc/logs"
-    os.mkfifo(logs / "main.stdout.7")  # to open it would hold the supervisor, and with it the task's next start
+    os.mkfifo(logs / "main.stdout.7")  # opening it would block the supervisor, and so the task's next start
     log = RotatingFile(str(logs), "main.stdout", max_files=3, max_bytes=2000)
     log.write(b"on\n")
     log.close()
     assert (logs / "main.stdout.8").read_text() == "on\n"
 
 
-def test_log_offsets_count_over_all_files(directory: Path) -> None:
+def test_log_offsets_span_all_rotated_files(directory: Path) -> None:
     for number, text in enumerate(("one\n", "two\n", "three\n")):
         (directory / f"alloc/logs/main.stdout.{number + 3}").write_text(text)
 

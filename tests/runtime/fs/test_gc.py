@@ -1,4 +1,4 @@
-"""Which ended allocations leave the disk, and why."""
+"""Garbage collection of terminal allocations on a node."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ HOUR = 3_600_000_000_000
         (Limits(max_age=HOUR), {"age": HOUR // 2}, ""),
     ],
 )
-def test_the_oldest_goes_for_one_reason(limits: Limits, state: dict[str, object], reason: str) -> None:
+def test_each_gc_limit_gives_its_reason_to_collect(limits: Limits, state: dict[str, object], reason: str) -> None:
     assert reason_to_go(limits, **{"count": 50, "age": 0, "disk": ROOM, **state}) == reason  # type: ignore[arg-type]
 
 
@@ -44,13 +44,13 @@ def test_limits_have_the_names_of_nomads_client_options() -> None:
     )
 
 
-def test_a_disk_is_partly_full(tmp_path: Path) -> None:
+def test_disk_usage_is_measured_as_a_percentage(tmp_path: Path) -> None:
     use = measure_disk(tmp_path)
     assert 0 < use.bytes < 100
     assert 0 <= use.inodes <= 100
 
 
-def test_only_the_newest_ended_allocations_stay_and_none_whose_end_the_servers_do_not_know(tmp_path: Path) -> None:
+def test_gc_keeps_the_newest_terminal_allocations_and_unreported_ones(tmp_path: Path) -> None:
     node = TestNode(tmp_path, options={"gc_max_allocs": "2", "gc_disk_usage_threshold": "100"})
     try:
         allocs = [node.submit(job({"script": "true"}, type="batch")) for _ in range(4)]

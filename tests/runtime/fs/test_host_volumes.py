@@ -1,4 +1,4 @@
-"""Volumes that a host makes at run time."""
+"""Dynamic host volumes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def opened(directory: Path) -> tuple[HostVolumes, NodeDatabase]:
     return HostVolumes(directory / "volumes", store, str(directory / "plugins")), store
 
 
-def test_a_volume_is_a_folder_with_the_wanted_mode_and_survives_a_restart(tmp_path: Path) -> None:
+def test_a_volume_is_a_directory_with_the_requested_mode_and_survives_a_restart(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
     path = Path(volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir", parameters={"mode": "0750"})))
     assert path.is_dir()
@@ -31,7 +31,7 @@ def test_a_volume_is_a_folder_with_the_wanted_mode_and_survives_a_restart(tmp_pa
     store.close()
 
 
-def test_a_registered_folder_is_forgotten_but_never_deleted(tmp_path: Path) -> None:
+def test_deleting_a_registered_volume_keeps_its_directory(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
     own = tmp_path / "own"
     own.mkdir()
@@ -41,7 +41,7 @@ def test_a_registered_folder_is_forgotten_but_never_deleted(tmp_path: Path) -> N
     store.close()
 
 
-def test_names_are_unique_and_bad_wishes_are_explained(tmp_path: Path) -> None:
+def test_names_are_unique_and_invalid_requests_are_explained(tmp_path: Path) -> None:
     volumes, store = opened(tmp_path)
     volumes.create(HostVolumeRequest(id="v1", name="data", plugin="mkdir", parameters={}))
     with pytest.raises(Conflict, match="this node already has a volume of that name: choose another name"):
@@ -70,7 +70,7 @@ esac
 """
 
 
-def test_a_program_can_make_volumes(tmp_path: Path) -> None:
+def test_an_external_plugin_can_create_volumes(tmp_path: Path) -> None:
     (tmp_path / "plugins").mkdir()
     for name, text in {"small": PLUGIN, "broken": "#!/bin/sh\nexit 1\n"}.items():
         (tmp_path / "plugins" / name).write_text(text)
@@ -101,7 +101,7 @@ esac
 """
 
 
-def test_a_plugin_that_is_killed_at_work_leaves_nothing_for_good(tmp_path: Path) -> None:
+def test_a_volume_left_by_a_killed_plugin_can_still_be_deleted(tmp_path: Path) -> None:
     plugins = tmp_path / "plugins"
     plugins.mkdir()
     (plugins / "frail").write_text(SUICIDAL)
@@ -114,7 +114,7 @@ def test_a_plugin_that_is_killed_at_work_leaves_nothing_for_good(tmp_path: Path)
     assert volumes.by_name() == {}
     store.close()
 
-    volumes, store = opened(tmp_path)  # whoever comes next still knows what to remove
+    volumes, store = opened(tmp_path)  # the next agent still knows what to remove
     assert half_made.exists()
     calm.touch()
     volumes.delete("v1")

@@ -1,4 +1,4 @@
-"""Disks of allocations that go from one host to the next."""
+"""Migration of ephemeral disks between hosts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.node import FakeServers, TestNode, job
 
 
 def packed(root: Path, *tasks: str) -> bytes:
-    """The disk below `root` as its host sends it."""
+    """The archive that a host sends for the disk under `root`."""
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w|") as archive:
         for directory in migrated_directories(tasks):
@@ -25,7 +25,7 @@ def packed(root: Path, *tasks: str) -> bytes:
 
 
 def hostile(*members: tuple[str, str, str]) -> bytes:
-    """An archive of (kind, name, where it leads)."""
+    """An archive of (kind, name, link target) members."""
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w|") as archive:
         for kind, name, link in members:
@@ -62,7 +62,7 @@ def source(tmp_path: Path) -> Path:
     return root
 
 
-def test_everything_arrives_as_it_was(source: Path, tmp_path: Path) -> None:
+def test_a_migrated_disk_arrives_unchanged(source: Path, tmp_path: Path) -> None:
     new = tmp_path / "new"
     assert fetch(new, packed(source, "main")) == ""
     data = new / "alloc" / "data"
@@ -74,7 +74,7 @@ def test_everything_arrives_as_it_was(source: Path, tmp_path: Path) -> None:
     assert (new / "main" / "local" / "notes").read_text() == "mine"
 
 
-def test_half_a_disk_is_none(source: Path, tmp_path: Path) -> None:
+def test_a_truncated_archive_fails_and_leaves_no_data(source: Path, tmp_path: Path) -> None:
     whole = packed(source, "main")
     for size in (len(whole) // 2, 512 * 3, 0):
         problem = fetch(tmp_path / str(size), whole[:size])
@@ -93,14 +93,16 @@ def test_half_a_disk_is_none(source: Path, tmp_path: Path) -> None:
         [("link", "alloc/data/out", "/etc"), ("hard", "alloc/data/x", "alloc/data/out/passwd")],
     ],
 )
-def test_nothing_is_written_elsewhere(tmp_path: Path, members: list[tuple[str, str, str]]) -> None:
+def test_a_malicious_archive_writes_nothing_outside_the_allocation(
+    tmp_path: Path, members: list[tuple[str, str, str]]
+) -> None:
     before = sorted(tmp_path.rglob("*"))
     assert "could not be moved here" in fetch(tmp_path / "new", hostile(*members))
     assert [path for path in tmp_path.rglob("*") if "new" not in path.parts] == before
     assert not (tmp_path / "new" / "alloc" / "data").exists()
 
 
-def test_an_allocation_begins_with_the_disk_of_the_one_before_it_or_says_why_not(source: Path, tmp_path: Path) -> None:
+def test_an_allocation_migrates_the_previous_allocations_disk_or_reports_why_not(source: Path, tmp_path: Path) -> None:
     node = TestNode(tmp_path / "node")
     try:
         node.servers.archives["old"] = packed(source, "main")

@@ -29,7 +29,7 @@ def check(kind: str, **fields: Any) -> ServiceCheck:
 
 @contextmanager
 def web_server() -> Iterator[Address]:
-    """Answers 200 for /up, else 503 with the path that was asked for."""
+    """Responds with 200 for /up, otherwise with 503 and the requested path."""
 
     class ApiResponse(http.server.BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -38,7 +38,7 @@ def web_server() -> Iterator[Address]:
             self.wfile.write(f"{self.path} {self.headers['X-Who']}".encode())
 
         def log_message(self, *_: Any) -> None:
-            """Say nothing."""
+            """Suppress the request log."""
 
     with http.server.HTTPServer(("127.0.0.1", 0), ApiResponse) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -50,7 +50,7 @@ def web_server() -> Iterator[Address]:
 
 @contextmanager
 def health_server() -> Iterator[Address]:
-    """A gRPC server that is fine as a whole, while its service `db` is not."""
+    """A gRPC server that is healthy overall, while its service `db` is unhealthy."""
 
     def respond(request: bytes, _: Any) -> bytes:
         return b"\x08\x02" if request == b"\x0a\x02db" else b"\x08\x01"
@@ -68,14 +68,14 @@ def health_server() -> Iterator[Address]:
     server.stop(None).wait()
 
 
-def test_http_passes_below_400_and_shows_what_a_failure_says() -> None:
+def test_http_passes_below_400_and_reports_the_body_of_a_failure() -> None:
     with web_server() as address:
         assert probe(check("http", Path="/up"), address, nothing) == Outcome("success", 200, "healthy")
         failed = probe(check("http", Path="/db", Header={"X-Who": ["me"]}), address, nothing)
         assert failed == Outcome("failure", 503, "/db me")
 
 
-def test_grpc_asks_for_the_health_of_a_service() -> None:
+def test_grpc_checks_the_health_of_a_service() -> None:
     with health_server() as address:
         assert probe(check("grpc"), address, nothing) == Outcome("success", output="gRPC SERVING")
         failed = probe(check("grpc", GRPCService="db"), address, nothing)
@@ -83,7 +83,7 @@ def test_grpc_asks_for_the_health_of_a_service() -> None:
 
 
 @pytest.mark.parametrize("kind", ["tcp", "http", "grpc"])
-def test_nobody_there_is_a_failure(kind: str) -> None:
+def test_a_refused_connection_is_a_failure(kind: str) -> None:
     outcome = probe(check(kind, Path="/"), ("127.0.0.1", free_port()), nothing)
     assert outcome.status == "failure"
     assert "refused" in outcome.output.lower()
@@ -99,7 +99,7 @@ def test_nobody_there_is_a_failure(kind: str) -> None:
         (2, {"OnUpdate": "ignore_warnings"}, "failure"),
     ],
 )
-def test_a_script_tells_by_its_exit_code(code: int, fields: dict[str, Any], status: str) -> None:
+def test_the_exit_code_of_a_script_sets_the_status(code: int, fields: dict[str, Any], status: str) -> None:
     seen: list[Sequence[str]] = []
 
     def run(command: Sequence[str], timeout: float) -> ExecResult:

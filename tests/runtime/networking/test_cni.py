@@ -1,4 +1,4 @@
-"""Networks that the host describes for CNI plugins: with plugins made for the test, and with the real ones."""
+"""CNI networks configured on the host, with fake plugins and with the real plugins."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ def networks(tmp_path: Path) -> CniNetworks:
 
 
 def calls(directory: Path) -> list[str]:
-    """What was asked of the plugins, in order, since the last look."""
+    """The plugin calls since the last call of this function, in order."""
     path = directory / "calls"
     lines = path.read_text().splitlines() if path.exists() else []
     path.unlink(missing_ok=True)
     return lines
 
 
-def test_plugins_work_in_order_and_undo_in_reverse(networks: CniNetworks, tmp_path: Path) -> None:
+def test_plugins_add_in_order_and_delete_in_reverse(networks: CniNetworks, tmp_path: Path) -> None:
     assert networks.names() == ("blue",)
     status = networks.add("a1", "blue", "/run/netns/x", PORTS, {"K": "v"})
     assert (status.address, status.address_ipv6, status.interface_name) == ("10.9.0.2", "fd00::2", "eth0")
@@ -75,7 +75,7 @@ def test_plugins_work_in_order_and_undo_in_reverse(networks: CniNetworks, tmp_pa
 
 @pytest.mark.parametrize("plugin", ["first", "second"])
 @pytest.mark.parametrize("way", ["fail", "hang"])
-def test_a_plugin_that_fails_leaves_nothing(
+def test_a_failed_plugin_leaves_nothing_behind(
     networks: CniNetworks, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, plugin: str, way: str
 ) -> None:
     monkeypatch.setattr(cni, "TIMEOUT", 0.5)
@@ -88,7 +88,7 @@ def test_a_plugin_that_fails_leaves_nothing(
     assert list((tmp_path / "state").iterdir()) == []
 
 
-def test_one_plugin_that_cannot_undo_does_not_keep_the_others_from_it(networks: CniNetworks, tmp_path: Path) -> None:
+def test_a_failed_del_does_not_skip_the_other_plugins_and_is_retried(networks: CniNetworks, tmp_path: Path) -> None:
     networks.add("a1", "blue", "/run/netns/x", PORTS, {})
     (tmp_path / "fail.DEL.second").touch()
     with pytest.raises(DriverError, match="second failed on DEL"):
@@ -105,7 +105,7 @@ def test_one_plugin_that_cannot_undo_does_not_keep_the_others_from_it(networks: 
     assert node.cni.used() == ()
 
 
-def test_unknown_networks_and_plugins_are_named(networks: CniNetworks, tmp_path: Path) -> None:
+def test_errors_name_unknown_networks_and_plugins(networks: CniNetworks, tmp_path: Path) -> None:
     with pytest.raises(DriverError, match=r'no network "red" in .*networks there: blue'):
         networks.add("a1", "red", "/run/netns/x", PORTS, {})
     (tmp_path / "bin" / "second").unlink()
@@ -137,7 +137,7 @@ BRIDGE: dict[str, Any] = {
 @pytest.mark.skipif(os.getuid() != 0, reason="networks need root")
 @pytest.mark.skipif(not Path("/usr/lib/cni/bridge").exists(), reason="package containernetworking-plugins is needed")
 @pytest.mark.skipif(shutil.which("busybox") is None, reason="busybox is needed")
-def test_a_process_answers_in_a_network_of_real_plugins_and_leaves_nothing(tmp_path: Path) -> None:
+def test_a_task_is_reachable_through_real_cni_plugins_and_leaves_nothing_behind(tmp_path: Path) -> None:
     (tmp_path / "config").mkdir()
     leases = tmp_path / "leases"
     BRIDGE["plugins"][0]["ipam"]["dataDir"] = str(leases)

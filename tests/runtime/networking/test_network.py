@@ -1,4 +1,4 @@
-"""Allocations with a network of their own, reached through the host's ports."""
+"""Allocations with their own network namespace, reached through host ports."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ANSWER = "while true; do printf 'HTTP/1.0 200 OK\\r\\n\\r\\nhello' | busybox nc 
 
 
 def ask(alloc: Allocation) -> bytes:
-    """What the allocation answers on its port of the host."""
+    """The allocation's response on its host port."""
     assert alloc.allocated_resources is not None
     port = alloc.allocated_resources.shared.ports[0]
     try:
@@ -48,7 +48,7 @@ def ask(alloc: Allocation) -> bytes:
 
 
 def traces(alloc: Allocation) -> str:
-    """Everything on this host that carries the allocation's name."""
+    """Everything on this host that is labelled with the allocation's id."""
     rules = "".join(
         subprocess.run(["iptables", "-w", "-t", table, "-S"], capture_output=True, text=True, check=True).stdout
         for table in ("nat", "filter")
@@ -66,8 +66,8 @@ def node(tmp_path: Path) -> Iterator[TestNode]:
     made.close()
 
 
-def test_a_network_is_connected_without_a_copy_of_this_process(tmp_path: Path) -> None:
-    """Under Ray such a copy outlives the signal that should end it, and who waits for it waits for ever."""
+def test_network_setup_does_not_fork_this_process(tmp_path: Path) -> None:
+    """Under Ray a forked child survives the signal that should stop it, so waiting for the child blocks forever."""
     forks: list[str] = []
     os.register_at_fork(before=lambda: forks.append("a copy"))
     name = f"orch-test-{os.getpid()}"
@@ -83,7 +83,7 @@ def test_a_network_is_connected_without_a_copy_of_this_process(tmp_path: Path) -
 
 
 @pytest.mark.skipif(shutil.which("busybox") is None, reason="busybox is needed")
-def test_a_process_answers_through_its_mapped_port_and_leaves_nothing(node: TestNode) -> None:
+def test_a_task_is_reachable_through_its_mapped_port_and_leaves_nothing_behind(node: TestNode) -> None:
     wanted = job({"script": ANSWER}, Networks=NETWORK)
     alloc = node.place(wanted)
     given = alloc.allocated_resources
@@ -109,7 +109,7 @@ def test_a_process_answers_through_its_mapped_port_and_leaves_nothing(node: Test
     wait_until(lambda: not traces(alloc), "everything to be removed")
 
 
-def test_name_servers_of_a_group_on_the_host_s_network(tmp_path: Path) -> None:
+def test_dns_servers_of_a_group_in_host_network_mode(tmp_path: Path) -> None:
     wanted = job({}, Networks=[{"Mode": "host", "DNS": {"Servers": ["192.0.2.53"], "Searches": ["a.test"]}}])
     networks = Networks(tmp_path)
     made = networks.create(Allocation(id="a1"), wanted.task_groups[0], None)
@@ -118,13 +118,13 @@ def test_name_servers_of_a_group_on_the_host_s_network(tmp_path: Path) -> None:
     assert not Path(made.spec.resolv_file).exists()
 
 
-def test_rules_that_cannot_be_removed_keep_their_address_until_they_are(
+def test_an_address_stays_leased_until_its_iptables_rules_are_removed(
     node: TestNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     alloc = node.submit(job({"script": "exec sleep 1000"}, Networks=NETWORK))
     node.wait(alloc, "running")
     networks = node.client.runner(alloc.id)._shared.networks
-    silent = tmp_path / "bin" / "iptables"  # as if somebody else held the lock of the firewall
+    silent = tmp_path / "bin" / "iptables"  # as if another process held the iptables lock
     silent.parent.mkdir()
     silent.write_text("#!/bin/sh\nexec sleep 100\n")
     silent.chmod(0o755)
@@ -140,7 +140,7 @@ def test_rules_that_cannot_be_removed_keep_their_address_until_they_are(
     assert not traces(alloc)
 
 
-def test_an_address_that_is_given_back_meanwhile_disturbs_nobody(
+def test_a_concurrently_released_lease_does_not_break_the_lookup(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     networks, leases = Networks(tmp_path), tmp_path / "leases"
@@ -157,7 +157,7 @@ def test_an_address_that_is_given_back_meanwhile_disturbs_nobody(
     assert networks._leased("running") == "172.26.64.3"
 
 
-def test_many_networks_come_and_go_at_once(node: TestNode) -> None:
+def test_many_networks_are_created_and_removed_concurrently(node: TestNode) -> None:
     short = job({"script": "true"}, type="batch", Networks=NETWORK)
     allocs = [node.submit(short) for _ in range(60)]
     for alloc in allocs:

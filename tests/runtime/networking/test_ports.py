@@ -1,4 +1,4 @@
-"""Ports that somebody else of the host holds."""
+"""Ports that another process on the host is using."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def port_of(listener: socket.socket, **more: bool) -> PortMapping:
     return PortMapping(label="web", value=listener.getsockname()[1], host_ip="127.0.0.1", **more)
 
 
-def test_a_taken_port_is_named_with_its_owner(listener: socket.socket) -> None:
+def test_a_port_in_use_is_reported_with_its_process(listener: socket.socket) -> None:
     port = port_of(listener)
     with pytest.raises(DriverError, match=rf'port {port.value} \("web"\) of 127.0.0.1 is taken by .* {os.getpid()}\)'):
         prove_free([port], threading.Event().wait, patience=0)
     prove_free([port_of(listener, ignore_collision=True)], threading.Event().wait, patience=0)
 
 
-def test_a_port_that_is_let_go_of_in_time_will_do(listener: socket.socket) -> None:
+def test_a_port_that_is_released_in_time_is_accepted(listener: socket.socket) -> None:
     port = port_of(listener)
 
     def wait(_: float) -> bool:
@@ -42,7 +42,7 @@ def test_a_port_that_is_let_go_of_in_time_will_do(listener: socket.socket) -> No
     prove_free([port], wait)
 
 
-def test_an_allocation_whose_port_is_taken_fails_with_that_reason(
+def test_an_allocation_whose_port_is_in_use_fails_with_that_reason(
     listener: socket.socket, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("orch.runtime.networking.ports.prove_free.__defaults__", (0.0,))

@@ -1,4 +1,4 @@
-"""Following a container whose daemon is not to be relied on."""
+"""Following a container whose daemon is unreliable."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from orch.runtime.supervisor.follow import Follower, connect_daemon
 from tests.support.wait import wait_until
 
 CONTAINER = ":"
-"""By its id in the names of its control groups a process is known as the container's; these all have a colon."""
+"""A process belongs to a container if its cgroup entries contain the container id; every entry contains a colon."""
 FOREIGN_PID = 0
-"""What cannot be seen from here, as with a daemon on another host."""
+"""A process that is not visible from here, as with a daemon on another host."""
 
 
 class Daemon:
-    """Answers as told. It holds the stream of a container's output open until `hang_up`."""
+    """A scripted fake daemon. It keeps a container's log stream open until `hang_up`."""
 
     def __init__(self, directory: Path) -> None:
         self.path = str(directory / "d.sock")
@@ -32,19 +32,19 @@ class Daemon:
         self.pid = FOREIGN_PID
         self.asked: list[str] = []
         self.kept, self.newest = b"hello\n", b""
-        """What it still has of the output after the end: all, and since the last word that was heard."""
+        """The output that the daemon returns after the exit: all of it, and the part since the last line received."""
         self._streams: list[socket.socket] = []
         self._listener: socket.socket | None = None
 
     def open(self) -> None:
-        """Begin to answer."""
+        """Start serving."""
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(self.path)
         self._listener.listen()
         threading.Thread(target=self._serve, args=(self._listener,), daemon=True).start()
 
     def close(self) -> None:
-        """Vanish, with all connections."""
+        """Remove the socket and close all connections."""
         Path(self.path).unlink()
         if self._listener is not None:
             self._listener.shutdown(socket.SHUT_RDWR)
@@ -52,7 +52,7 @@ class Daemon:
         self.hang_up()
 
     def hang_up(self) -> None:
-        """End the streams of output."""
+        """Close the log streams."""
         while self._streams:
             self._streams.pop().close()
 
@@ -87,7 +87,7 @@ def daemon(tmp_path: Path) -> Iterator[Daemon]:
 
 
 def begin(daemon: Daemon, directory: Path) -> tuple[threading.Thread, Path]:
-    """Follow a container of the daemon; the thread, and the file that tells how it ended."""
+    """Follow a container of the daemon. Returns the thread and the path of the exit result file."""
     logs = {"folder": str(directory), "name": "main", "max_files": 1, "max_bytes": 1000}
     spec = {
         "folder": str(directory),
@@ -102,7 +102,7 @@ def begin(daemon: Daemon, directory: Path) -> tuple[threading.Thread, Path]:
 
 
 @pytest.mark.parametrize(("kept", "newest"), [(b"hello\nbye\n", b""), (b"e\n", b"bye\n")], ids=["all", "little"])
-def test_a_container_has_ended_though_its_output_never_does(
+def test_a_container_exit_is_recorded_although_its_log_stream_stays_open(
     daemon: Daemon, tmp_path: Path, kept: bytes, newest: bytes
 ) -> None:
     daemon.kept, daemon.newest = kept, newest
@@ -118,7 +118,7 @@ def test_a_container_has_ended_though_its_output_never_does(
     assert output.read_text() == "hello\nbye\n"
 
 
-def test_patience_with_a_daemon_begins_when_it_goes(
+def test_the_daemon_timeout_starts_when_the_daemon_becomes_unreachable(
     daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now, failures = [1000.0], []
@@ -135,7 +135,7 @@ def test_patience_with_a_daemon_begins_when_it_goes(
     monkeypatch.setattr(follow, "time", clock)
     thread, end = begin(daemon, tmp_path)
     wait_until(lambda: "logs" in daemon.asked, "somebody who reads the output")
-    now[0] += 10 * follow.DAEMON_TIMEOUT  # the container has run for long
+    now[0] += 10 * follow.DAEMON_TIMEOUT  # the container has run for a long time
     daemon.close()
     wait_until(lambda: failures, "somebody who misses the daemon")
     daemon.is_running = False

@@ -1,4 +1,4 @@
-"""Tasks at a real Vault: they log in with orch's own identities, and templates read what is there."""
+"""Tasks against a real Vault: they log in with orch's workload identities, and templates read secrets."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ SHOW_TOKEN = "cat secrets/vault_token >> local/tokens; echo >> local/tokens; exe
 
 @dataclass
 class Place:
-    """A cluster beside a Vault, on a thread of its own."""
+    """A cluster and a Vault; the cluster runs on its own thread."""
 
     vault: RealVault
     cluster: LocalCluster
@@ -65,7 +65,7 @@ class Place:
         self.vault.call("PUT", f"secret/data/{path}", {"data": data})
 
     def run(self, name: str, script: str, *, template: str = "", **task: Any) -> str:
-        """Run a job that has a `vault` block; the id of its allocation."""
+        """Run a job that has a `vault` block, and return the id of its allocation."""
         templates = [{"EmbeddedTmpl": template, "DestPath": "local/out", "Splay": 1}] if template else []
         whole = {
             "Name": "main", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", script]},
@@ -86,12 +86,12 @@ class Place:
         return "\n".join(event["DisplayMessage"] for event in self.state(alloc).get("Events") or ())
 
     def file(self, alloc: str, path: str) -> str:
-        """A file of the task, "" if there is none."""
+        """The contents of a task's file, or "" if the file does not exist."""
         place = self.cluster.folder / "n1" / "alloc" / alloc / "main" / path
         return place.read_text() if place.exists() else ""
 
     def wait(self, alloc: str, path: str, wanted: Callable[[str], Any]) -> str:
-        """The contents of a task's file, once they are as wanted."""
+        """Wait until the contents of a task's file satisfy `wanted`, and return them."""
         try:
             wait_until(lambda: wanted(self.file(alloc, path)), path, 10)
         except AssertionError as error:
@@ -99,7 +99,7 @@ class Place:
         return self.file(alloc, path)
 
     def token(self, text: str) -> Any:
-        """What Vault knows of a token; None: nothing."""
+        """Look up a token in Vault; None if Vault does not know it."""
         try:
             return self.vault.call("GET", "auth/token/lookup-self", token=text)["data"]
         except HTTPError:
@@ -140,7 +140,7 @@ def place(vault: RealVault, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 def prepare(vault: RealVault, orch: str) -> None:
-    """What an operator does, as `docs/vault.md` has it."""
+    """Configure Vault as `docs/vault.md` tells operators to."""
     vault.call("POST", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
     vault.call("POST", "sys/auth/jwt-nomad", {"type": "jwt"})
     config = {"jwks_url": f"{orch}/.well-known/jwks.json", "default_role": "apps"}
@@ -157,7 +157,7 @@ def _took(vault: RealVault, path: str, body: Any) -> bool:
     return True
 
 
-def test_a_task_logs_in_and_reads_a_secret_and_its_token_ends_with_it(place: Place) -> None:
+def test_a_task_logs_in_and_reads_a_secret_and_its_token_is_revoked_at_exit(place: Place) -> None:
     place.put("app", password="sesame", port=5432)
     script = 'echo "$VAULT_TOKEN $VAULT_ADDR" > local/env; exec sleep 600'
     data = '{{ with secret "secret/data/app" }}{{ .Data.data.password }}:{{ .Data.data.port }}{{ end }}'
@@ -175,7 +175,7 @@ def test_a_task_logs_in_and_reads_a_secret_and_its_token_ends_with_it(place: Pla
 
 
 @pytest.mark.skipif(os.getuid() != 0 or shutil.which("runc") is None, reason="needs root and runc")
-def test_a_task_with_a_root_of_its_own_can_read_its_tokens(place: Place) -> None:
+def test_a_task_with_filesystem_isolation_can_read_its_tokens(place: Place) -> None:
     identities = [{"Name": "bank", "Audience": ["bank.example.org"], "File": True}]
     script = "id -u > /local/seen; cat /secrets/vault_token >> /local/seen; cat /secrets/nomad_bank.jwt > /local/jwt"
     alloc = place.run("isolated", f"{script}; exec sleep 600", Driver="exec", Identities=identities)
@@ -196,7 +196,7 @@ def test_a_changed_secret_restarts_the_task_once(place: Place) -> None:
     wait_until(lambda: place.state(alloc).get("Restarts") == 1)
 
 
-def test_secret_blocks_are_filled_in(place: Place) -> None:
+def test_secret_blocks_are_interpolated(place: Place) -> None:
     secrets = [
         {"Name": "db", "Provider": "vault", "Path": "secret/data/db", "Config": {"engine": "kv_v2"}},
         {"Name": "own", "Provider": "nomad", "Path": "nomad/jobs/block"},
@@ -210,7 +210,7 @@ def test_secret_blocks_are_filled_in(place: Place) -> None:
     assert place.wait(alloc, "local/words", str.strip) == "open 5432 sesame\n"
 
 
-def test_a_token_that_ends_is_renewed_and_then_replaced(place: Place) -> None:
+def test_an_expiring_token_is_renewed_and_then_replaced(place: Place) -> None:
     place.vault.call(
         "PUT", "auth/jwt-nomad/role/short", {**ROLE, "token_period": 0, "token_ttl": 3, "token_max_ttl": 7}
     )
@@ -227,7 +227,7 @@ def test_a_token_that_ends_is_renewed_and_then_replaced(place: Place) -> None:
     place.stop("short")
 
 
-def test_a_token_that_was_taken_away_is_replaced(place: Place) -> None:
+def test_a_revoked_token_is_replaced(place: Place) -> None:
     place.put("taken", word="kept")
     data = '{{ with secret "secret/taken" }}{{ .Data.data.word }}{{ end }}'
     alloc = place.run("taken", SHOW_TOKEN, template=data, Vault={"Cluster": "east"})
@@ -237,7 +237,7 @@ def test_a_token_that_was_taken_away_is_replaced(place: Place) -> None:
     assert place.token(second) is not None and place.file(alloc, "local/out") == "kept"
 
 
-def test_a_role_that_does_not_exist_is_named(place: Place) -> None:
+def test_the_error_names_an_unknown_role(place: Place) -> None:
     alloc = place.run("nobody", "true", Vault={"Role": "nobody"})
     wait_until(lambda: place.state(alloc).get("Failed"), "the task to fail", 30)
     assert 'role "nobody" could not be found (logging in at auth/jwt-nomad/login with role "nobody")' in place.events(
@@ -245,7 +245,7 @@ def test_a_role_that_does_not_exist_is_named(place: Place) -> None:
     )
 
 
-def test_what_the_policy_forbids_is_told_and_waited_for(place: Place) -> None:
+def test_a_denied_secret_is_reported_and_retried_until_the_policy_allows_it(place: Place) -> None:
     place.vault.call("POST", "sys/mounts/closed", {"type": "kv"})
     place.vault.call("PUT", "closed/app", {"word": "hidden"})
     data = '{{ with secret "closed/app" }}{{ .Data.word }}{{ end }}'
@@ -259,7 +259,7 @@ def test_what_the_policy_forbids_is_told_and_waited_for(place: Place) -> None:
 
 
 class TokenMaker(BaseHTTPRequestHandler):
-    """Stands for a service that makes passwords when Vault asks, and takes them back: another Nomad, with its ACL."""
+    """A fake backend on which Vault creates and revokes dynamic credentials: the ACL API of another Nomad cluster."""
 
     made: ClassVar[list[str]] = []
     taken: ClassVar[list[str]] = []
@@ -285,7 +285,7 @@ class TokenMaker(BaseHTTPRequestHandler):
         return
 
 
-def test_leases_are_renewed_as_long_as_that_helps(place: Place) -> None:
+def test_leases_are_renewed_until_their_max_ttl(place: Place) -> None:
     maker = ThreadingHTTPServer(("127.0.0.1", 0), TokenMaker)
     threading.Thread(target=maker.serve_forever, daemon=True).start()
     place.vault.call("POST", "sys/mounts/other", {"type": "nomad"})
@@ -305,7 +305,7 @@ def test_leases_are_renewed_as_long_as_that_helps(place: Place) -> None:
     maker.server_close()
 
 
-def test_certificates_are_made(place: Place) -> None:
+def test_pki_certificates_are_issued(place: Place) -> None:
     place.vault.call("POST", "sys/mounts/pki", {"type": "pki"})
     place.vault.call("POST", "pki/root/generate/internal", {"common_name": "root.example.org", "ttl": "1h"})
     place.vault.call("POST", "pki/roles/web", {"allowed_domains": "example.org", "allow_subdomains": True, "ttl": "4s"})
@@ -316,7 +316,7 @@ def test_certificates_are_made(place: Place) -> None:
     place.stop("certificate")
 
 
-def test_tasks_keep_token_and_secrets_while_the_agent_is_replaced(place: Place) -> None:
+def test_tasks_keep_token_and_secrets_across_an_agent_restart(place: Place) -> None:
     place.put("stays", word="old")
     data = '{{ with secret "secret/stays" }}{{ .Data.data.word }}{{ end }}'
     alloc = place.run("stays", SHOW, template=data)
@@ -334,7 +334,7 @@ def test_tasks_keep_token_and_secrets_while_the_agent_is_replaced(place: Place) 
     wait_until(lambda: place.state(alloc).get("Restarts") == 1)
 
 
-def test_vault_may_go_away_and_come_back(place: Place) -> None:
+def test_tasks_survive_a_vault_outage(place: Place) -> None:
     place.put("away", word="old")
     data = '{{ with secret "secret/away" }}{{ .Data.data.word }}{{ end }}'
     running = place.run("away", SHOW, template=data)
@@ -358,7 +358,7 @@ def test_vault_may_go_away_and_come_back(place: Place) -> None:
     assert told == ["true", "false", "true"] and host.attributes["vault.version"] == place.attributes["vault.version"]
 
 
-def test_a_task_that_lets_its_token_end_is_left_alone(place: Place) -> None:
+def test_an_expired_batch_token_is_replaced_without_a_task_restart(place: Place) -> None:
     role = {**ROLE, "token_period": 0, "token_ttl": 2, "token_max_ttl": 2, "token_type": "batch"}
     place.vault.call("PUT", "auth/jwt-nomad/role/batch", role)
     place.put("ends", word="old")

@@ -41,7 +41,7 @@ def file_server(run: Run, files: Mapping[str, bytes]) -> str:
             self.wfile.write(self.do_HEAD())
 
         def log_message(self, *_: Any) -> None:
-            """Silent."""
+            """Suppress the request log."""
 
     server = run.cleanup.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
     threading.Thread(target=server.serve_forever).start()

@@ -1,4 +1,4 @@
-"""Names of devices, and which group of a node serves a request."""
+"""Device name matching, and which device group of a node serves a request."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ def test_matches_name(name: str, matches: bool) -> None:
     assert matches_name(DeviceGroup(vendor="acme", type="gpu", name="x"), name) is matches
 
 
-def test_a_request_is_served_by_one_group() -> None:
+def test_a_request_is_served_by_one_device_group() -> None:
     request = RequestedDevice(name="gpu", count=4)
-    assert has_devices(NODE, [request])  # over both groups, as Nomad counts here
+    assert has_devices(NODE, [request])  # counted across both groups, as in Nomad
     assert offer_devices(NODE, DevicesInUse(NODE), request) == "no devices match request"
 
 
-def test_the_group_that_is_liked_most_wins_else_the_one_with_the_fewest_free() -> None:
+def test_the_device_group_with_the_best_affinity_wins_else_the_fewest_free() -> None:
     def chosen(**fields: object) -> str:
         offer = offer_devices(
             NODE, DevicesInUse(NODE), RequestedDevice.model_validate({"Name": "gpu", "Count": 1, **fields})

@@ -1,4 +1,4 @@
-"""What a node hands out: cores of one NUMA node, and ports that no two tasks share."""
+"""Resource assignment on a node: cores from one NUMA node, and ports that no two tasks share."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ADDRESS = "0000:{}:00.0"
 
 
 def _numa_node(**busy: list[Any]) -> NodeUse:
-    """Two NUMA nodes: cores 0 and 1 with one GPU, cores 2 to 5 with two. `busy`: cores and GPUs that are held."""
+    """Two NUMA nodes: cores 0 and 1 with one GPU, cores 2 to 5 with two. `busy` lists the cores and GPUs in use."""
     cores = [{"ID": core, "NodeID": int(core > 1), "BaseSpeed": 1000} for core in range(6)]
     gpus = [{"ID": f"gpu{i}", "Healthy": True, "Locality": {"PciBusID": f"0000{ADDRESS.format(i)}"}} for i in range(3)]
     node = from_json(
@@ -71,7 +71,7 @@ def _numa_node(**busy: list[Any]) -> NodeUse:
         ),
     }.values(),
 )  # fmt: skip
-def test_cores_and_devices_that_lie_together(
+def test_cores_and_devices_come_from_the_same_numa_node(
     busy: dict[str, list[Any]], resources: dict[str, Any], cores: object, gpus: tuple[str, ...]
 ) -> None:
     tasks = [{"Name": "t", "Driver": "raw", "Resources": resources}]
@@ -85,7 +85,7 @@ def test_cores_and_devices_that_lie_together(
     assert (task.cpu.reserved_cores, tuple(name for item in task.devices for name in item.device_ids)) == (cores, gpus)
 
 
-def test_tasks_with_networks_of_their_own_get_different_ports() -> None:
+def test_tasks_with_their_own_networks_get_different_ports() -> None:
     node = from_json(
         {"ID": "n", "NodeResources": {"MinDynamicPort": 100, "MaxDynamicPort": 102, "Networks": [
             {"Mode": "host", "Device": "eth0", "CIDR": "10.0.0.1/32", "MBits": 1000}]}},
@@ -95,7 +95,7 @@ def test_tasks_with_networks_of_their_own_get_different_ports() -> None:
     tasks = [{"Name": name, "Driver": "raw", "Resources": resources} for name in "abc"]
     job = Job.model_validate({"ID": "web", "TaskGroups": [{"Name": "g", "Tasks": tasks}]})
     use = NodeUse(node)
-    for _ in range(2):  # asking twice must not use the ports up
+    for _ in range(2):  # a repeated request must not use up the ports
         given = grant(node, use, Ask(job, job.task_groups[0]), draw_from("x"))
         assert isinstance(given, Grant)
         ports = [task.networks[0].dynamic_ports[0].value for task in given.resources.tasks.values()]

@@ -33,12 +33,12 @@ def holder(card: str, share: int, name: str = "") -> Allocation:
     ("shares", "fits"),
     [((600, 400), True), ((600, 401), False), ((1001,), False), ((0, 1), False), ((1, 0), False), ((0, 0), False)],
 )
-def test_the_plan_applier_adds_up_the_shares_of_a_card(shares: tuple[int, ...], fits: bool) -> None:
+def test_the_plan_applier_sums_the_shares_of_a_gpu(shares: tuple[int, ...], fits: bool) -> None:
     assert allocs_fit(NODE, [holder("a", share) for share in shares], check_devices=True).fits == fits
 
 
 @pytest.mark.parametrize(("gpus", "expected"), [(0.3, ["a1"]), (1, ["b1", "b2"]), (0.9, ["b1", "b2"])])
-def test_preemption_clears_one_card_as_far_as_necessary(gpus: float, expected: list[str]) -> None:
+def test_preemption_frees_one_gpu_only_as_far_as_necessary(gpus: float, expected: list[str]) -> None:
     held = {"a1": (300, 10), "a2": (700, 90), "b1": (500, 20), "b2": (500, 20)}
     candidates = [
         Candidate(holder(name[0], share, name), priority, Usage(), 0, 0) for name, (share, priority) in held.items()
@@ -62,7 +62,7 @@ def test_preemption_clears_one_card_as_far_as_necessary(gpus: float, expected: l
         (("0123", "45"), "012345", 2, "45"),
     ],
 )
-def test_cards_are_chosen_by_nvlink_then_by_numa_node(
+def test_gpus_are_chosen_by_nvlink_then_by_numa_node(
     links: tuple[str, ...], free: str, count: int, expected: str
 ) -> None:
     """Cards 0 to 2 are on one NUMA node, and cards 3 to 5 on the other."""

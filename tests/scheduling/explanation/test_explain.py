@@ -1,4 +1,4 @@
-"""The answer names what stands in the way, and the smallest change that helps."""
+"""An explanation names what blocks a placement, and suggests the smallest change that helps."""
 
 from __future__ import annotations
 
@@ -93,14 +93,14 @@ LINUX = [{"LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "linux"}]
         ),
     }.values(),
 )  # fmt: skip
-def test_smallest_change(nodes: list[dict[str, Any]], group: dict[str, Any], remedy: str) -> None:
+def test_the_smallest_change_is_suggested(nodes: list[dict[str, Any]], group: dict[str, Any], remedy: str) -> None:
     view, bundle = _world(nodes, **group)
     found = explain(view, bundle, "web")
     assert found is not None
     assert (found.nodes, found.fits, [item.text for item in found.remedies]) == (len(nodes), 0, [remedy])
 
 
-def test_nodes_with_the_same_obstacles_are_one_line() -> None:
+def test_nodes_with_the_same_filter_reasons_share_one_line() -> None:
     view, bundle = _world([{"Status": "down"}] * 7 + [{"Datacenter": "dc2"}] * 2)
     found = explain(view, bundle, "web")
     assert found is not None
@@ -110,7 +110,7 @@ def test_nodes_with_the_same_obstacles_are_one_line() -> None:
     ]
 
 
-def test_one_node_in_full() -> None:
+def test_a_single_node_is_explained_in_full() -> None:
     view, bundle = _world([{"Status": "down"}], Resources={"CPU": 1500}, Constraints=LINUX)
     assert node_filter_reasons(view, bundle, "web", "n0") == (
         "node is down", "constraint ${attr.kernel.name} = linux (here: nothing)", "500 MHz cpu short",
@@ -118,7 +118,7 @@ def test_one_node_in_full() -> None:
     assert node_filter_reasons(view, bundle, "web", "n9") is None
 
 
-def test_a_group_that_fits_needs_no_remedy() -> None:
+def test_a_group_that_fits_needs_no_suggestion() -> None:
     view, bundle = _world([{}, {"Status": "down"}])
     found = explain(view, bundle, "web")
     assert found is not None and (found.fits, found.remedies) == (1, ())
@@ -135,7 +135,7 @@ def test_each_allocation_is_explained_with_its_own_volume() -> None:
     assert [line.obstacles for line in after.obstacles] == [("missing host volume data[2]",)]
 
 
-def test_nodes_that_would_refuse_are_no_candidates() -> None:
+def test_a_node_with_a_port_collision_is_not_a_candidate() -> None:
     view, bundle = _world([{"NodeResources": WITH_ADDRESS}] * 2, Networks=[{"Mode": "host", "ReservedPorts": [PORT]}])
     evaluator = Evaluator(bundle, view, now=1, seed="s")
     plan = evaluator.begin()
@@ -154,8 +154,8 @@ def test_nodes_that_would_refuse_are_no_candidates() -> None:
         ({}, "raise the node's limit of allocations"),
     ],
 )
-def test_what_a_change_takes_away_holds_no_more(group: dict[str, Any], remedy: str) -> None:
-    """One node takes all, once nothing forbids it."""
+def test_a_suggestion_is_evaluated_without_the_limit_that_it_removes(group: dict[str, Any], remedy: str) -> None:
+    """One node fits all allocations once the limit is removed."""
     node = {"NodeResources": WITH_ADDRESS, "NodeMaxAllocs": 0 if group else 1}
     view, bundle = _world([node], Count=4, Resources={"CPU": 100}, **group)
     plans, _, _ = run(Evaluator(bundle, view, now=1, seed="s"), accept)
@@ -164,7 +164,7 @@ def test_what_a_change_takes_away_holds_no_more(group: dict[str, Any], remedy: s
     assert [(item.text, item.places) for item in found.remedies] == [(remedy, 3)]
 
 
-def test_nodes_that_a_system_job_serves_take_no_more() -> None:
+def test_nodes_that_already_run_a_system_job_have_no_further_fit() -> None:
     view, bundle = _world([{}, {}, {"Status": "down"}])
     bundle = replace(bundle, job=(bundle.job or Job()).changed(type="system"), eval=replace(bundle.eval, type="system"))
     plans, _, _ = run(Evaluator(bundle, view, now=1, seed="s"), accept)
@@ -174,7 +174,7 @@ def test_nodes_that_a_system_job_serves_take_no_more() -> None:
     assert [line.obstacles for line in found.obstacles] == [("node is down",)]
 
 
-def test_a_plan_counts_as_carried_out() -> None:
+def test_a_plan_counts_as_applied() -> None:
     view, bundle = _world([{}], Resources={"CPU": 600}, Count=2)
     plans, _, end = run(Evaluator(bundle, view, now=1, seed="s"), accept)
     assert set(end.eval.failed_tg_allocs) == {"web"}
@@ -184,7 +184,7 @@ def test_a_plan_counts_as_carried_out() -> None:
     assert [item.text for item in after.remedies] == ["ask for 500 instead of 600 MHz cpu", "run 1 instead of 2"]
 
 
-def test_a_remedy_is_worth_what_finds_room_then() -> None:
+def test_a_suggestion_counts_the_allocations_that_it_would_place() -> None:
     view, bundle = _world([{"Datacenter": "dc2"}, {"Datacenter": "dc3"}, {"Datacenter": "dc3"}], Count=9)
     found = explain(view, bundle, "web", missing=9)
     assert found is not None
@@ -199,8 +199,8 @@ ONE_A_RACK: dict[str, Any] = {"Constraints": [{"LTarget": "${meta.rack}", "Opera
 
 
 @pytest.mark.parametrize(("group", "places"), [({}, 6), (STATIC, 3), (ONE_A_RACK, 2)])
-def test_a_remedy_knows_how_many_a_node_can_take(group: dict[str, Any], places: int) -> None:
-    """A node has each static port once, and each value of a distinct property may be used once."""
+def test_a_suggestion_respects_per_node_limits(group: dict[str, Any], places: int) -> None:
+    """A static port can be used once per node, and each value of a distinct property once."""
     racks = [{"Meta": {"rack": rack}, "Drivers": {}, "NodeResources": WITH_ADDRESS} for rack in ("r1", "r1", "r2")]
     view, bundle = _world(racks, Count=9, **group)
     found = explain(view, bundle, "web", missing=9)
@@ -208,7 +208,7 @@ def test_a_remedy_knows_how_many_a_node_can_take(group: dict[str, Any], places: 
     assert [(item.text, item.places) for item in found.remedies] == [(ENABLE_RAW, places)]
 
 
-def test_what_places_only_some_is_no_remedy_for_all_at_once() -> None:
+def test_a_partial_placement_is_not_suggested_for_all_at_once() -> None:
     view, bundle = _world([{}, {"Drivers": {}}], Count=5)
     bundle = replace(bundle, job=(bundle.job or Job()).changed(all_at_once=True))
     found = explain(view, bundle, "web", missing=5)
@@ -216,7 +216,7 @@ def test_what_places_only_some_is_no_remedy_for_all_at_once() -> None:
     assert [item.text for item in found.remedies] == ["ask for 200 instead of 400 MHz cpu", "run 2 instead of 5"]
 
 
-def test_preemption_is_advised_where_it_would_help() -> None:
+def test_preemption_is_suggested_where_it_would_help() -> None:
     view, bundle = _world([{}], Resources={"CPU": 900})
     low = Job(id="low", namespace="default", priority=10)
     config = SchedulerConfig(preemption_config=PreemptionConfig(service_scheduler_enabled=False))
@@ -230,7 +230,7 @@ def test_preemption_is_advised_where_it_would_help() -> None:
     ]  # fmt: skip
 
 
-def test_a_change_that_opens_several_kinds_of_nodes_is_told_once() -> None:
+def test_a_change_that_helps_several_kinds_of_nodes_is_suggested_once() -> None:
     limit = {"LTarget": "${meta.rack}", "Operand": "distinct_property"}
     view, bundle = _world([{"Meta": {"rack": "r1"}}, {"Meta": {"rack": "r2"}}], Constraints=[limit], Count=3)
     plans, _, _ = run(Evaluator(bundle, view, now=1, seed="s"), accept)
@@ -252,8 +252,8 @@ def test_candidates_are_ranked_with_all_their_scores() -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_remedies_keep_their_word(seed: int) -> None:
-    """A job that is changed as advised finds room for as many as promised."""
+def test_suggestions_place_as_many_allocations_as_they_claim(seed: int) -> None:
+    """A job that is changed as suggested places as many allocations as the suggestion claims."""
     rng = Random(seed)
     others = {"Memory": {"MemoryMB": 4000}, "Disk": {"DiskMB": 9000}, "Networks": [{"Mode": "host"}]}
     speeds = [rng.randint(300, 4000) for _ in range(rng.randint(1, 5))]

@@ -1,4 +1,4 @@
-"""Operators never raise, whatever people write, and keep the rules that are easily forgotten."""
+"""Constraint operators never raise on any input, and handle the edge cases that are easy to miss."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ VERSIONS = st.tuples(NUMBERS, st.sampled_from(["", "", "-a", "-b", "-a.1", "-a.9
 
 
 @given(OPERANDS, TEXTS, TEXTS)
-def test_any_texts_are_compared(operand: str, left: str | None, right: str | None) -> None:
+def test_operators_accept_any_strings(operand: str, left: str | None, right: str | None) -> None:
     assert check(operand, left, right) in (True, False)
     typed = [None if text is None else parse_attribute(text) for text in (left, right)]
     assert check_attributes(operand, *typed) in (True, False)
@@ -32,7 +32,7 @@ def test_any_texts_are_compared(operand: str, left: str | None, right: str | Non
 
 @settings(max_examples=150)
 @given(VERSIONS, VERSIONS, VERSIONS)
-def test_versions_are_in_one_order(first: str, second: str, third: str) -> None:
+def test_version_comparison_is_a_consistent_order(first: str, second: str, third: str) -> None:
     a, b, c = (parse_version(text) for text in (first, second, third))
     assert a is not None and b is not None and c is not None
     assert compare_versions(a, b) == -compare_versions(b, a)
@@ -57,7 +57,7 @@ def test_versions_are_in_one_order(first: str, second: str, third: str) -> None:
         "one element is enough": ("set_contains_any", "a, b", "b,c", True),
     }.values(),
 )
-def test_rules(operand: str, left: str | None, right: str, holds: bool) -> None:
+def test_operator_semantics(operand: str, left: str | None, right: str, holds: bool) -> None:
     assert check(operand, left, right) is holds
 
 

@@ -1,4 +1,4 @@
-"""Which nodes have the volumes that a group asks for."""
+"""Which nodes have the volumes that a group requests."""
 
 from __future__ import annotations
 
@@ -68,5 +68,5 @@ def _reason(node: dict[str, Any], request: dict[str, Any], name: str = "web.g[2]
         "no such CSI volume": (PLUGIN, {**CSI, "PerAlloc": True}, "missing CSI volume(s) disk[2]"),
     }.values(),
 )
-def test_reasons(node: dict[str, Any], request_: dict[str, Any], reason: str) -> None:
+def test_filter_reasons(node: dict[str, Any], request_: dict[str, Any], reason: str) -> None:
     assert _reason(node, request_) == reason

@@ -1,4 +1,4 @@
-"""Victims are less important, enough, and not one step more than enough."""
+"""Preemption victims have lower priority and free enough resources, with no victim beyond that."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ def _sum(*amounts: Usage) -> Usage:
 
 
 @given(AMOUNTS, AMOUNTS, CANDIDATES, st.integers(1, 100))
-def test_victims(free: Usage, wanted: Usage, others: list[tuple[int, Usage, int, int]], priority: int) -> None:
+def test_victims_have_lower_priority_and_are_just_enough(
+    free: Usage, wanted: Usage, others: list[tuple[int, Usage, int, int]], priority: int
+) -> None:
     candidates = [
         Candidate(Allocation(id=str(number)), level, usage, limit, taken)
         for number, (level, usage, limit, taken) in enumerate(others)
@@ -36,5 +38,5 @@ def test_victims(free: Usage, wanted: Usage, others: list[tuple[int, Usage, int,
         assert _sum(free, *(item.usage for item in victims[:-1])).lacks(wanted)
 
 
-def test_important_victims_cost_more() -> None:
+def test_higher_priority_victims_cost_more() -> None:
     assert preemption_score([10]) > preemption_score([50]) > preemption_score([50, 50]) > preemption_score([90])

@@ -191,10 +191,10 @@ def compare(seeds: range, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.slow
-def test_plans_equal_those_of_checking_every_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plans_match_an_exhaustive_node_search(monkeypatch: pytest.MonkeyPatch) -> None:
     compare(range(CASES), monkeypatch)
 
 
 @pytest.mark.extended
-def test_plans_equal_those_of_checking_every_node_in_hundreds_of_worlds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plans_match_an_exhaustive_node_search_in_hundreds_of_clusters(monkeypatch: pytest.MonkeyPatch) -> None:
     compare(range(CASES, CASES + MANY_CASES), monkeypatch)

@@ -1,4 +1,4 @@
-"""Many at once, one after the other, and the obvious slow way (`judge.py`) agree, with every feature mixed in."""
+"""Bulk placement, single placements and the reference implementation (`judge.py`) agree for any mix of features."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def _place(placer: Placer, number: int, row: int, resources: Any) -> None:
 
 
 def one_by_one(placer: Placer, count: int, judge: Judge) -> list[tuple[int, float]]:
-    """Choose nodes for one allocation after the other, each to the judge's satisfaction."""
+    """Choose a node for each allocation in turn, checking each choice against the reference implementation."""
     found = []
     for number in range(count):
         choice, scores = placer.select(), judge.scores()
@@ -145,7 +145,7 @@ def one_by_one(placer: Placer, count: int, judge: Judge) -> list[tuple[int, floa
 
 
 def all_at_once(placer: Placer, count: int) -> list[tuple[int, float]]:
-    """The same in one go."""
+    """Choose nodes for all allocations in one bulk placement."""
     found: list[tuple[int, float]] = []
     ports: list[tuple[int, int]] = []
     for picks in choose_many(placer, count):
@@ -187,12 +187,12 @@ def test_a_small_bulk_placement_shows_the_same_score_parts_as_single_placements(
     assert seen == {"binpack", "job-anti-affinity", "node-affinity", "allocation-spread"}
 
 
-def test_many_at_once_equals_one_by_one() -> None:
+def test_bulk_placement_equals_single_placements() -> None:
     for seed in range(CASES):
         check_agreement(seed)
 
 
 @pytest.mark.extended
-def test_many_at_once_equals_one_by_one_in_thousands_of_worlds() -> None:
+def test_bulk_placement_equals_single_placements_in_thousands_of_clusters() -> None:
     for seed in range(CASES, CASES + MANY_CASES):
         check_agreement(seed)

@@ -29,7 +29,7 @@ def place(nodes: list[Node], shard: Shard | None, count: int, **fields: Any) -> 
     return [by_id[alloc.node_id] for alloc in placed_in(plans[0])]
 
 
-def test_jobs_with_a_spread_do_not_meet_on_a_node() -> None:
+def test_jobs_with_a_spread_do_not_collide_on_a_node() -> None:
     nodes = nodes_in(a=60, b=60)
     placed = [place(nodes, shard, 6, **SPREAD) for shard in SHARDS]
     used = [{node.id for node in some} for some in placed]

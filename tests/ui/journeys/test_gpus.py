@@ -12,7 +12,7 @@ pytestmark = JOURNEY
 GPU_ONLY: Final = {"Datacenters": ["gpu"]}
 
 
-async def test_who_has_the_gpus(page: Page, api: Secured) -> None:
+async def test_which_jobs_use_the_gpus(page: Page, api: Secured) -> None:
     limit = {"Region": "global", "RegionLimit": {"MemoryMB": 1024, "Devices": [{"Name": "gpu", "Count": 2}]}}
     await api.ok("PUT", "/v1/quota", {"Name": "research", "Limits": [limit]})
     await api.ok("PUT", "/v1/namespace/vision", {"Name": "vision", "Quota": "research"})
