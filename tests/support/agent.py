@@ -1,8 +1,8 @@
-"""A cluster of one server and one node as a process of its own, as the recorded API scenarios ask for it.
+"""A cluster of one server and one node in its own process, as the recorded API scenarios require.
 
 python -m tests.support.agent DIRECTORY PORT [dev|acl|tls CERTIFICATES]
-    dev: as `orch dev` runs it, open to whoever looks for a fault; acl: with access control; tls: with the certificates
-    of a folder
+    dev: like `orch dev`, with debug endpoints enabled; acl: with ACLs enabled; tls: with the certificates in the
+    directory CERTIFICATES
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from tests.support.certificates import server_options
 from tests.support.cluster import LocalCluster, until
 
 RECORDED_HOST = {"cpu_total_compute": "4890", "memory_total_mb": "24105"}
-"""What the host had on which the answers were recorded: the scores of nodes follow from it."""
+"""Resources of the host on which the responses were recorded; node scores depend on them."""
 OPTIONS = {"dev": {"enable_debug": "1"}, "acl": {"acl_enabled": "1", "acl_token_min_expiration_ttl": "1s"}}
 
 
 async def main(directory: Path, port: int, profile: str = "", certificates: str = "") -> None:
-    """Run until the process is told to stop; then its tasks end too."""
+    """Run until the process is signalled to stop, then stop its tasks too."""
     own = asyncio.current_task()
     assert own is not None, "main runs as a task"
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, own.cancel)

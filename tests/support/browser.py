@@ -1,7 +1,7 @@
-"""Plays the browser of somebody who logs in at Vault, as `BROWSER` names it: `browser.py ADDRESS`.
+"""A fake browser for logging in through Vault, run via `BROWSER`: `browser.py ADDRESS`.
 
-Vault's page is a program for browsers; it asks the same address of the API with the user's token, and goes where the
-answer says. `VAULT_TOKEN` is that token.
+Vault's login page is a browser application. It requests the same address from the API with the user's token, and
+follows the redirect in the response. `VAULT_TOKEN` holds that token.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from urllib.request import Request, urlopen
 
 
 def log_in(address: str, token: str) -> str:
-    """Agree to a login, and say where the browser goes then."""
+    """Approve a login, and return the URL to which the browser is redirected."""
     asked = Request(address.replace("/ui/vault/", "/v1/"), headers={"X-Vault-Token": token})
     with urlopen(asked, timeout=10) as response:
         back = json.load(response)

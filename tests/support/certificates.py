@@ -1,4 +1,4 @@
-"""Certificates as `orch tls` makes them."""
+"""Certificates created by `orch tls`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SERVER, CLIENT = "global-server-nomad", "global-cli-nomad"
 
 
 def make(directory: Path, *role: str) -> None:
-    """A new certificate of the folder's authority, which is made first if there is none; the old one is replaced."""
+    """Issue a certificate from the directory's CA, creating the CA if needed. Replaces the old certificate."""
     directory.mkdir(exist_ok=True)
     with chdir(directory):
         if not Path("nomad-agent-ca.pem").exists():
@@ -29,7 +29,7 @@ def make(directory: Path, *role: str) -> None:
 
 
 def server_options(directory: Path) -> dict[str, str]:
-    """A server's options for those files; clients must show a certificate too."""
+    """Server options for those files; clients must present a certificate too."""
     return {
         "tls.http": "1",
         "tls.cert_file": str(directory / f"{SERVER}.pem"),
@@ -40,7 +40,7 @@ def server_options(directory: Path) -> dict[str, str]:
 
 
 def client_tls(directory: Path, *, own: Path | None = None) -> TLS:
-    """What a client needs that trusts the folder's authority, with its certificate from there or from `own`."""
+    """Client TLS settings that trust the directory's CA, with a certificate from that directory or from `own`."""
     own = own or directory
     return TLS(
         ca=str(directory / "nomad-agent-ca.pem"), cert=str(own / f"{CLIENT}.pem"), key=str(own / f"{CLIENT}-key.pem")

@@ -30,7 +30,7 @@ from tests.support.wait import TIMEOUT
 
 @dataclass
 class LocalCluster:
-    """What runs, by name. `address` is the HTTP API of the first server."""
+    """The running components, by name. `address` is the HTTP API of the first server."""
 
     folder: Path
     peers: LocalPeers = field(default_factory=LocalPeers)

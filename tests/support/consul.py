@@ -1,4 +1,4 @@
-"""A real agent of Consul on free ports, which forgets everything when it ends."""
+"""A real Consul agent on free ports, which loses all its state when it exits."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
 PROGRAMS: Final = Path(__file__).parents[2] / ".venv" / "programs" / "bin"
-"""Where `scripts/setup.sh --test` puts what the host does not have."""
+"""Where `scripts/setup.sh --test` installs programs that the host lacks."""
 
 
 def consul_program() -> str:
-    """Path of the program; the test is skipped where there is none, but fails in CI."""
+    """Path of the Consul binary. If it is missing the test is skipped, or fails in CI."""
     found = shutil.which("consul", path=f"{os.environ.get('PATH', '')}{os.pathsep}{PROGRAMS}")
     if found is None:
         tell = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
@@ -33,9 +33,9 @@ def consul_program() -> str:
 
 
 class TestConsul:
-    """An agent that can be ended and started again at the same place, with nothing left of its state.
+    """An agent that can be stopped and restarted at the same address, with empty state.
 
-    `config` is more of its configuration, `token` what the test asks with.
+    `config` is additional configuration; `token` is the ACL token for the test's requests.
     """
 
     __test__ = False
@@ -44,7 +44,7 @@ class TestConsul:
         self._grpc_port = grpc_port
         self.port = free_port()
         self.options = {"consul.address": f"127.0.0.1:{self.port}"}
-        """Options of a node that uses it."""
+        """Options for a node that uses this agent."""
         self._config = config
         self._token = token
         self._ports = [free_port() for _ in range(2)]
@@ -71,7 +71,7 @@ class TestConsul:
             self._process.wait()
 
     def ask(self, path: str, body: object = None) -> Any:
-        """An answer of its API; None for none."""
+        """Send a request to the agent's API. Returns the response, or None if there is none."""
         data = body.encode() if isinstance(body, str) else None if body is None else json.dumps(body).encode()
         method = "GET" if body is None else "PUT"
         address = f"http://127.0.0.1:{self.port}/v1/{path}"
@@ -83,18 +83,18 @@ class TestConsul:
             return None
 
     def service(self, name: str) -> list[dict[str, Any]]:
-        """Instances of a service in the catalogue, with their checks."""
+        """Instances of a service in the catalog, with their checks."""
         return self.ask(f"health/service/{name}") or []
 
     def status(self, name: str) -> str:
-        """The worst status of a service's own checks; "" without any."""
+        """The worst status of a service's own checks; "" if it has none."""
         found = {check["Status"] for one in self.service(name) for check in one["Checks"] if check["ServiceID"]}
         return next((status for status in ("critical", "warning", "passing") if status in found), "")
 
 
 @contextmanager
 def consul(config: str = "", token: str = "", grpc_port: int = -1) -> Iterator[TestConsul]:
-    """An agent for as long as the block runs."""
+    """Run an agent for the duration of the `with` block."""
     agent = TestConsul(config, token, grpc_port)
     try:
         agent.start()

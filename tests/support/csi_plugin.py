@@ -1,13 +1,13 @@
-"""A real storage plugin for tests: volumes are folders of this host, mounted where they are wanted.
+"""A real CSI plugin for tests: volumes are directories on this host, mounted at the requested paths.
 
 python -m tests.support.csi_plugin DIRECTORY [NODE]
-    listens at $CSI_ENDPOINT, keeps its volumes and all that it must remember in DIRECTORY, and calls its node NODE;
-    several may share a folder, as if it were a storage elsewhere
+    listens at $CSI_ENDPOINT, keeps its volumes and state in DIRECTORY, and reports NODE as its node id;
+    several plugins may share a directory to simulate remote storage
 
-While DIRECTORY/hold names a call, the plugin does what that call asks for, but answers only when the file is gone.
+While DIRECTORY/hold names a call, the plugin executes that call but responds only once the file is removed.
 
-It does what the specification (Container Storage Interface, version 1) asks of a plugin whose controller attaches
-volumes and whose node stages them, and refuses what must be refused: missing names, unknown volumes, a wrong order.
+It implements the Container Storage Interface, version 1, for a plugin whose controller attaches volumes and whose node
+stages them. It rejects what the specification requires it to: missing names, unknown volumes and out-of-order calls.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ CODE = grpc.StatusCode
 MAX_BYTES = 1 << 40
 USUAL_BYTES = 1 << 20
 CONTROLLER_CAN = (1, 2, 3, 5, 6, 7, 9)
-"""Create, attach, list volumes, snapshots, list them, clone, expand."""
+"""Controller capabilities: create, attach, list volumes, snapshot, list snapshots, clone, expand."""
 
 
 class Rejected(Exception):
-    """What the specification says must fail."""
+    """A call that must fail according to the CSI specification."""
 
     def __init__(self, code: Any, text: str) -> None:
         super().__init__(text)
@@ -54,7 +54,7 @@ def demand(value: Any, what: str) -> Any:
 
 
 class Plugin:
-    """One method for each call of the protocol. Everything is written down before it is answered."""
+    """One method per CSI RPC. State is persisted before each response."""
 
     def __init__(self, directory: Path, node: str) -> None:
         self.folder = directory
@@ -68,7 +68,7 @@ class Plugin:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """Know what the others wrote, and write what changed."""
+        """Take the lock, load the state that other processes wrote, and save any changes."""
         with self.lock, (self.folder / "lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             names = {"volumes": {}, "snapshots": {}, "attached": {}, "staged": {}, "nodes": [], "calls": []}
@@ -128,7 +128,7 @@ class Plugin:
         return {"volume": {**self.shown(known), "content_source": request.volume_content_source}}
 
     def fill(self, volume_id: str, source: Any) -> None:
-        """Make a volume's folder, as a copy if that is wanted."""
+        """Create a volume's directory, as a copy of the content source if there is one."""
         if snapshot := source.snapshot.snapshot_id:
             if snapshot not in self.state["snapshots"]:
                 raise Rejected(CODE.NOT_FOUND, f"there is no snapshot {snapshot}")
@@ -347,7 +347,7 @@ def answering(plugin: Plugin, method: str) -> Any:
 
 
 def serve(endpoint: str, plugin: Plugin) -> grpc.Server:
-    """Answer at `unix:///path`."""
+    """Serve at `unix:///path`."""
     methods = [name for name in dir(Plugin) if name[0].isupper()]
     identity = {"GetPluginInfo", "GetPluginCapabilities", "Probe"}
     server = grpc.server(ThreadPoolExecutor(4))

@@ -1,4 +1,4 @@
-"""Small disks, to fill them."""
+"""Small file systems for disk-full tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PIECE = bytes(65536)
 
 @contextmanager
 def small_disk(directory: Path, mebibytes: int) -> Iterator[Path]:
-    """A new folder with a disk of its own; the test is skipped where nothing can be mounted."""
+    """A new directory with its own file system; the test is skipped if mounting is not possible."""
     if os.geteuid() != 0:
         pytest.skip("only root can mount a small disk")
     directory.mkdir()
@@ -30,7 +30,7 @@ def small_disk(directory: Path, mebibytes: int) -> Iterator[Path]:
 
 
 def fill(directory: Path) -> Path:
-    """Write a file until there is no room for more; removing it makes room again."""
+    """Write a file until the disk is full; removing the file frees the space."""
     ballast = directory / "ballast"
     with ballast.open("wb", buffering=0) as file:
         while True:

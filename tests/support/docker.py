@@ -1,4 +1,4 @@
-"""A docker daemon for tests: the host's own if one answers, else a private one that leaves nothing behind."""
+"""A docker daemon for tests: the host's daemon if it responds, otherwise a private one that leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from docker.errors import DockerException
 from tests.support.wait import wait_until
 
 IMAGE = "orch-test:1"
-"""A little image with busybox, made from the host's own program; nothing is downloaded."""
+"""A small busybox image, built from the host's own binary; nothing is downloaded."""
 
 
 @contextmanager
 def docker_daemon() -> Iterator[str]:
-    """Address of a docker daemon that has `IMAGE`; skips the test where there can be none."""
+    """Address of a docker daemon that has `IMAGE`; skips the test if no daemon is available."""
     address = os.environ.get("DOCKER_HOST") or "unix:///var/run/docker.sock"
     if _is_responding(address):
         make_image(address)
@@ -41,14 +41,14 @@ def docker_daemon() -> Iterator[str]:
 
 @contextmanager
 def private_daemon() -> Iterator[str]:
-    """Start dockerd with all its files in a folder of its own, and remove everything afterwards."""
+    """Start dockerd with all its files in a private directory, and remove everything afterwards."""
     with PrivateDaemon() as daemon:
         yield daemon.address
 
 
 class PrivateDaemon:
-    """A dockerd of the test's own. Containers survive when it is killed and started again; when it is ended in
-    order they do so only with `live_restore`.
+    """A private dockerd. Containers survive when it is killed and restarted; they survive a graceful shutdown
+    only with `live_restore`.
     """
 
     def __init__(self, *, live_restore: bool = True) -> None:
@@ -59,7 +59,7 @@ class PrivateDaemon:
         self._containerd: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start it and wait until it answers. Its containerd is a process of its own, which stays."""
+        """Start the daemon and wait until it responds. Its containerd is a separate process, which keeps running."""
         directory = self._directory
         socket = directory / "containerd.sock"
         if self._containerd is None:
@@ -81,20 +81,20 @@ class PrivateDaemon:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
     def kill(self) -> None:
-        """End it without a warning; containers go on."""
+        """Kill the daemon; containers keep running."""
         assert self._process is not None
         self._process.kill()
         self._process.wait()
 
     def stop(self) -> None:
-        """End it as an administrator does."""
+        """Stop the daemon gracefully, as an administrator would."""
         assert self._process is not None
         self._process.terminate()
         self._process.wait()
 
     @contextmanager
     def silent(self) -> Iterator[None]:
-        """It takes connections and says nothing."""
+        """Make the daemon accept connections but never respond."""
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
         try:
@@ -138,7 +138,7 @@ def _remove_containers(address: str, version: str = "auto") -> None:
 
 
 def _clean(directory: Path) -> None:
-    """End helpers of the daemon that are still there, unmount and delete its folder."""
+    """Kill the daemon's remaining helper processes, then unmount and delete its directory."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if str(directory).encode() in (process / "cmdline").read_bytes():
@@ -173,4 +173,4 @@ def make_image(address: str, version: str = "auto") -> None:
         repository, tag = IMAGE.split(":")
         client.import_image_from_data(archive.getvalue(), repository, tag)
         if not any(str(name).endswith(IMAGE) for image in client.images() for name in image["RepoTags"] or ()):
-            client.tag(f"{repository}:latest", repository, tag)  # podman forgets the tag
+            client.tag(f"{repository}:latest", repository, tag)  # podman drops the tag

@@ -1,4 +1,4 @@
-"""Real actors with a fault inside: what tests have Ray run in place of the entries of `orch.entry`."""
+"""Real actors with an injected fault, which tests run on Ray in place of the entry points of `orch.entry`."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ ENTRIES: Final = {
     "orch.entry:make_scheduler": "tests.support.faults:make_late_scheduler",
     "orch.entry:make_server": "tests.support.faults:make_rejecting_server",
 }
-"""What runs instead of what."""
+"""Maps an entry point to its faulty replacement."""
 
 
 class _Late:
-    """The others, whose work arrives when the cluster is no longer as it says."""
+    """Wraps the peers and delays dequeue responses, so that their view of the cluster is stale on arrival."""
 
     def __init__(self, peers: Peers) -> None:
         self._peers = peers
@@ -35,17 +35,17 @@ class _Late:
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
         response = await self._peers.call(target, method, payload, timeout=timeout)
         if method == "eval.dequeue":
-            await asyncio.sleep(AGE_SECONDS)  # the fault itself
+            await asyncio.sleep(AGE_SECONDS)  # the injected fault
         return response
 
 
 def make_late_scheduler(config: bytes) -> Receiver:
-    """A scheduler that always works on an old view."""
+    """A scheduler that always works on a stale view."""
     return open_scheduler(unpack(config, SchedulerSettings), _Late(RayPeers()))
 
 
 def make_rejecting_server(config: bytes) -> Receiver:
-    """A server that finds something wrong with one node, which schedulers do not see."""
+    """A server that rejects plans for one node, for a reason that schedulers cannot see."""
     check, is_plain = verify.check_node, verify._is_plain
 
     def is_refused(snapshot: Any, node_id: str) -> bool:

@@ -1,4 +1,4 @@
-"""Three servers as Ray actors on three raylets of this machine, to kill, stop and cut off."""
+"""Three servers as Ray actors on three local raylets, for tests that kill, pause and partition them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ HOSTS = ("a", "b", "c")
 
 
 class Group:
-    """Servers by their place, from 1. Each has an address of its own for the HTTP API."""
+    """Servers by position, starting at 1. Each has its own HTTP API address."""
 
     def __init__(self, ray: RayCluster, data: Path) -> None:
         self.ray = ray
@@ -39,7 +39,7 @@ class Group:
         self.clients = [Client(address, timeout=30.0) for address in self.addresses]
 
     def up(self, *options: str) -> subprocess.CompletedProcess[str]:
-        """`orch up`, also on what was there before."""
+        """Run `orch up`, which may reuse existing data."""
         return self.ray.orch(
             "up", "--address", self.ray.address, "--servers", "3", "--raw-exec", "--data-dir", str(self.data),
             "--http-port", str(self._port), "--http-host", "0.0.0.0" if self.ray.network else "127.0.0.1",
@@ -47,7 +47,7 @@ class Group:
         )  # fmt: skip
 
     def leader(self) -> int:
-        """Place of the server that leads; 0: there is none."""
+        """Position of the leader; 0 if there is no leader."""
         for place, address in enumerate(self.addresses, 1):
             try:
                 found = Client(address, timeout=1.0).get("/v1/agent/self").data
@@ -58,45 +58,45 @@ class Group:
         return 0
 
     def term(self) -> int:
-        """The highest term that any server is in."""
+        """The highest Raft term of any server."""
         return max(int(client.get("/v1/agent/self").data["stats"]["raft"]["term"]) for client in self.clients)
 
     def pid(self, place: int) -> int:
-        """Process of a server, once its API listens."""
+        """Process id of a server, once its API is listening."""
         port = self.clients[place - 1].url.port or 0
         inside = self.ray.network.inside(HOSTS[place - 1]) if self.ray.network else ()
         return wait_until(lambda: listener(port, inside), f"server {place} to listen", timeout=120)
 
     def restart(self, place: int) -> None:
-        """kill -9 of a server; returns when it takes part again, in a new process.
+        """kill -9 a server; returns once it has rejoined in a new process.
 
-        Its port does not tell: the host's node answers there meanwhile.
+        An open port does not prove that, because the host's node serves the port in the meantime.
         """
         before = wait_until(lambda: worker_of(self.ray, f"server-{place}"), f"server {place} to answer", timeout=60)
         os.kill(before, signal.SIGKILL)
         wait_until(lambda: worker_of(self.ray, f"server-{place}") not in (0, before), "a new server", timeout=120)
 
     def kill_leader(self, writers: Writers) -> float:
-        """kill -9 of the server that leads; returns the seconds until a write was taken that was asked for after it."""
+        """kill -9 the leader; returns the seconds until a write sent after the kill was acknowledged."""
         pid = self.pid(wait_until(self.leader, "a leader", timeout=60))
         os.kill(pid, signal.SIGKILL)
         killed = time.monotonic()
         return wait_until(lambda: writers.first_after(killed), "the next leader to write", timeout=60)
 
     def check(self, writers: Writers) -> None:
-        """Every server has all that was acknowledged, once and in order."""
+        """Every server has every acknowledged write, exactly once and in order."""
         for place, client in enumerate(self.clients, 1):
             wait_until(lambda place=place: self.is_back(place), f"server {place} to be back", timeout=120)
             check_writes(writers.acks, client)
 
     def is_back(self, place: int) -> bool:
-        """Whether a server follows a leader. Ray may have ended on its host meanwhile, and is started there again."""
+        """Whether a server follows a leader. Restarts Ray on the server's host if Ray has exited there."""
         self.ray.revive()
         return is_responding(self.clients[place - 1])
 
 
 def listener(port: int, inside: Sequence[str] = ()) -> int:
-    """Process id of who listens on a port of this machine, or of the host that `inside` enters; 0: nobody."""
+    """Id of the process listening on a port of this machine, or of the host that `inside` enters; 0 if none."""
     command = [*inside, "ss", "--tcp", "--listening", "--numeric", "--processes", "--no-header", f"sport = :{port}"]
     found = re.search(r"pid=(\d+)", subprocess.run(command, capture_output=True, text=True, check=True).stdout)
     return int(found[1]) if found else 0
@@ -113,9 +113,9 @@ def is_responding(client: Client) -> bool:
 
 @contextmanager
 def three_servers(data: Path, network: Network | None = None, *, founders: int = 1) -> Iterator[Group]:
-    """A group that takes writes, on the hosts of a network if there is one; all of it is gone afterwards.
+    """Three servers that accept writes, on the hosts of `network` if given; everything is removed afterwards.
 
-    With more than one of the `founders`, as many people run `orch up` at the same time.
+    `founders` is the number of concurrent `orch up` commands.
     """
     directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))
     ray = RayCluster(directory, hosts=3, network=network)

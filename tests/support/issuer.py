@@ -1,4 +1,4 @@
-"""An issuer of identities on loopback, whose keys can change, and which can be slow or gone."""
+"""A fake identity provider on loopback that can rotate its keys, respond slowly or fail."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from joserfc import jwk, jwt
 
 
 def new_key(name: str) -> jwk.RSAKey:
-    """A key that signs, with its id."""
+    """A signing key with the given key id."""
     return jwk.RSAKey.generate_key(2048, {"kid": name, "use": "sig"})
 
 
@@ -24,7 +24,7 @@ def signed(key: Any, *, alg: str = "RS256", kid: str | None = None, **claims: An
 
 
 class Issuer:
-    """Publishes `keys`, and counts in `asked` how often somebody wanted them. `gate`: closed, it does not answer."""
+    """Publishes `keys` and counts the requests for them in `asked`. Does not respond while `gate` is cleared."""
 
     def __init__(self, *keys: jwk.RSAKey) -> None:
         self.keys = keys
@@ -42,7 +42,7 @@ class Issuer:
                 self.wfile.write(json.dumps(issuer.answer(self.path)).encode())
 
             def log_message(self, format: str, *args: Any) -> None:
-                """Nothing."""
+                """Suppress the request log."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Visit)
         self._server.daemon_threads = True
@@ -50,14 +50,14 @@ class Issuer:
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
 
     def answer(self, path: str) -> Any:
-        """What it says of itself, or its public keys."""
+        """The discovery document or the public keys, depending on the path."""
         if path == "/.well-known/openid-configuration":
             return {"issuer": self.address, "jwks_uri": f"{self.address}/keys"}
         self.asked += 1
         return {"keys": [{"kty": "odd"}, *(key.as_dict(private=False) for key in self.keys)]}
 
     def close(self) -> None:
-        """End it."""
+        """Stop the server."""
         self.gate.set()
         self._server.shutdown()
         self._server.server_close()

@@ -17,7 +17,7 @@ class _NotFound(BaseHTTPRequestHandler):
 
 
 def serve_no_cloud() -> str:
-    """Answer 404 until this process exits. Returns `host:port`."""
+    """Respond with 404 until this process exits. Returns `host:port`."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), _NotFound)
     threading.Thread(target=server.serve_forever, args=(60,), daemon=True).start()
     return f"127.0.0.1:{server.server_port}"

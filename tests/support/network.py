@@ -11,12 +11,12 @@ import pytest
 
 
 def run(*command: str) -> None:
-    """Raises: CalledProcessError, with what was said."""
+    """Raises: CalledProcessError, with the command's output."""
     subprocess.run(command, check=True, capture_output=True, text=True)
 
 
 class Network:
-    """Namespaces by the names of their hosts. This machine has an address of its own there, which is never cut off."""
+    """Network namespaces by host name. This machine has its own address in the network and is never partitioned."""
 
     def __init__(self, hosts: Sequence[str]) -> None:
         self._id = f"orch{os.getpid()}"
@@ -24,7 +24,7 @@ class Network:
         self.hosts = tuple(hosts)
 
     def start(self) -> None:
-        """Make the namespaces, and join them."""
+        """Create the namespaces and connect them."""
         switch = f"{self._id}-switch"
         run("ip", "netns", "add", switch)
         run("ip", "-n", switch, "link", "add", "switch", "type", "bridge")
@@ -80,7 +80,7 @@ class Network:
         run(*self.inside(target), "iptables", "-A", "INPUT", "-s", self.address(sender), "-j", "DROP")
 
     def heal(self) -> None:
-        """Let everything through again."""
+        """Allow all traffic again."""
         for host in self.hosts:
             run(*self.inside(host), "iptables", "-F", "INPUT")
 
@@ -90,7 +90,7 @@ class Network:
 
 @contextmanager
 def network(*hosts: str) -> Iterator[Network]:
-    """A network of that many hosts, gone afterwards; the test is skipped where none can be made."""
+    """A network of the given hosts, removed afterwards; the test is skipped if it cannot be created."""
     if os.geteuid() != 0:
         pytest.skip("only root can make network namespaces")
     made = Network(hosts)

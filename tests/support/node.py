@@ -24,13 +24,13 @@ from tests.support.wait import wait_until
 
 
 class FakeServers:
-    """Remembers services and variables, as servers would."""
+    """Stores services and variables, as the servers would."""
 
     def __init__(self) -> None:
         self.catalogue: dict[str, ServiceRegistration] = {}
         self.stored: dict[str, Mapping[str, str]] = {}
         self.archives: dict[str, bytes] = {}
-        """Disks of allocations on other hosts."""
+        """Disk archives of allocations on other hosts."""
         self.tokens: list[str] = []
         """Names of the identities that were signed."""
         self.volumes: dict[str, VolumeGrant] = {}
@@ -74,7 +74,7 @@ class FakeServers:
 
 
 class TestNode:
-    """A client with what it reported; start another on the same folder to see it come back."""
+    """A client and the reports that it sent. Start another on the same directory to simulate a restart."""
 
     __test__ = False
 
@@ -105,12 +105,12 @@ class TestNode:
         return self.run(self.place(job, **fields), job)
 
     def run(self, alloc: Allocation, job: Job) -> Allocation:
-        """The servers want this allocation here."""
+        """Assign the allocation to this node, as the servers would."""
         self.client.sync(NodeAllocs(allocs=(alloc,), jobs=(job,)))
         return alloc
 
     def place(self, job: Job, **fields: Any) -> Allocation:
-        """An allocation as the servers would make it; its ports get free numbers on the loopback address."""
+        """An allocation as the servers would create it, with free ports on the loopback address."""
         group = job.task_groups[0]
         self.index += 1
         self.jobs[job.id] = job
@@ -143,14 +143,14 @@ class TestNode:
         )
 
     def stop(self, alloc: Allocation) -> None:
-        """The servers want it stopped."""
+        """Tell the node to stop the allocation, as the servers would."""
         self.index += 1
         stopped = {"desired_status": STOP, "alloc_modify_index": self.index}
         changed = Allocation(**{name: getattr(alloc, name) for name in alloc.__struct_fields__} | stopped)
         self.client.sync(NodeAllocs(allocs=(changed,)))
 
     def wait(self, alloc: Allocation, status: str, timeout: float = 20) -> Allocation:
-        """The first report with that client status (and all tasks dead, if it is an end)."""
+        """Wait for the first report with that client status (and all tasks dead, if the status is terminal)."""
 
         def reported() -> Allocation | None:
             for report in self.seen.get(alloc.id, ()):
@@ -172,7 +172,7 @@ class TestNode:
         return "".join(path.read_text() for path in sorted(directory.glob(f"{task}.{stream}.*")))
 
     def close(self) -> None:
-        """End everything that runs here."""
+        """Stop everything that runs on this node."""
         self.client.shutdown(stop_tasks=True)
         for task in self.supervisors.known():
             self.supervisors.destroy(task)
@@ -181,7 +181,7 @@ class TestNode:
 
 
 def job(*tasks: dict[str, Any], type: str = "service", **group: Any) -> Job:
-    """A job of one group; tasks in API JSON, a `script` is a shell command."""
+    """A job with one group. Tasks are given as API JSON; `script` is a shell command."""
     return Job.model_validate(
         {
             "ID": f"job-{uuid.uuid4().hex[:8]}",

@@ -1,4 +1,4 @@
-"""One server on a real Ray cluster, as its users start it, to kill parts of."""
+"""One server on a real Ray cluster, started as users start it, for tests that kill its components."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Cluster:
         assert response.returncode == 0, response.stdout + response.stderr
 
     def call(self, path: str, body: Any = None) -> Any:
-        """Ask the API; None while it does not answer."""
+        """Send an API request; None while the API does not respond."""
         request = urllib.request.Request(
             f"http://127.0.0.1:{self.port}{path}",
             method="GET" if body is None else "PUT",
@@ -45,14 +45,14 @@ class Cluster:
             return None
 
     def running(self, job: str) -> dict[str, str]:
-        """Allocations of a job that run, with their ids."""
+        """The running allocations of a job, with their ids."""
         found = self.call(f"/v1/job/{job}/allocations") or []
         return {one["Name"]: one["ID"] for one in found if one["ClientStatus"] == "running"}
 
 
 @contextmanager
 def one_server(data: Path, *hosts: str) -> Iterator[Cluster]:
-    """orch on a raylet for each of the hosts; all of it is gone afterwards."""
+    """orch with one raylet per host; everything is removed afterwards."""
     directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))
     ray = RayCluster(directory, hosts=len(hosts))
     try:

@@ -1,4 +1,4 @@
-"""A cluster of pretended nodes on real Ray, to give jobs to."""
+"""A cluster of fake nodes on real Ray, for tests that submit jobs."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from tests.support.wait import wait_until
 
 NODES: Final = 60
 CAPACITY: Final = 40
-"""Allocations of 100 MHz that fit on a pretended node."""
+"""Number of 100 MHz allocations that fit on a fake node."""
 SCHEDULERS: Final = 4
 TIMEOUT: Final = 300.0
 
 
 class Place(NamedTuple):
-    """A cluster that runs, by its API."""
+    """A running cluster, accessed through its API."""
 
     client: Client
 
     def submit(self, job_id: str, *, count: int, command: str = "first", **job: Any) -> str:
-        """Have a service run; returns its evaluation."""
+        """Submit a service job; returns its evaluation."""
         task = {
             "Name": "t",
             "Driver": "mock_driver",
@@ -39,7 +39,7 @@ class Place(NamedTuple):
         return str(self.client.put("/v1/jobs", {"Job": document}).data["EvalID"])
 
     def ask(self, path: str) -> Any:
-        """An answer of the API, from the next leader if this one is gone."""
+        """Send an API request, retrying with the next leader if the current leader is gone."""
 
         def respond() -> Any:
             try:
@@ -50,7 +50,7 @@ class Place(NamedTuple):
         return wait_until(respond, f"an answer to {path}", TIMEOUT)[0]
 
     def live(self, job_id: str) -> list[dict[str, Any]]:
-        """Allocations of a job that the servers want and that did not end."""
+        """The allocations of a job that are neither stopped by the servers nor terminal."""
         return [
             one
             for one in self.ask(f"/v1/job/{job_id}/allocations")
@@ -65,7 +65,7 @@ class Place(NamedTuple):
 
 @contextmanager
 def fake_node_cluster(**options: str) -> Iterator[Place]:
-    """It has one server, `SCHEDULERS` and `NODES`; `options` are those of the server."""
+    """A cluster with one server, `SCHEDULERS` and `NODES`; `options` are server options."""
     settings = ClusterSettings(http_port=free_port(), schedulers=SCHEDULERS, server_options=options)
     with cluster.dev(settings) as alive:
         client = Client(alive.address, timeout=60.0)

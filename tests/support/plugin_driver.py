@@ -1,6 +1,6 @@
-"""A task driver as a program of its own, in the plugin protocol: a reference for whoever writes one.
+"""An external task driver that speaks the plugin protocol; a reference for plugin authors.
 
-It runs shell commands. The first thing it does is to check the cookie, the second to say where it listens.
+It runs shell commands. At startup it checks the magic cookie, then prints the address that it listens on.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def attribute(name: str, type: str, *, required: bool = False) -> dict[str, Any]
 
 
 class Shell:
-    """Answers every question about tasks."""
+    """Implements the task RPCs."""
 
     def __init__(self) -> None:
         self.tasks: dict[str, subprocess.Popen[bytes] | psutil.Process] = {}
@@ -77,7 +77,7 @@ class Shell:
         return make("Started", handle=make("Handle", version=1, config=task, state=1, driver_state=state))
 
     def recover(self, request: Any) -> Any:
-        if request.task_id not in self.tasks:  # a plugin before this one has started it
+        if request.task_id not in self.tasks:  # an earlier plugin process started the task
             self.tasks[request.task_id] = psutil.Process(msgspec.msgpack.decode(request.handle.driver_state)["pid"])
             self.configs[request.task_id] = request.handle.config
         return make("Nothing")
@@ -126,7 +126,7 @@ class Shell:
         return make("Executed", stdout=done.stdout, stderr=done.stderr, result=_result(done.returncode))
 
     def converse(self, requests: Iterator[Any]) -> Iterator[Any]:
-        """A command with open input and output, without a terminal; its errors come with its output."""
+        """Streaming exec without a terminal; stderr is merged into stdout."""
         setup = next(requests).setup
         directory = Path(self.configs[setup.task_id].alloc_dir, "main")
         pipe = subprocess.PIPE
@@ -149,7 +149,7 @@ def _result(code: int) -> dict[str, int]:
 
 
 def serve() -> None:
-    """Listen, greet, and answer until somebody ends this process."""
+    """Listen, print the handshake, and serve until this process is killed."""
     if "NOMAD_PLUGIN_MAGIC_COOKIE" not in os.environ:
         sys.exit("This program is a plugin: it is started by a node, not by hand.")
     shell = Shell()

@@ -28,9 +28,9 @@ runtime = "runc"
 
 @contextmanager
 def podman_service(registry: str = "") -> Iterator[str]:
-    """Address of a podman service with the test image; all its files lie in a folder of its own.
+    """Address of a podman service with the test image; all its files are in a private directory.
 
-    `registry`: address of one that speaks plain HTTP.
+    `registry` is the address of a registry that uses plain HTTP.
     """
     if shutil.which("podman") is None or shutil.which("runc") is None or os.getuid() != 0:
         pytest.skip("podman and runc are needed, and root")

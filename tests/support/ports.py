@@ -7,7 +7,7 @@ import socket
 from typing import Final
 
 RANGE: Final = (61_000, 65_500)
-"""Nobody is given these by chance: the system gives lower ones to who takes any, and Ray's workers begin at 10,002."""
+"""Never assigned automatically: the kernel's ephemeral ports are lower, and Ray's worker ports start at 10,002."""
 _held: list[socket.socket] = []
 
 
@@ -19,7 +19,7 @@ def refusing_address() -> str:
 
 
 def free_port() -> int:
-    """A port of the loopback address that nobody uses."""
+    """An unused port on the loopback address."""
     while True:
         port = random.randint(*RANGE)
         with socket.socket() as probe:

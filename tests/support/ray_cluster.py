@@ -20,11 +20,11 @@ BIN = Path(sys.executable).parent
 
 
 class RayCluster:
-    """One head and any number of further raylets, each with a resource of its own: `orch_host_<name>`."""
+    """One head and any number of additional raylets, each with its own custom resource `orch_host_<name>`."""
 
     def __init__(self, directory: Path, *, hosts: int = 1, network: Network | None = None) -> None:
-        """With a `network` each raylet runs on the host of its name there, the head on its first."""
-        self.folder = directory  # short: Ray puts sockets there, whose paths have at most 107 bytes
+        """With a `network`, each raylet runs on the network's host of the same name, and the head on the first host."""
+        self.folder = directory  # keep it short: Ray's socket paths in it are limited to 107 bytes
         self.port = free_port()
         self.environment = {
             **os.environ,
@@ -37,20 +37,20 @@ class RayCluster:
         self.environment.pop("RAY_ADDRESS", None)
         self.network = network
         self.host_address = "127.0.0.1"
-        if hosts > 1:  # Ray joins no hosts on 127.0.0.1, but does on the next address of the loopback interface
+        if hosts > 1:  # Ray cannot join hosts on 127.0.0.1, but can on the next loopback address
             self.host_address = network.address(network.hosts[0]) if network else "127.0.0.2"
             self.environment["RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER"] = "1"
         self.hosts: dict[str, subprocess.Popen[bytes]] = {}
 
     @property
     def address(self) -> str:
-        """Where drivers join."""
+        """The address to which Ray drivers connect."""
         return f"{self.host_address}:{self.port}"
 
     def start(self, name: str) -> None:
-        """Start the head, or one more host. Returns when Ray says that it runs.
+        """Start the head or one more host. Returns when Ray reports that it is running.
 
-        One after the other: several raylets that start together on a small machine keep one another from it.
+        Start hosts one at a time: raylets that start together on a small machine starve each other.
         """
         head = not self.hosts
         address = self.network.address(name) if self.network else self.host_address
@@ -66,7 +66,7 @@ class RayCluster:
         path = self.folder / f"{name}.log"
 
         def runs() -> bool:
-            """Ray gives up after half a minute, which a busy machine may need."""
+            """Ray's startup times out after 30 seconds, which a busy machine may exceed."""
             if name not in self.hosts or self.hosts[name].poll() is not None:
                 with path.open("wb") as log:
                     self.hosts[name] = subprocess.Popen(
@@ -78,7 +78,7 @@ class RayCluster:
         wait_until(runs, f"raylet {name} to start", timeout=180)
 
     def revive(self) -> None:
-        """Start Ray again where it ended by itself, as systemd does: it gives up a host that its head did not reach."""
+        """Restart Ray where it has exited, as systemd would: Ray exits on a host that the head could not reach."""
         for name, process in tuple(self.hosts.items()):
             if process.poll() is not None:
                 self.start(name)
@@ -87,7 +87,7 @@ class RayCluster:
         return self.network.inside(name) if self.network and name else ()
 
     def processes(self, name: str | None = None) -> list[psutil.Process]:
-        """Every process of one host, or of all."""
+        """All processes of one host, or of all hosts."""
         found = []
         for host, process in self.hosts.items():
             if name in (None, host) and psutil.pid_exists(process.pid):
@@ -96,7 +96,7 @@ class RayCluster:
         return found
 
     def kill(self, name: str | None = None) -> None:
-        """kill -9 of everything of a host, or of the whole cluster, at once."""
+        """kill -9 all processes of a host, or of the whole cluster, at once."""
         victims = self.processes(name)
         for victim in victims:
             try:
@@ -120,7 +120,7 @@ class RayCluster:
 
 
 def worker_of(cluster: RayCluster, actor: str) -> int:
-    """Process id of the Ray worker that runs an orch actor, as the worker itself tells; 0: it does not answer."""
+    """Process id that the Ray worker of an orch actor reports; 0 if the worker does not respond."""
     script = (
         "import sys, ray, json; from orch import cluster; cluster.connect(sys.argv[1]); "
         "print(json.dumps(cluster.ask_actor(sys.argv[2], 'ping')))"

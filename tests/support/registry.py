@@ -1,4 +1,4 @@
-"""A registry of images on the loopback address that can stop in the middle of an answer."""
+"""An image registry on the loopback address that can stall in the middle of a response."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ LAYER = "application/vnd.docker.image.rootfs.diff.tar"
 
 
 class Registry:
-    """Serves one image of one program under every name.
+    """Serves the same single-program image under every name.
 
-    `stops_at`: part of a path whose answer it keeps back. `login`: `name:password` that it asks for.
+    The response stalls for paths that contain `stops_at`. `login` is the required `name:password`.
     """
 
     def __init__(self, address: str, program: Path) -> None:
         layer = io.BytesIO()
         with tarfile.open(fileobj=layer, mode="w") as tar:
             tar.add(program, "bin/sh")
-            tar.addfile(tarfile.TarInfo(f"made-for-{uuid.uuid4()}"))  # no daemon has it already
+            tar.addfile(tarfile.TarInfo(f"made-for-{uuid.uuid4()}"))  # unique, so that no daemon has the layer cached
         self.image = f"{address}/test/shell:1"
         self.stops_at = self.login = ""
         self.is_waiting = threading.Event()
-        """Somebody waits for an answer that does not come."""
+        """Set when a client is waiting for a stalled response."""
         self._blobs: dict[str, bytes] = {}
         digest = self._keep(layer.getvalue())
         config = {
@@ -54,11 +54,11 @@ class Registry:
 
     @property
     def digest(self) -> str:
-        """What the image is called for ever."""
+        """The digest of the image's manifest."""
         return _digest(self._manifest)
 
     def admits(self, authorization: str) -> bool:
-        """Whether who says this may read."""
+        """Whether this Authorization header grants read access."""
         return not self.login or authorization == f"Basic {base64.b64encode(self.login.encode()).decode()}"
 
     def _keep(self, data: bytes) -> str:
@@ -70,7 +70,7 @@ class Registry:
         return {"mediaType": kind, "size": len(data), "digest": self._keep(data)}
 
     def answer(self, path: str) -> tuple[str, bytes]:
-        """Type and content of what stands at a path."""
+        """The content type and body for a path."""
         if "/manifests/" in path:
             return MANIFEST, self._manifest
         return "application/octet-stream", self._blobs.get(path.rpartition("/")[2], b"{}")
@@ -108,13 +108,13 @@ def registry(program: Path) -> Iterator[Registry]:
                 self.wfile.write(data[: len(data) // 2])
                 served.is_waiting.set()
                 with contextlib.suppress(ConnectionError):
-                    self.connection.recv(1)  # nothing comes until the other side closes
+                    self.connection.recv(1)  # blocks until the client closes the connection
                 self.close_connection = True
                 return
             self.wfile.write(data)
 
         def log_message(self, format: str, *args: object) -> None:
-            """Tests read events, not this."""
+            """Suppress the request log; tests read events instead."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         served = Registry(f"127.0.0.1:{server.server_port}", program)

@@ -1,6 +1,6 @@
-"""A whole cluster in one thread and in its own time: state, queues, watchers, a scheduler and pretended nodes.
+"""A whole cluster in one thread on a simulated clock: state, queues, watchers, a scheduler and fake nodes.
 
-Every write is a moment at which the leader can die: before the command is written, or right after.
+The leader can crash at every write: before the command is written, or right after.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ KINDS: Final = (SERVICE, BATCH, SYSTEM, SYSBATCH)
 
 
 class LeaderDied(Exception):
-    """The leader died with what it was doing."""
+    """The leader crashed in the middle of its work."""
 
 
 class Harness:
-    """What one leader keeps in memory: all of it is lost with it."""
+    """The in-memory state of one leader, all of which is lost when the leader crashes."""
 
     def __init__(self, store: StateStore, now: int, ids: Callable[[], str]) -> None:
         self.queues = LeaderQueues(ids=ids, rng=Random(1))
@@ -57,13 +57,13 @@ class Harness:
         self.restore(store.snapshot(), now)
 
     def restore(self, snapshot: Snapshot, now: int) -> None:
-        """Find out from the state what there is to do."""
+        """Rebuild the pending work from the state store."""
         for part in (self.queues, self.heartbeats, *self.watchers):
             part.restore(snapshot, now=now)
 
 
 class SmallWorld:
-    """Runs until nothing happens any more. `dies_at`: the number of the write with which the leader dies."""
+    """Runs until idle. `dies_at` is the number of the write at which the leader crashes."""
 
     def __init__(self, size: int, *, dies_at: int = 0, before_writing: bool = False) -> None:
         numbers = count(1)
@@ -83,7 +83,7 @@ class SmallWorld:
     # --- writing --------------------------------------------------------------------------------------------------
 
     def write(self, commands: Iterable[Command]) -> None:
-        """Write commands, and let the leader follow them; it may die with any of them."""
+        """Write commands and notify the leader of each; the leader may crash at any of them."""
         for command in tuple(commands):
             self.writes += 1
             dies = self.writes == self.dies_at
@@ -103,7 +103,7 @@ class SmallWorld:
             self.tell_nodes(changed)
 
     def tell_nodes(self, allocs: Iterable[Allocation]) -> None:
-        """Let the nodes hear of their allocations."""
+        """Send the nodes their allocations."""
         heard = tuple(alloc for alloc in allocs if alloc.node_id not in self.silent)
         by_key = {}
         for alloc in heard:
@@ -112,7 +112,7 @@ class SmallWorld:
         self.pretended.sync(NodeAllocs(allocs=heard, jobs=tuple(by_key.values())), now=self.now)
 
     def ask(self, operation: str, **arguments: Any) -> None:
-        """A user's request, repeated as clients do when the leader dies with it."""
+        """Send a user's request, and retry it as clients do if the leader crashes."""
         context = Context(now=self.now, ids=self.ids)
         for _ in range(2):
             try:
@@ -122,7 +122,7 @@ class SmallWorld:
                 self.elect()
 
     def elect(self) -> None:
-        """Another server takes office, and knows what is in the state alone."""
+        """Elect a new leader, which knows only what is in the state store."""
         self.leadership = Harness(self.store, self.now, self.ids)
         self.write(nodes.after_election(self.store.snapshot(), now=self.now, ids=self.ids))
         self.tell_nodes(self.store.snapshot().allocs())
@@ -130,7 +130,7 @@ class SmallWorld:
     # --- time -----------------------------------------------------------------------------------------------------
 
     def run(self, duration: int) -> None:
-        """Let time pass, from one thing that is due to the next."""
+        """Advance the clock from one due timer to the next."""
         end = self.now + duration
         while self.now < end:
             try:
@@ -143,11 +143,11 @@ class SmallWorld:
             self.now = min(max(due, self.now + SECOND // 10), end)
 
     def parts(self) -> tuple[Any, ...]:
-        """All that waits for a time."""
+        """All components that have timers."""
         return (self.leadership.queues, self.leadership.heartbeats, *self.leadership.watchers, self.pretended)
 
     def settle(self) -> None:
-        """Do all that is due now."""
+        """Process everything that is due now."""
         harness = self.leadership
         for node in tuple(self.store.snapshot().nodes()):
             if node.id not in self.silent:
@@ -163,7 +163,7 @@ class SmallWorld:
             self.evaluate(*given[0])
 
     def report(self) -> None:
-        """Let the nodes say what became of their allocations."""
+        """Let the nodes report the status of their allocations."""
         for told in self.pretended.reports(now=self.now, limit=1000):
             if told.node_id in self.silent:
                 continue
@@ -178,7 +178,7 @@ class SmallWorld:
                 )
 
     def evaluate(self, evaluation: Any, token: str) -> None:
-        """Carry out one evaluation as schedulers do."""
+        """Process one evaluation as a scheduler does."""
         view = ClusterView()
         view.apply(self.store.view_delta(0))
         bundle = self.leadership.queues.bundle(self.store.snapshot(), evaluation, token)

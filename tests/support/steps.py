@@ -1,4 +1,4 @@
-"""Work that is done in steps, for tests that do not care."""
+"""Runs incremental work to completion, for tests that do not care about its steps."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def at_once(steps: Steps[T]) -> T:
-    """What comes of the work."""
+    """Run all steps and return the result."""
     while True:
         try:
             next(steps)

@@ -17,11 +17,11 @@ from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
 INSTALLED: Final = Path(__file__).parents[2] / ".venv" / "programs" / "bin" / "vault"
-"""Where `scripts/setup.sh --test` puts it if the host has none."""
+"""Where `scripts/setup.sh --test` installs Vault if the host lacks it."""
 
 
 def vault_program() -> str:
-    """Path of the program; the test is skipped where there is none, but fails in CI."""
+    """Path of the Vault binary. If it is missing the test is skipped, or fails in CI."""
     found = shutil.which("vault") or (str(INSTALLED) if INSTALLED.exists() else "")
     if not found:
         tell = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
@@ -30,7 +30,7 @@ def vault_program() -> str:
 
 
 class RealVault:
-    """One server. `call` asks it as its operator."""
+    """One Vault server. `call` sends requests as its operator."""
 
     def __init__(self, directory: Path) -> None:
         self.program = vault_program()
@@ -47,7 +47,7 @@ class RealVault:
         (directory / "config.json").write_text(json.dumps(config))
 
     def start(self) -> None:
-        """Start it, or start it again with the same data."""
+        """Start the server, or restart it with the same data."""
         with (self.folder / "log").open("ab") as log:
             command = [self.program, "server", f"-config={self.folder / 'config.json'}"]
             self._process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
@@ -64,7 +64,7 @@ class RealVault:
             return False
 
     def unseal(self) -> None:
-        """Open it after a start, or after `sys/seal`."""
+        """Unseal the server after a start, or after `sys/seal`."""
         self.call("PUT", "sys/unseal", {"key": self._key})
         wait_until(self._is_active, "vault to be active")
 
@@ -76,7 +76,7 @@ class RealVault:
         return True
 
     def kill(self) -> None:
-        """End it at once."""
+        """Kill the server."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()

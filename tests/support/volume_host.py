@@ -25,7 +25,7 @@ GROUP = TaskGroup.model_validate({"Name": "g", "Volumes": {"mine": {"Type": "csi
 
 
 class VolumeHost:
-    """What an agent has of them. `endpoint` is where the plugin must listen."""
+    """The CSI components of an agent. `endpoint` is where the plugin must listen."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)
@@ -35,7 +35,7 @@ class VolumeHost:
         self.volumes = StorageVolumes(self.plugins, self.store, self.servers)
 
     def grant(self, external_id: str) -> None:
-        """The servers give out the volume."""
+        """Make the fake servers grant the volume claim."""
         self.servers.volumes["mine"] = VolumeGrant(
             namespace="default",
             volume_id="data",
@@ -46,12 +46,12 @@ class VolumeHost:
         )
 
     def find_plugin(self) -> None:
-        """Wait until the plugin works."""
+        """Wait until the plugin is healthy."""
         self.plugins.begin("plugin", PLUGIN, has_own_root=False)
         wait_until(lambda: not self.plugins.look("plugin", "plugin"), "the plugin")
 
     def mount(self, alloc_id: str = "a1") -> Path:
-        """Where the volume is for an allocation."""
+        """Mount the volume for an allocation and return its path."""
         alloc = Allocation(id=alloc_id, job_id="app")
         return Path(self.volumes.mount(alloc, GROUP, threading.Event(), print)["mine"].path)
 

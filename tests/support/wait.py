@@ -1,4 +1,4 @@
-"""Wait for a condition instead of for a time."""
+"""Wait for a condition instead of sleeping."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import TypeVar
 T = TypeVar("T")
 
 TIMEOUT = 120.0
-"""Seconds that a test waits for what should take one: a busy machine is slow, not wrong."""
+"""Timeout in seconds for steps that should take about one second; generous, so that a busy machine fails no test."""
 
 
 def wait_until(condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT) -> T:
-    """Ask until `condition` gives something true, and return that; fail after `timeout` seconds."""
+    """Poll until `condition` returns a truthy value, and return that value; fail after `timeout` seconds."""
     deadline = time.monotonic() + timeout
     while True:
         value = condition()

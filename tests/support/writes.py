@@ -1,4 +1,4 @@
-"""A load of writes that remembers what was acknowledged, and what must hold of it afterwards."""
+"""A write workload that records acknowledged writes, and the invariants to check afterwards."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 
 TIMEOUT = 3.0
-"""Seconds after which a writer asks another server for the same write."""
+"""Seconds after which a writer retries the same write on another server."""
 
 GIVE_UP = 60.0
 
 
 class Ack(NamedTuple):
-    """An acknowledged write, with the times at which it was asked for and acknowledged (monotonic, s)."""
+    """An acknowledged write, with the times at which it was sent and acknowledged (monotonic, in seconds)."""
 
     name: str
     asked: float
@@ -28,7 +28,7 @@ class Ack(NamedTuple):
 
 
 class _Sender(Client):
-    """Sends a write of one key to whichever server answers: it must be carried out once."""
+    """Sends a write with one idempotency key to any server that responds; the write must be applied exactly once."""
 
     key = ""
 
@@ -37,7 +37,7 @@ class _Sender(Client):
 
 
 class Writers:
-    """Threads that make namespaces, each with a name of its own, and ask until a server says that it is there."""
+    """Threads that create uniquely named namespaces, retrying each write until a server acknowledges it."""
 
     def __init__(self, addresses: Sequence[str], count: int = 8, *, prefix: str = "w") -> None:
         self.acks: list[Ack] = []
@@ -73,19 +73,19 @@ class Writers:
         self.unanswered.append(name)
 
     def stop(self) -> None:
-        """End the load; returns when every write was acknowledged."""
+        """Stop the workload; returns once every write is acknowledged."""
         self._stop.set()
         for thread in self._threads:
             thread.join()
         assert not self.unanswered, f"nobody carried out {self.unanswered} within {GIVE_UP:g} s"
 
     def first_after(self, moment: float) -> float | None:
-        """Seconds from then until a write was acknowledged that was asked for after it."""
+        """Seconds from `moment` until the first acknowledgement of a write that was sent after `moment`."""
         return min((ack.told - moment for ack in self.acks[-5_000:] if ack.asked >= moment), default=None)
 
 
 def check_writes(acks: Sequence[Ack], client: Client) -> None:
-    """Nothing acknowledged is lost or was applied twice, and the log has the order in which clients saw it happen."""
+    """No acknowledged write is lost or applied twice, and the log order matches the order that clients observed."""
     found = {one["Name"]: one for one in client.get("/v1/namespaces").data}
     lost = [ack.name for ack in acks if ack.name not in found]
     assert not lost, f"{client.address} lost {len(lost)} of {len(acks)} acknowledged writes, such as {lost[:5]}"

@@ -69,7 +69,7 @@ _SWAPS: Final[dict[type[ast.AST], type[ast.AST]]] = {
 
 
 def mutations(tree: ast.Module) -> Iterator[tuple[int, str, Callable[[], None]]]:
-    """Every single change that can be made: its line, what it is, and a function that makes it."""
+    """Every possible single mutation: its line, its description, and a function that applies it."""
     inert = _inert(tree)
     for node in (node for node in ast.walk(tree) if id(node) not in inert):
         line = getattr(node, "lineno", 0)
@@ -105,7 +105,7 @@ def _inert(tree: ast.Module) -> set[int]:
 
 
 def _is_type(node: ast.AST) -> bool:
-    """Whether an `|` joins types, which means nothing when the program runs."""
+    """Whether a `|` forms a type union, which has no effect at run time."""
     return isinstance(node, ast.BinOp) and "None" in (ast.unparse(node.left), ast.unparse(node.right))
 
 
@@ -118,7 +118,7 @@ def _setter(items: list[ast.cmpop], position: int, value: ast.AST) -> Callable[[
 
 
 class _Broken(importlib.abc.MetaPathFinder, importlib.abc.InspectLoader):
-    """Imports one module from a changed tree."""
+    """Imports one module from a mutated AST."""
 
     def __init__(self, name: str, tree: ast.Module) -> None:
         self.name, self.tree = name, ast.fix_missing_locations(tree)

@@ -1,11 +1,11 @@
-"""Finds hidden writes: what a function changes without saying so at the call (`orch/reconcile` shows the idiom).
+"""Finds hidden writes: mutations that are not visible at the call site (`orch/reconcile` shows the idiom).
 
-Four nets, each for what the others let through:
+There are four checks, each of which catches what the others miss:
 
-- `mutable_fields` walks a type and names every field that could be changed in place.
-- `hidden_outputs` reads source: a ledger comes as keyword `into` and is never read, nothing else that came from
-  outside is written into, and no state outlives the call.
-- `dropped_results` reads source: whoever calls a function that returns something uses what it returns.
+- `mutable_fields` walks a type and names every field that could be mutated in place.
+- `hidden_outputs` analyses source: a ledger is passed as the keyword `into` and is never read, no other argument or
+  outer value is mutated, and no state outlives the call.
+- `dropped_results` analyses source: every caller of a function that returns a value uses that value.
 - `unchanged` compares fingerprints of real values before and after a call.
 """
 
@@ -35,10 +35,10 @@ _READ_ONLY: Final = (Mapping, Sequence, AbstractSet)
 
 
 def mutable_fields(kind: Any) -> tuple[str, ...]:
-    """Paths of everything in a type that could be changed in place: lists, dicts, sets, classes not frozen.
+    """Paths of everything in a type that could be mutated in place: lists, dicts, sets and classes that are not frozen.
 
-    Read-only interfaces (`Mapping`, `Sequence`) pass, as type checkers refuse to write through them, and so do
-    functions and `Any`, which say nothing about themselves: `hidden_outputs` and `unchanged` look after those.
+    Read-only interfaces (`Mapping`, `Sequence`) pass, because type checkers reject writes through them. Functions and
+    `Any` also pass, because they cannot be inspected: `hidden_outputs` and `unchanged` cover those.
     """
     return tuple(_mutable(kind, getattr(kind, "__name__", str(kind)), set()))
 
@@ -82,7 +82,7 @@ def _is_frozen(kind: Any) -> bool:
 
 @contextmanager
 def unchanged(*values: Any) -> Iterator[None]:
-    """Fail if anything in these values is not as it was, at any depth, when the block ends."""
+    """Fail if any of these values has been mutated, at any depth, when the block exits."""
     before = [fingerprint(value) for value in values]
     yield
     for value, print_before in zip(values, before, strict=True):
@@ -90,7 +90,7 @@ def unchanged(*values: Any) -> Iterator[None]:
 
 
 def fingerprint(value: Any) -> Hashable:
-    """The whole content of a value, order included, as nested tuples. Functions count by identity."""
+    """The whole content of a value, including order, as nested tuples. Functions are compared by identity."""
     if isinstance(value, str | int | float | bytes | None):
         return value
     if isinstance(value, msgspec.Struct):
@@ -111,7 +111,7 @@ def fingerprint(value: Any) -> Hashable:
 # --- source ------------------------------------------------------------------------------------------------
 
 LEDGERS: Final = frozenset({"Changes"})
-"""Classes that are written into and never read: they may change themselves, and travel as `into=`."""
+"""Write-only accumulator classes: they may mutate themselves, and are passed as `into=`."""
 _MUTATORS: Final = frozenset(
     {
         "append", "extend", "insert", "remove", "pop", "popitem", "clear", "sort", "reverse", "add", "discard",
@@ -143,7 +143,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 
 class Finding(NamedTuple):
-    """A hidden write, and where it is."""
+    """A hidden write and its location."""
 
     line: int
     what: str
@@ -155,9 +155,9 @@ def hidden_outputs(source: str) -> tuple[Finding, ...]:
 
 
 def dropped_results(source: str, silent: AbstractSet[str] = frozenset()) -> tuple[Finding, ...]:
-    """Calls made for their effect alone whose function returns something, or is not known to return nothing.
+    """Calls whose result is discarded although the function returns a value, or is not known to return None.
 
-    `silent` names functions of other modules that return nothing; `returning_nothing` finds them.
+    `silent` names functions of other modules that return None; `returning_nothing` finds them.
     """
     silent = returning_nothing(source) | silent
     found = []
@@ -218,7 +218,7 @@ def _check(function: Function, owner: str) -> Iterator[Finding]:
 
 
 def _written(node: ast.AST, parameters: AbstractSet[str]) -> ast.expr | None:
-    """What this node changes in place, if anything."""
+    """The expression that this node mutates, if any."""
     if isinstance(node, ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store | ast.Del):
         return node.value
     if isinstance(node, ast.AugAssign) and isinstance(node.target, ast.Name) and node.target.id in parameters:
@@ -236,7 +236,7 @@ def _written(node: ast.AST, parameters: AbstractSet[str]) -> ast.expr | None:
 
 
 def _signature(function: Function) -> Iterator[Finding]:
-    """A ledger is keyword-only and named `into`; no default value can be changed; nothing is remembered."""
+    """A ledger must be keyword-only and named `into`; mutable defaults and caching are not allowed."""
     arguments = function.args
     for argument in (*arguments.posonlyargs, *arguments.args, *arguments.kwonlyargs):
         is_ledger = argument.annotation is not None and _names_ledger(argument.annotation)
@@ -256,7 +256,7 @@ def _names_ledger(annotation: ast.expr) -> bool:
 
 
 def _ledger_reads(function: Function) -> Iterator[Finding]:
-    """`into` may only be told something (`into.stop(...)` as a statement), or be handed on (`into=into`)."""
+    """`into` may only be the receiver of a statement call (`into.stop(...)`), or be passed on (`into=into`)."""
     nodes = list(_own_nodes(function))
     told = {
         id(node.value.func.value)
@@ -283,7 +283,7 @@ def _parameters(function: Function) -> frozenset[str]:
 
 
 def _fresh_names(function: Function) -> set[str]:
-    """Local names that only ever stand for something made in this function: those it may write into."""
+    """Local names that are only ever bound to objects created in this function, which it may therefore mutate."""
     made: set[str] = set()
     given: set[str] = set(_parameters(function))
     for node in _own_nodes(function):
@@ -305,7 +305,7 @@ def _is_fresh(value: ast.expr) -> bool:
 
 
 def _root(node: ast.expr) -> str:
-    """The name at which `a.b[c].d()` begins; empty where it begins with a new value."""
+    """The root name of `a.b[c].d()`; empty if the expression starts with a new value."""
     while isinstance(node, ast.Attribute | ast.Subscript | ast.Call):
         node = node.func if isinstance(node, ast.Call) else node.value
     return node.id if isinstance(node, ast.Name) else ""

@@ -1,4 +1,4 @@
-"""The pages say what is there: rules, modules, commands, job files and links are looked up, not trusted."""
+"""The docs match the code: the rules, modules, commands, job files and links that they mention are all checked."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RULE: Final = re.compile(r"\b[RT]-\d{3,4}\b")
 
 
 class Block(NamedTuple):
-    """A block of code in a page, its language, and the line where it begins."""
+    """A code block in a page, with its language and first line number."""
 
     place: str
     language: str
@@ -38,7 +38,7 @@ def pages() -> list[Path]:
 
 
 def blocks(*languages: str) -> Iterator[Block]:
-    """The blocks of code in these languages, of all pages."""
+    """The code blocks in these languages, from all pages."""
     for page in pages():
         text = page.read_text(encoding="utf-8")
         for found in re.finditer(r"^```(\w*)\n(.*?)^```", text, re.MULTILINE | re.DOTALL):
@@ -48,7 +48,7 @@ def blocks(*languages: str) -> Iterator[Block]:
 
 
 def anchors(page: Path) -> set[str]:
-    """The names by which other pages can point at its headings."""
+    """The link anchors of a page's headings."""
     titles = re.findall(r"^#+ (.+)$", page.read_text(encoding="utf-8"), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles}
 
@@ -57,7 +57,7 @@ def anchors(page: Path) -> set[str]:
 
 
 def cited_rules() -> dict[str, set[str]]:
-    """The rules that code and tests name, each with the files that do."""
+    """The rules that code and tests cite, each with the files that cite it."""
     cited: dict[str, set[str]] = {}
     for directory in ("orch", "tests", "benchmarks"):
         for path in (ROOT / directory).rglob("*.py"):
@@ -66,7 +66,7 @@ def cited_rules() -> dict[str, set[str]]:
     return cited
 
 
-def test_every_rule_is_explained_once_and_lives_where_it_says() -> None:
+def test_every_rule_is_documented_once_and_cited_in_its_listed_file() -> None:
     cited = cited_rules()
     page = (ROOT / "docs/semantics.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| ([RT]-\d+) \| .+ \| \[.+\]\(\.\./(.+)\) \|$", page, re.MULTILINE)
@@ -82,7 +82,7 @@ def test_every_rule_is_explained_once_and_lives_where_it_says() -> None:
 # --- links and modules -----------------------------------------------------------------------------------------------
 
 
-def test_links_lead_somewhere() -> None:
+def test_links_resolve() -> None:
     broken = []
     for page in pages():
         for target in re.findall(r"\]\(([^)\s]+)\)", page.read_text(encoding="utf-8")):
@@ -117,7 +117,7 @@ def test_generated_pages_are_current() -> None:
 
 
 def command_lines() -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Every line of a shell that a page shows, as words; a prompt such as `a$` is left out."""
+    """Every shell command line in the docs, split into words, without a prompt such as `a$`."""
     for block in blocks("bash", "console"):
         for line in block.text.replace("\\\n", " ").splitlines():
             shown = re.match(r"(?:[\w-]*\$ )(.*)", line)
@@ -131,7 +131,7 @@ def command_lines() -> Iterator[tuple[str, tuple[str, ...]]]:
 
 
 def mentions() -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Commands within sentences, which may lack their arguments."""
+    """Inline commands in prose, which may omit their arguments."""
     for page in pages():
         text = re.sub(r"^```.*?^```", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
         for found in re.findall(r"`(orch [^`{]+)`", text):
@@ -139,7 +139,7 @@ def mentions() -> Iterator[tuple[str, tuple[str, ...]]]:
 
 
 def problem_of(words: tuple[str, ...], *, is_complete: bool = True) -> str:
-    """What is wrong with a command line of this project; nothing for those of others."""
+    """The error in one of this project's command lines; empty for other programs."""
     if words[0].startswith("scripts/"):
         return "" if (ROOT / words[0]).exists() else "there is no such script"
     if words[0] not in ("orch", "nomad"):
@@ -166,7 +166,7 @@ def test_commands_exist_with_their_flags() -> None:
     assert any(words[0] == "orch" for _, words in lines), "no page shows a command any more"
 
 
-def test_a_wrong_command_is_seen() -> None:
+def test_an_invalid_command_is_detected() -> None:
     assert problem_of(("orch", "jbo", "run", "x.hcl"))
     assert problem_of(("orch", "job", "run", "-detatch", "x.hcl"))
     assert problem_of(("scripts/none.sh",))
@@ -177,7 +177,7 @@ def test_a_wrong_command_is_seen() -> None:
 
 
 def problems_of_job(source: str) -> list[str]:
-    """What `orch job validate` and the drivers would say of a job file."""
+    """The problems that `orch job validate` and the drivers would report for a job file."""
     try:
         job = load_job(source)
     except JobFileError as error:
@@ -195,12 +195,12 @@ def test_job_files_are_accepted() -> None:
 
 
 def names_of_orch(source: str) -> set[str]:
-    """The names that a program takes from `orch` itself."""
+    """The names that a program uses from the top-level `orch` package."""
     taken = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Attribute))
     return {node.attr for node in taken if isinstance(node.value, ast.Name) and node.value.id == "orch"}
 
 
-def test_python_examples_use_what_there_is() -> None:
+def test_python_examples_use_only_existing_names() -> None:
     wrong = [f"{block.place}: orch.{name}" for block in blocks("python") for name in names_of_orch(block.text)
              if not hasattr(orch, name)]  # fmt: skip
     assert not wrong, "\n".join(wrong)

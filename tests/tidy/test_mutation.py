@@ -1,4 +1,4 @@
-"""The reconcilers write nothing that a call does not show, and the nets that say so do catch hidden writes."""
+"""The reconcilers have no hidden writes, and the checks for hidden writes do detect them."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ SOURCES: Final = {path.name: path.read_text(encoding="utf-8") for path in sorted
 SILENT: Final = frozenset(chain.from_iterable(map(returning_nothing, SOURCES.values())))
 
 
-# --- the folder is clean -----------------------------------------------------------------------------------
+# --- the package is clean ----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("name", SOURCES)
-def test_no_function_writes_what_its_signature_hides(name: str) -> None:
+def test_no_function_has_hidden_writes(name: str) -> None:
     assert hidden_outputs(SOURCES[name]) == ()
 
 
@@ -42,11 +42,11 @@ def test_no_result_is_dropped(name: str) -> None:
         changes.NodeReconcileResult,
     ],
 )
-def test_what_goes_in_and_comes_out_is_frozen(kind: type) -> None:
+def test_inputs_and_outputs_are_frozen(kind: type) -> None:
     assert mutable_fields(kind) == ()
 
 
-# --- planted writes: each is one that a reviewer could miss ------------------------------------------------
+# --- planted writes that are easy to miss in review --------------------------------------------------------
 
 HIDDEN: Final = {
     "an alias of a parameter is written": """
@@ -189,22 +189,22 @@ def _code(text: str) -> str:
 
 
 @pytest.mark.parametrize("plant", HIDDEN)
-def test_a_hidden_write_is_seen_in_the_source(plant: str) -> None:
+def test_a_hidden_write_is_detected_in_the_source(plant: str) -> None:
     assert hidden_outputs(_code(HIDDEN[plant]))
 
 
 @pytest.mark.parametrize("plant", DROPPED)
-def test_a_dropped_result_is_seen_in_the_source(plant: str) -> None:
+def test_a_dropped_result_is_detected_in_the_source(plant: str) -> None:
     assert dropped_results(_code(DROPPED[plant]))
 
 
-def test_verbs_of_the_ledger_return_nothing() -> None:
+def test_methods_of_the_ledger_return_nothing() -> None:
     verbs = {name: verb for name, verb in vars(changes.Changes).items() if not name.startswith("_")}
     answering = {name for name, verb in verbs.items() if verb.__annotations__["return"] != "None"}
     assert answering == {"freeze"}
 
 
-def test_honest_code_passes() -> None:
+def test_code_without_hidden_writes_passes() -> None:
     source = _code("""
         def stop(live, surplus, *, into: Changes) -> AllocSet:
             chosen = []
@@ -222,14 +222,14 @@ def test_honest_code_passes() -> None:
 
 @dataclass
 class Thawed:
-    """A record that somebody forgot to freeze."""
+    """A record that should have been frozen."""
 
     name: str = ""
 
 
 @dataclass(frozen=True)
 class Leaky:
-    """A frozen record with parts that are not."""
+    """A frozen record with mutable fields."""
 
     allocs: list[str]
     by_node: tuple[dict[str, int], ...]
@@ -258,7 +258,7 @@ def _reorder(alloc: Allocation) -> None:
 
 
 @pytest.mark.parametrize("write", [_pop_through_map, _bypass_a_frozen_map, _reorder])
-def test_what_slips_past_the_source_is_seen_in_the_values(write: Callable[[Any], None]) -> None:
+def test_a_write_that_source_analysis_misses_is_detected_at_run_time(write: Callable[[Any], None]) -> None:
     alloc = Allocation(id="a", task_states={"web": TaskState(state="running"), "log": TaskState()})
     with pytest.raises(AssertionError, match="changed in place"), unchanged([alloc]):
         write(alloc)

@@ -1,4 +1,4 @@
-"""The cores decide and do nothing else: they may not even name a clock, a socket, a thread or chance."""
+"""The core modules are pure: they may not even refer to a clock, a socket, a thread or randomness."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ BANNED = {
     "shutil", "signal", "select", "http", "urllib.request", "concurrent", "multiprocessing",
 }  # fmt: skip
 ALLOWED_OF_RANDOM = {"Random"}
-"""A seeded generator may be named as a type; the module's own functions draw from a hidden one."""
+"""A seeded generator may be used as a type; the functions of `random` draw from hidden global state."""
 
 
 def banned_names(tree: ast.AST) -> Iterator[str]:
-    """Imports of a file that a core may not have."""
+    """The imports of a file that are forbidden in a core module."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
             for alias in node.names:
@@ -43,7 +43,7 @@ def banned_names(tree: ast.AST) -> Iterator[str]:
                 yield from (f"random.{alias.name}" for alias in node.names if alias.name not in ALLOWED_OF_RANDOM)
 
 
-def test_cores_import_nothing_that_acts() -> None:
+def test_pure_modules_import_nothing_with_side_effects() -> None:
     found = [
         f"{path.relative_to(ROOT.parent)} imports {name}"
         for directory in PURE
@@ -53,6 +53,6 @@ def test_cores_import_nothing_that_acts() -> None:
     assert not found, "\n".join(found)
 
 
-def test_the_check_sees_a_hidden_clock() -> None:
+def test_the_check_detects_a_hidden_clock() -> None:
     source = "def f():\n    from time import monotonic\n    import random\n    return monotonic()\n"
     assert sorted(banned_names(ast.parse(source))) == ["random", "time"]
