@@ -1,4 +1,4 @@
-"""What binding rules give to whom."""
+"""The privileges that binding rules grant to a login."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ def rule(selector: str, kind: str, name: str = "") -> ACLBindingRule:
         ([], Grant()),
     ],
 )
-def test_rules_give(rules: list[ACLBindingRule], grant: Grant) -> None:
+def test_binding_rules_grant_the_expected_privileges(rules: list[ACLBindingRule], grant: Grant) -> None:
     assert granted(rules, ANN, fits) == grant
 
 
-def test_claims_get_the_names_that_rules_know() -> None:
+def test_claim_mappings_name_the_claims_for_binding_rules() -> None:
     config = {
         "ClaimMappings": {
             "name": "user",
@@ -59,7 +59,7 @@ def test_claims_get_the_names_that_rules_know() -> None:
         traits_of({"name": {"first": "ann"}}, read_settings(config))
 
 
-def test_tokens_are_named_as_the_method_says() -> None:
+def test_token_names_follow_the_auth_methods_name_format() -> None:
     method = ACLAuthMethod(name="sso", type="JWT", token_name_format="${ auth_method_type }/${value.user}")
     assert token_name(method, ANN) == "JWT/ann"
     assert token_name(method, Traits({}, {})) == "JWT-sso"

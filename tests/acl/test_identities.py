@@ -1,4 +1,4 @@
-"""Tokens of identity providers: which are believed, and what the others are told."""
+"""JWTs from identity providers: which tokens are accepted, and the errors for rejected tokens."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CONFIG: Final = {"JWTValidationPubKeys": [PEM], "BoundIssuer": ["me"], "BoundAud
 
 
 def told(token: str, **config: Any) -> Any:
-    """What a token says, or why it is refused."""
+    """Return the token's claims, or the reason for its rejection."""
     settings = read_settings({**CONFIG, **config})
     try:
         read_head(token, settings)
@@ -52,7 +52,7 @@ def token(**claims: Any) -> str:
         ({"nbf": NOW + 59}, {}, ""),
         ({"nbf": NOW + 90}, {}, "valid only in 90 s"),
         ({"iat": NOW + 90}, {}, "valid only in 90 s"),
-        ({"exp": NOW + 500}, {}, "valid only in 350 s"),  # begins 150 s before its end
+        ({"exp": NOW + 500}, {}, "valid only in 350 s"),  # valid from 150 s before expiry
         ({"exp": NOW + 500}, {"NotBeforeLeeway": "10m"}, ""),
         ({"exp": None}, {}, "has no time claim"),
         ({"exp": None, "iat": NOW - 209}, {}, ""),
@@ -71,7 +71,7 @@ def _forged(head: Any, payload: Any) -> str:
     return ".".join(urlsafe_b64encode(json.dumps(one).encode()).decode().rstrip("=") for one in (head, payload))
 
 
-def test_forged_tokens_are_refused_without_a_word_about_what_would_be_believed() -> None:
+def test_forged_tokens_are_rejected_without_leaking_the_expected_claims() -> None:
     claims = {"iss": "me", "aud": "orch", "exp": NOW + 10}
     public = jwk.OctKey.import_key(KEY.as_dict(private=False)["n"])
     attacks = {
@@ -93,7 +93,7 @@ def test_forged_tokens_are_refused_without_a_word_about_what_would_be_believed()
 
 
 @pytest.mark.filterwarnings("ignore:EdDSA")
-def test_all_safe_algorithms_are_understood() -> None:
+def test_all_safe_signing_algorithms_are_supported() -> None:
     edwards = jwk.OKPKey.generate_key("Ed25519")
     keys = {"ES256": jwk.ECKey.generate_key("P-256"), "PS256": KEY, "RS512": KEY, "Ed25519": edwards, "EdDSA": edwards}
     for algorithm, key in keys.items():
@@ -104,7 +104,7 @@ def test_all_safe_algorithms_are_understood() -> None:
         assert f"signed by '{algorithm}'" in told(given, JWTValidationPubKeys=[text])
 
 
-def test_wrong_settings_are_named() -> None:
+def test_invalid_auth_method_settings_are_named_in_the_error() -> None:
     for config, problem in {
         '{"BoundAudiences": "orch"}': "BoundAudiences",
         '{"ClockSkewLeeway": "soon"}': "soon",
@@ -116,7 +116,7 @@ def test_wrong_settings_are_named() -> None:
         keys_of_strings((PEM, "nope"))
 
 
-def test_keys_of_others_do_not_spoil_a_set() -> None:
+def test_unusable_keys_in_a_key_set_are_skipped() -> None:
     own = KEY.as_dict(private=False)
     found = keys_of_set(
         {"keys": [{"kty": "new"}, {"kty": "RSA"}, 5, {"kty": "oct", "k": "aa"}, {**own, "use": "enc"}, own]}

@@ -49,7 +49,7 @@ def test_a_stored_policy_still_loads_when_the_rules_for_new_policies_reject_it()
     assert read_policy(variables("/x", "read"), is_strict=False).named["namespace"][0].name == "default"
 
 
-def test_every_spelling_of_a_policy_means_the_same() -> None:
+def test_all_syntax_variants_of_a_policy_are_equivalent() -> None:
     paths = {"path": {"x": {"capabilities": ["read"]}}}
     document = {"namespace": [{"default": {"variables": paths}}], "agent": {"policy": "read"}}
     one_line = 'namespace "default" { variables { path "x" { capabilities = ["read"] } } }\nagent { policy = "read" }'

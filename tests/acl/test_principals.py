@@ -1,4 +1,4 @@
-"""From a secret to rights."""
+"""Resolving a token secret or workload identity to a principal and its ACL."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _store(token: ACLToken) -> StateStore:
 
 
 def test_a_token_has_the_policies_of_its_roles() -> None:
-    """Rights that did not change are the same object."""
+    """An unchanged ACL resolves to the same object."""
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="client", roles=({"ID": "r", "Name": "staff"},)))
     first = principal_of_secret(store.snapshot(), "s", 0)
     assert first.rights.allows("default", "read-job")
@@ -32,8 +32,8 @@ def test_a_token_has_the_policies_of_its_roles() -> None:
     assert principal_of_secret(store.snapshot(), "s", 0).rights is first.rights
 
 
-def test_expired_deleted_and_unknown_tokens_are_refused() -> None:
-    """At the very moment at which the time is over."""
+def test_expired_deleted_and_unknown_tokens_are_rejected() -> None:
+    """A token is expired from exactly its expiration time."""
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="management", expiration_time=10))
     assert principal_of_secret(store.snapshot(), "s", 9).rights.is_management
     with pytest.raises(Expired):
@@ -43,8 +43,8 @@ def test_expired_deleted_and_unknown_tokens_are_refused() -> None:
         principal_of_secret(store.snapshot(), "s", 9)
 
 
-def test_nobody_has_rights_without_a_policy() -> None:
-    """Neither without a token, nor by an identity whose allocation is gone."""
+def test_no_privileges_are_granted_without_a_policy() -> None:
+    """This covers an anonymous request and a workload identity whose allocation no longer exists."""
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="client"))
     principal = principal_of_secret(store.snapshot(), "", 0)
     assert principal.token is ANONYMOUS
@@ -69,7 +69,7 @@ def test_a_workload_gets_only_policies_that_name_it_exactly() -> None:
         assert not _workload(job_acl).rights.grants_anything()
 
 
-def test_a_workload_identity_ends_with_its_allocation() -> None:
+def test_a_workload_identity_expires_with_its_allocation() -> None:
     running = _workload(None)
     assert running.accessor == "alloc:a1" and running.rights.allows_variable("default", "nomad/jobs/web", "read")
     with pytest.raises(Forbidden):

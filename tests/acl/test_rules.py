@@ -103,7 +103,7 @@ def test_an_exact_name_hides_globs_and_the_longest_glob_wins() -> None:
     assert granted(starry, "abc") == set(), "stars do not make a glob more specific"
 
 
-def test_a_rule_that_grants_nothing_makes_no_namespace_known() -> None:
+def test_a_rule_that_grants_nothing_reveals_no_namespace() -> None:
     granted = acl(variables("a", "read"))
     assert not granted.knows("default") and not granted.knows("*") and granted.grants_anything()
     assert not acl('namespace "a" { policy = "read" }').knows("b")

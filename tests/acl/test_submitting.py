@@ -1,4 +1,4 @@
-"""Who may register jobs with volumes and storage plugins."""
+"""The capabilities needed to register jobs with volumes and CSI plugins."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ VOLUME = {"TaskGroups": [{"Volumes": {"data": {"Type": "csi", "Source": "data"}}
 
 
 @pytest.mark.parametrize(("job", "needed"), [(PLUGIN, "csi-register-plugin"), (VOLUME, "csi-mount-volume")])
-def test_storage_needs_a_capability_of_its_own(job: dict[str, Any], needed: str) -> None:
+def test_volumes_and_csi_plugins_need_their_own_capability(job: dict[str, Any], needed: str) -> None:
     def acl(*capabilities: str) -> ACL:
         listed = ", ".join(f'"{one}"' for one in ("submit-job", *capabilities))
         return ACL([read_policy(f'namespace "default" {{ capabilities = [{listed}] }}')])

@@ -1,4 +1,4 @@
-"""The state as one token sees it: nothing is forgotten, and what is hidden is not there."""
+"""The state as filtered for one token: every read method is covered, and hidden objects appear not to exist."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ PLAIN = {
     "job_deployments_index", "waiting_alloc_count", "node", "node_by_secret", "scheduler_config", "cluster_id",
     "autopilot_config", "root_key", "root_keys", "one_time_tokens", "receipt", "namespaces_by_quota", "reserved",
 }  # fmt: skip
-"""Methods that show nothing of a namespace, or are asked only by routes that need a right of their own."""
+"""Methods that return no namespaced data, or are called only by routes that check their own permission."""
 
 
 def _rights(text: str) -> ACL:
     return ACL([read_policy(text)])
 
 
-def test_every_method_of_the_state_is_looked_after() -> None:
-    """Whoever adds a way to read records must say who may see them."""
+def test_every_state_read_method_has_a_visibility_rule() -> None:
+    """A new read method must declare which tokens may see its records."""
     methods = {name for name in vars(Snapshot) if not name.startswith(("_", "acl_"))} - {"index"}
     assert methods - PLAIN == {*ONE, *MANY, *OF_JOB}
 
 
-def test_what_may_not_be_seen_is_not_there() -> None:
-    """Namespaces and variables of others are missing in lists, tables and when they are named."""
+def test_unauthorized_namespaces_and_variables_are_hidden() -> None:
+    """Other namespaces and their variables are missing from lists, tables and lookups by name."""
     store = StateStore()
     store.apply(2, NamespaceUpsert(namespaces=(Namespace(name="mine"), Namespace(name="theirs"))))
     for index, namespace in enumerate(("mine", "theirs"), start=3):
@@ -44,8 +44,8 @@ def test_what_may_not_be_seen_is_not_there() -> None:
     assert [key[0] for key in state.rows("variables")] == ["mine"]
 
 
-def test_events_are_heard_by_whoever_may_see_their_subject() -> None:
-    """Also when all namespaces were asked for; topics without a rule are for management."""
+def test_events_reach_only_tokens_that_may_read_their_subject() -> None:
+    """This also holds for a subscription to all namespaces. Topics without a rule need a management token."""
     acl = _rights('namespace "mine" { policy = "read" }')
 
     def event(topic: str, namespace: str) -> Event:
@@ -58,7 +58,7 @@ def test_events_are_heard_by_whoever_may_see_their_subject() -> None:
     assert hears(ACL(is_management=True), event("ACLToken", ""))
 
 
-def test_jobs_and_all_that_belongs_to_them_need_the_routes_capability() -> None:
+def test_jobs_and_their_related_objects_need_the_routes_capability() -> None:
     cluster = Cluster(make_node("n1"))
     cluster.place(make_alloc("a", "n1"))
 

@@ -1,4 +1,4 @@
-"""What makes no sense is refused by name and counted, and the cluster goes on."""
+"""Invalid input is rejected with a reason and counted, and the cluster keeps working."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 
 
 async def rejected(server: Server) -> dict[tuple[str, str], int]:
-    """What the leader counted."""
+    """Return the leader's rejection counters, by request and reason."""
     counted = (one for one in server.replica.telemetry.measures(0.0) if one.name == "nomad.orch.refused")
     return {(one.labels["request"], one.labels["reason"]): one.value for one in counted}
 
 
-async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
+async def test_bad_input_is_rejected_with_a_reason_and_counted(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0) as cluster:
         agent, server = start_fake_nodes(cluster, size=3), cluster.server
         await until(lambda: ready(cluster) == 3)
@@ -66,7 +66,7 @@ async def test_bad_input_is_refused_by_name_and_counted(tmp_path: Path) -> None:
         await agent.close()
 
 
-async def test_a_cron_without_a_next_time_holds_nobody_up(tmp_path: Path) -> None:
+async def test_a_cron_spec_that_is_never_due_does_not_block_other_jobs(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0) as cluster:
         agent = start_fake_nodes(cluster, size=3)
         never = {"Enabled": True, "Spec": "0 0 30 2 *", "SpecType": "cron"}
@@ -81,14 +81,14 @@ async def test_a_cron_without_a_next_time_holds_nobody_up(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("shift", [3600 * SECOND, -DAY], ids=["an hour ahead", "back a day"])
-def test_a_clock_that_is_set_moves_no_deadline(monkeypatch: pytest.MonkeyPatch, shift: int) -> None:
+def test_a_wall_clock_jump_moves_no_deadline(monkeypatch: pytest.MonkeyPatch, shift: int) -> None:
     clock = Clock()
     before = clock.now()
     monkeypatch.setattr(time, "time_ns", lambda: before + shift)
     assert 0 <= clock.now() - before < 60 * SECOND
 
 
-async def test_a_clock_that_was_set_back_a_day_holds_nothing_up(
+async def test_setting_the_clock_back_a_day_does_not_block_scheduling(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     every_second = {"Enabled": True, "Spec": "* * * * * * *", "SpecType": "cron"}

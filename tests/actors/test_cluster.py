@@ -14,7 +14,7 @@ from tests.support.cluster import local_cluster, until
 
 
 def sleeper(job_id: str, *, count: int = 1, **group: Any) -> dict[str, Any]:
-    """A service of plain processes that do nothing."""
+    """A service job whose `raw_exec` tasks sleep."""
     task = {
         "Name": "main",
         "Driver": "raw_exec",
@@ -50,10 +50,12 @@ async def test_two_agents_never_act_on_one_host(tmp_path: Path) -> None:
         with pytest.raises(StorageError, match=f"in use by process {os.getpid()}"):
             cluster.start_node("n1")
         await first.close()
-        cluster.start_node("n1")  # given back, it is free for the next
+        cluster.start_node("n1")  # closing the first agent released the lock
 
 
-async def test_a_plan_that_cannot_be_checked_holds_up_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_error_in_verifying_a_plan_does_not_block_other_plans(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     check, faults = plan_apply.verify_plan, [KeyError("a fault")]
 
     def verify(*arguments: Any, **more: Any) -> Any:
@@ -70,8 +72,10 @@ async def test_a_plan_that_cannot_be_checked_holds_up_no_other(tmp_path: Path, m
         await until(lambda: any(one.client_status == "running" for one in state().allocs_by_job("default", "second")))
 
 
-async def test_a_plan_leaves_before_more_work_is_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The user waits for the plan, and a leader takes the calls of a scheduler one after the other."""
+async def test_a_scheduler_submits_its_plan_before_the_next_dequeue(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The user is waiting for the plan, and the leader handles a scheduler's calls in order."""
     async with local_cluster(tmp_path) as cluster:
         calls: list[str] = []
         deliver = cluster.peers.deliver
@@ -87,7 +91,7 @@ async def test_a_plan_leaves_before_more_work_is_asked_for(tmp_path: Path, monke
         assert calls[:2] == ["plan.submit", "eval.dequeue"]
 
 
-async def test_a_batch_job_ends(tmp_path: Path) -> None:
+async def test_a_batch_job_completes(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
         job = sleeper("once")
         job["Type"] = "batch"
@@ -103,7 +107,7 @@ async def test_a_batch_job_ends(tmp_path: Path) -> None:
         assert alloc.client_status == "complete"
 
 
-async def test_three_servers_lose_their_leader(tmp_path: Path) -> None:
+async def test_three_servers_survive_the_loss_of_their_leader(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3) as cluster:
         await cluster.server.ask("job.register", {"Job": sleeper("web")})
         old = cluster.server

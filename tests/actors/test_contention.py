@@ -1,4 +1,4 @@
-"""Several schedulers on one tight cluster: they get in each other's way, and nothing is placed where it has no room."""
+"""Several schedulers on a nearly full cluster: their plans conflict, and no node is overcommitted."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 
 NODES = 10
 PER_NODE = 40
-"""So many allocations of 100 MHz fit on a node of 4000."""
+"""How many 100 MHz allocations fit on a 4000 MHz node."""
 
 
 def running(cluster: LocalCluster) -> Counter[str]:
@@ -30,7 +30,7 @@ def running(cluster: LocalCluster) -> Counter[str]:
 
 
 async def place_all(cluster: LocalCluster, jobs: int) -> None:
-    """Fill the cluster to the last place."""
+    """Submit jobs that fill the cluster exactly to capacity."""
     count = NODES * PER_NODE // jobs
     await asyncio.gather(
         *(cluster.server.ask("job.register", {"Job": mock_job(f"j{n}", "service", count)}) for n in range(jobs))
@@ -39,14 +39,12 @@ async def place_all(cluster: LocalCluster, jobs: int) -> None:
     assert set(running(cluster).values()) == {PER_NODE}
 
 
-async def test_four_schedulers_fill_a_cluster_to_the_last_place(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_four_schedulers_fill_a_cluster_to_capacity(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     deliver = LocalPeers.deliver
 
     async def deliver_late(peers: LocalPeers, *call: Any) -> bytes:
         if "plan.submit" in call:
-            await asyncio.sleep(0.05)  # so that they decide on what the others have decided about already
+            await asyncio.sleep(0.05)  # so that the schedulers plan on stale views and conflict
         return await deliver(peers, *call)
 
     monkeypatch.setattr(LocalPeers, "deliver", deliver_late)
@@ -60,7 +58,7 @@ async def test_four_schedulers_fill_a_cluster_to_the_last_place(
         await agent.close()
 
 
-async def test_nobody_waits_for_room_that_only_a_lost_plan_has_taken(
+async def test_capacity_held_by_a_lost_plan_does_not_block_other_jobs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     deliver = LocalPeers.deliver
@@ -90,7 +88,7 @@ async def test_nobody_waits_for_room_that_only_a_lost_plan_has_taken(
 
 
 @pytest.mark.slow
-async def test_nothing_is_placed_on_a_node_whose_end_is_being_written(
+async def test_nothing_is_placed_on_a_node_whose_down_status_is_being_committed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     deliver = LocalPeers.deliver

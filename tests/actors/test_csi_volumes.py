@@ -1,4 +1,4 @@
-"""Storage plugins end to end: a real plugin runs as a job, and jobs keep their data in its volumes."""
+"""CSI plugins end to end: a real plugin runs as a job, and jobs keep their data in its volumes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LARGER = {**VOLUME, "RequestedCapacityMin": 5 << 20}
 
 
 def plugin_job(state: Path) -> dict[str, Any]:
-    """The plugin on every node; all share one storage, as if it were elsewhere."""
+    """A system job for the plugin. All nodes share one backing directory, which stands in for remote storage."""
     task = {
         "Name": "plugin",
         "Driver": "raw_exec",
@@ -48,7 +48,7 @@ def plugin_job(state: Path) -> dict[str, Any]:
 
 
 def user_job(name: str) -> dict[str, Any]:
-    """A service that adds its name to a file in the volume, and prints what is there."""
+    """A service that appends its name to a file in the volume."""
     wanted = {"Type": "csi", "Source": "data", "AccessMode": "single-node-writer", "AttachmentMode": "file-system"}
     task = {
         "Name": "main",
@@ -89,7 +89,7 @@ class World:
 
 @asynccontextmanager
 async def world(**options: str) -> AsyncIterator[World]:
-    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # paths of sockets must be short
+    with tempfile.TemporaryDirectory(prefix="csi", dir="/tmp") as directory:  # Unix socket paths must be short
         async with local_cluster(Path(directory), nodes=2, http=True, server_options=options) as cluster:
             client = AsyncClient(cluster.address)
             try:
@@ -141,7 +141,7 @@ async def test_plugin_that_is_stopped_with_its_users_leaves_nothing_mounted() ->
         await until(lambda: mount_points(here.cluster.folder) == ())
 
 
-async def test_volume_of_a_lost_node_goes_to_another_one() -> None:
+async def test_volume_of_a_lost_node_moves_to_another_node() -> None:
     async with world(min_heartbeat_ttl="1s", heartbeat_grace="1s") as here:
         await here.run(user_job("app"))
         await until(lambda: here.written() == ["app"])
@@ -152,6 +152,6 @@ async def test_volume_of_a_lost_node_goes_to_another_one() -> None:
         await until(lambda: here.written() == ["app", "app"])
         (newer,) = here.volume().write_allocs.values()
         assert newer.node_id != claim.node_id
-        here.cluster.start_node(lost)  # it finds its old tasks, which nobody wants there any more
+        here.cluster.start_node(lost)  # the node finds its old tasks, which it must now stop
         of_the_plugin = ("/plugin/secrets", "/plugin/private")  # the plugin runs on that node again
         await until(lambda: all(str(one).endswith(of_the_plugin) for one in mount_points(here.cluster.folder / lost)))

@@ -1,4 +1,4 @@
-"""A drained node's data goes with its allocations."""
+"""Ephemeral disk data migrates with the allocations of a drained node."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def test_data_moves_to_the_next_node_when_its_own_is_drained(tmp_path: Pat
         await cluster.server.ask("job.register", {"Job": {"ID": "db", "Type": "service", "TaskGroups": [group]}})
 
         def runs() -> dict[str, list[str]]:
-            """What each node's running allocation has in its disk, by the node's name."""
+            """Return the lines in each running allocation's data file, by node name."""
             found = {}
             for alloc in cluster.server.state().allocs_by_job("default", "db"):
                 path = tmp_path / alloc.node_name / "alloc" / alloc.id / "alloc" / "data" / "runs"

@@ -1,4 +1,4 @@
-"""Pretended nodes: many of them behind one agent, treated like any other node."""
+"""Fake nodes: one agent simulates many nodes, which the servers treat like real nodes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def deployed(cluster: LocalCluster) -> tuple[int, str]:
     return newest.job_version, newest.status
 
 
-async def test_jobs_run_on_pretended_nodes(tmp_path: Path) -> None:
+async def test_jobs_run_on_fake_nodes(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0) as cluster:
         agent = start_fake_nodes(cluster)
         await until(lambda: ready(cluster) == 30)
@@ -56,7 +56,7 @@ async def test_jobs_run_on_pretended_nodes(tmp_path: Path) -> None:
         await until(lambda: statuses(cluster, "bad") == {"failed": 20})
         await until(lambda: deployed(cluster) == (0, "successful"))
         changed = mock_job("web", "service", 60)
-        changed["TaskGroups"][0]["Services"][0]["Tags"] = ["new"]  # which needs no new allocations, but a deployment
+        changed["TaskGroups"][0]["Services"][0]["Tags"] = ["new"]  # an in-place update that still needs a deployment
         await cluster.server.ask("job.register", {"Job": changed})
         await until(lambda: deployed(cluster) == (1, "successful"))
         assert statuses(cluster, "web") == {"running": 60}
@@ -65,7 +65,7 @@ async def test_jobs_run_on_pretended_nodes(tmp_path: Path) -> None:
         await agent.close()
 
 
-async def test_pretended_nodes_follow_a_new_leader(tmp_path: Path) -> None:
+async def test_fake_nodes_follow_a_new_leader(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0) as cluster:
         agent = start_fake_nodes(cluster)
         await until(lambda: ready(cluster) == 30)

@@ -1,4 +1,4 @@
-"""A full disk: no writes, all reads, and no restart once there is room."""
+"""A server with a full disk rejects writes, serves reads, and recovers without a restart once space is freed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def disk(tmp_path: Path) -> Iterator[Path]:
         yield directory
 
 
-async def test_a_full_disk_refuses_writes_answers_reads_and_recovers(
+async def test_a_full_disk_rejects_writes_serves_reads_and_recovers(
     disk: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setitem(WriteAheadLog.__init__.__kwdefaults__, "segment_bytes", MIB)  # type: ignore[index]

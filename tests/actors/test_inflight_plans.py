@@ -1,4 +1,4 @@
-"""Plans whose answers are on their way."""
+"""In-flight plans: plans that were submitted and have no result yet."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PLACED = {
 
 
 def counted(expected: InflightPlans) -> tuple[Plan, ClusterView]:
-    """A plan for two nodes that is on its way."""
+    """Track an in-flight plan for two nodes."""
     plan, view = Plan(eval_id="e", node_allocation=PLACED), view_of(make_nodes(1), [], [], {})
     view.take_over(PlanResult(node_allocation=PLACED, alloc_index=1 << 62))
     expected.count(plan, view)
@@ -32,7 +32,7 @@ def counted(expected: InflightPlans) -> tuple[Plan, ClusterView]:
     [(None, {"one", "other"}), (NOTHING, set()), (PlanResult(node_allocation={"one": PLACED["one"]}), {"one"})],
     ids=["all", "nothing", "some"],
 )
-async def test_who_asks_waits_for_the_answer(accepted: PlanResult | None, kept: set[str]) -> None:
+async def test_is_certain_waits_for_the_plan_result(accepted: PlanResult | None, kept: set[str]) -> None:
     expected = InflightPlans()
     plan, view = counted(expected)
     request = asyncio.create_task(expected.is_certain())
@@ -44,7 +44,7 @@ async def test_who_asks_waits_for_the_answer(accepted: PlanResult | None, kept: 
     assert await expected.is_certain()
 
 
-async def test_an_evaluation_that_is_given_out_again_frees_what_it_had_planned() -> None:
+async def test_a_redelivered_evaluation_frees_the_capacity_of_its_old_plan() -> None:
     expected = InflightPlans()
     old, view = counted(expected)
     expected.give_up("e")

@@ -1,4 +1,4 @@
-"""A host that leaves in order: its work moves first, and it has work again once it is back."""
+"""A host that leaves gracefully is drained first, and gets allocations again when it returns."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 
 async def leave(cluster: LocalCluster, name: str, how: LeaveHost) -> None:
-    """Ask as `orch down -host` does, until nothing is left there."""
+    """Repeat the leave request as `orch down -host` does, until the node has no allocations."""
     agent = cluster.nodes[name]
     while unpack(await agent.handle("node.leave", pack(how)), int):
         continue
@@ -35,7 +35,7 @@ def eligibility(cluster: LocalCluster, name: str) -> str:
     return next(node.scheduling_eligibility for node in cluster.server.state().nodes() if node.name == name)
 
 
-async def test_work_moves_before_a_host_leaves_and_comes_back_with_it(tmp_path: Path) -> None:
+async def test_a_leaving_host_is_drained_and_becomes_eligible_when_it_returns(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=2) as cluster:
         job = sleeper("job")
         job["TaskGroups"][0].update(Count=2, Constraints=[{"Operand": "distinct_hosts"}])
@@ -51,7 +51,7 @@ async def test_work_moves_before_a_host_leaves_and_comes_back_with_it(tmp_path: 
         assert eligibility(cluster, "n2") == "eligible"
 
 
-async def test_a_host_that_was_closed_by_an_operator_stays_closed_after_it_left(tmp_path: Path) -> None:
+async def test_a_node_that_an_operator_made_ineligible_stays_so_after_it_rejoins(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
         agent = cluster.nodes["n1"]
         node_id = agent.client.node_id

@@ -1,4 +1,4 @@
-"""A host whose agent was away: what the servers decided meanwhile is carried out, and nothing else."""
+"""After an outage, a node agent applies what the servers decided meanwhile, and changes nothing else."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ pytestmark = pytest.mark.slow
 
 
 def task_pids(directory: Path) -> dict[str, int]:
-    """Process of each task on a node, by its allocation."""
+    """Return the PID of each task on a node, by allocation ID."""
     found = {}
     for state in (directory / "run" / "tasks").glob("*/state.json"):
         found[state.parent.name.partition(".")[0]] = int(json.loads(state.read_text())["pid"])
     return found
 
 
-async def test_an_agent_that_returns_ends_exactly_what_was_stopped_or_purged_meanwhile(tmp_path: Path) -> None:
+async def test_a_restarted_agent_stops_only_tasks_of_jobs_stopped_or_purged_meanwhile(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
         server = cluster.server
         for number in range(9):
@@ -32,7 +32,7 @@ async def test_an_agent_that_returns_ends_exactly_what_was_stopped_or_purged_mea
         jobs = {alloc.id: alloc.job_id for alloc in server.state().allocs()}
         agent = cluster.nodes.pop("n1")
         cluster.peers.remove("node-n1")
-        await agent.close()  # as if it were killed: nothing is told to its tasks
+        await agent.close()  # like a kill: the tasks get no signal
         for number in range(3):
             await server.ask("job.deregister", {"JobID": f"job-{number}"})
         for number in range(3, 6):
@@ -51,7 +51,7 @@ async def test_an_agent_that_returns_ends_exactly_what_was_stopped_or_purged_mea
             assert found.task_states["main"].restarts == 0
 
 
-async def test_an_agent_that_has_only_just_returned_stops_what_the_one_before_started(tmp_path: Path) -> None:
+async def test_a_just_restarted_agent_can_stop_tasks_of_the_previous_agent(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
         server = cluster.server
         await server.ask("job.register", {"Job": sleeper("job")})

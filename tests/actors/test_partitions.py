@@ -1,4 +1,4 @@
-"""A leader that is cut off takes no writes, the others go on, and nothing is lost when they meet again."""
+"""A partitioned leader accepts no writes, the majority continues, and nothing is lost when the partition heals."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 CUTS = {"in both directions": (True, True), "it cannot be heard": (True, False), "it hears nobody": (False, True)}
-"""Whether what the leader sends is lost, and what is sent to it."""
+"""Whether the leader's outgoing messages are dropped, and whether its incoming messages are."""
 
 
 @pytest.mark.parametrize(("sends", "hears"), CUTS.values(), ids=CUTS)
 @pytest.mark.slow
-async def test_a_leader_is_cut_off_and_comes_back(tmp_path: Path, sends: bool, hears: bool) -> None:
+async def test_a_partitioned_leader_is_replaced_and_rejoins(tmp_path: Path, sends: bool, hears: bool) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await until(lambda: cluster.server.state().autopilot_config())
         old = cluster.server
@@ -47,7 +47,7 @@ async def test_a_leader_is_cut_off_and_comes_back(tmp_path: Path, sends: bool, h
 
 
 async def write(server: Server, job: str) -> None:
-    """Write as a client does, who tries again."""
+    """Register a job, retrying as a client would."""
     while True:
         try:
             await server.ask("job.register", {"Job": sleeper(job)})
@@ -57,7 +57,7 @@ async def write(server: Server, job: str) -> None:
 
 
 def agree(cluster: LocalCluster) -> bool:
-    """Whether all follow one leader and have the same state."""
+    """Whether all servers follow one leader and have the same state."""
     replicas = [server.replica for server in cluster.servers.values()]
     return (
         len({replica.leader for replica in replicas}) == 1
@@ -67,7 +67,7 @@ def agree(cluster: LocalCluster) -> bool:
 
 
 @pytest.mark.slow
-async def test_without_a_majority_old_data_is_read_and_nothing_is_written(tmp_path: Path) -> None:
+async def test_without_a_quorum_stale_reads_work_and_writes_fail(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0, http=True) as cluster:
         client = Client(cluster.address)
         await cluster.server.ask("job.register", {"Job": sleeper("before")})
@@ -83,7 +83,7 @@ async def test_without_a_majority_old_data_is_read_and_nothing_is_written(tmp_pa
             await asyncio.to_thread(lambda: client.get("/v1/jobs", consistent=True))
 
 
-async def test_servers_wait_as_long_as_they_are_told(tmp_path: Path) -> None:
+async def test_raft_multiplier_scales_the_tick_interval(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         await cluster.end_server(1)
         slow = cluster.start_server(1, options={"raft_multiplier": "3"})

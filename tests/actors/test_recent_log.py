@@ -1,4 +1,4 @@
-"""The newest lines of a process's log, for readers from afar."""
+"""The buffer of a process's recent log lines, for remote readers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import logging
 from orch.actors.recent_log import ReadLog, keep_log, read_log
 
 
-def test_a_reader_gets_what_is_kept_and_then_what_is_new() -> None:
+def test_a_reader_gets_buffered_lines_and_then_new_lines() -> None:
     keep_log()
     log = logging.getLogger("orch.test")
     log.warning("one")
@@ -24,14 +24,14 @@ def test_a_reader_gets_what_is_kept_and_then_what_is_new() -> None:
     asyncio.run(run())
 
 
-def test_a_reader_of_a_process_that_began_anew_begins_anew() -> None:
+def test_a_reader_starts_over_after_the_process_restarts() -> None:
     keep_log()
     logging.getLogger("orch.test").error("again")
     lines = asyncio.run(read_log(ReadLog(after=1 << 60, level="error")))
     assert lines[-1].text == "again"
 
 
-def test_lines_of_lower_levels_are_left_out() -> None:
+def test_lines_below_the_requested_level_are_filtered_out() -> None:
     keep_log()
     logging.getLogger("orch.test").warning("only a warning")
     assert all(line.level >= logging.ERROR for line in asyncio.run(read_log(ReadLog(level="error"))))

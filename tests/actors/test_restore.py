@@ -1,4 +1,4 @@
-"""A saved state is put in place on a cluster that works, and works on."""
+"""Restoring a snapshot into a running cluster."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def running(cluster: LocalCluster) -> set[str]:
     }
 
 
-async def test_restore_brings_back_what_was_and_the_cluster_goes_on(tmp_path: Path) -> None:
+async def test_restore_brings_back_the_saved_jobs_and_the_cluster_keeps_working(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, http=True) as cluster:
         client = Client(cluster.address)
         kept = sleeper("kept")
@@ -51,7 +51,7 @@ async def test_restore_brings_back_what_was_and_the_cluster_goes_on(tmp_path: Pa
         await until(lambda: len({digest(server.replica.store) for server in cluster.servers.values()}) == 1)
 
 
-async def test_a_damaged_file_is_refused_and_changes_nothing(tmp_path: Path) -> None:
+async def test_a_damaged_snapshot_is_rejected_and_changes_nothing(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0, http=True) as cluster:
         client = Client(cluster.address)
         await until(lambda: cluster.server.state().autopilot_config() and list(cluster.server.state().root_keys()))

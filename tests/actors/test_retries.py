@@ -1,4 +1,4 @@
-"""A write whose answer got lost is asked for again, and carried out once."""
+"""A write whose response was lost is retried, and applied only once."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 
 
 def once_written(cluster: LocalCluster, response: Any) -> None:
-    """The job is there as the answer says, and nothing was written twice."""
+    """Assert that the job matches the response and that nothing was written twice."""
     for server in cluster.servers.values():
         job = server.state().job("default", "web")
         assert (job.version, job.create_index, job.modify_index) == (0, response["Index"], response["Index"])
@@ -23,7 +23,7 @@ def once_written(cluster: LocalCluster, response: Any) -> None:
 
 
 async def send_and_lose_response(cluster: LocalCluster, follower: Server) -> asyncio.Task[Any]:
-    """Have a follower hand on a write; the leader carries it out, and nothing that it says arrives."""
+    """Have a follower forward a write. The leader applies the write, but its messages to that follower are dropped."""
     leader = cluster.server
     await until(lambda: follower.replica.leader == leader.id)
     cluster.peers.cut.add((f"server-{leader.id}", f"server-{follower.id}"))
@@ -32,7 +32,7 @@ async def send_and_lose_response(cluster: LocalCluster, follower: Server) -> asy
     return asking
 
 
-async def test_a_lost_answer_is_given_again(tmp_path: Path) -> None:
+async def test_a_retry_after_a_lost_response_gets_the_original_response(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await until(lambda: cluster.server.state().autopilot_config())
         follower = next(one for one in cluster.servers.values() if not one.replica.is_leader)
@@ -43,7 +43,7 @@ async def test_a_lost_answer_is_given_again(tmp_path: Path) -> None:
         once_written(cluster, response)
 
 
-async def test_the_next_leader_knows_what_was_carried_out(tmp_path: Path) -> None:
+async def test_a_retry_is_idempotent_across_a_leader_change(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await until(lambda: cluster.server.state().autopilot_config())
         follower = next(one for one in cluster.servers.values() if not one.replica.is_leader)
@@ -55,7 +55,7 @@ async def test_the_next_leader_knows_what_was_carried_out(tmp_path: Path) -> Non
         once_written(cluster, response)
 
 
-async def test_one_request_under_way_twice_is_carried_out_once(tmp_path: Path) -> None:
+async def test_concurrent_duplicates_of_a_request_are_applied_once(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         asked = [cluster.server.ask("namespace.upsert", {"Namespace": {"Name": "n"}}, request_id="r") for _ in range(5)]
         responses = await asyncio.gather(*asked)
@@ -64,10 +64,11 @@ async def test_one_request_under_way_twice_is_carried_out_once(tmp_path: Path) -
         assert namespace.create_index == namespace.modify_index == responses[0]["Index"]
         with pytest.raises(OrchError, match="not found"):
             await cluster.server.ask("namespace.delete", {"Names": ["nothing"]}, request_id="s")
-        await cluster.server.ask("namespace.delete", {"Names": ["n"]}, request_id="s")  # what was refused was not done
+        # A rejected request was not applied, so its ID can be used again.
+        await cluster.server.ask("namespace.delete", {"Names": ["n"]}, request_id="s")
 
 
-async def test_a_follower_hands_on_what_the_leader_says_against_a_request(tmp_path: Path) -> None:
+async def test_a_follower_forwards_the_leaders_error(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         follower = next(one for one in cluster.servers.values() if not one.replica.is_leader)
         with pytest.raises(NotFound, match="job not found"):

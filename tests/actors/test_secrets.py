@@ -1,4 +1,4 @@
-"""With access control, a task reads its own variables and what a policy gives its job, whatever its node asks for."""
+"""With ACLs, a task reads only its own variables and those a policy grants its job, whatever its node requests."""
 
 from __future__ import annotations
 
@@ -54,14 +54,14 @@ def test_a_task_reads_its_own_variables_and_no_others() -> None:
     assert harness.ask(path="shared/db") == {"from": "default"}
 
 
-def test_a_node_reads_for_its_own_allocations_alone() -> None:
+def test_a_node_reads_variables_only_for_its_own_allocations() -> None:
     harness = Harness(has_acl=True)
     for wanted in ({"node_id": "n2", "secret_id": "secret-n2"}, {"alloc_id": "a2"}, {"secret_id": "x"}):
         with pytest.raises(Forbidden):
             harness.ask(path="nomad/jobs/web/g", **wanted)
 
 
-def test_without_access_control_tasks_read_everything() -> None:
+def test_without_acls_tasks_read_all_variables() -> None:
     assert Harness(has_acl=False).ask(path="nomad/jobs/web", namespace="other") == {"from": "other"}
 
 

@@ -1,4 +1,4 @@
-"""Options of servers: what they say is what the leader does."""
+"""Server options: the leader behaves as their descriptions say."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PAGE = Path(__file__).parents[2] / "docs" / "configuration.md"
 
 
 def policies(options: dict[str, str]) -> dict[str, Any]:
-    """All that options of the leader decide, by field."""
+    """Return every leader setting that the options control, by field."""
     context = Context(now=0, ids=str, settings=options)
     jobs = server_settings(StateStore().snapshot(), context)
     return {
@@ -39,7 +39,7 @@ def policies(options: dict[str, str]) -> dict[str, Any]:
     }
 
 
-def test_the_defaults_are_those_that_are_told() -> None:
+def test_the_documented_defaults_are_the_real_defaults() -> None:
     told = {name: found[1] for name, one in SERVER_OPTIONS.items() if (found := re.search("default `(.+)`", one.text))}
     assert policies(told) == policies({})
 
@@ -66,13 +66,13 @@ def test_the_defaults_are_those_that_are_told() -> None:
         ("job_max_count", "9", {"job_max_count": 9}),
     ],
 )
-def test_each_option_changes_one_thing(name: str, value: str, changed: dict[str, Any]) -> None:
+def test_each_option_changes_only_its_own_setting(name: str, value: str, changed: dict[str, Any]) -> None:
     check_server_options({name: value})
     before, after = policies({}), policies({name: value})
     assert {field: after[field] for field in after if after[field] != before[field]} == changed
 
 
-def test_all_that_is_wrong_is_said_at_once() -> None:
+def test_all_invalid_options_are_reported_together() -> None:
     with pytest.raises(UserError) as rejected:
         check_server_options(
             {"job_gc_treshold": "4h", "heartbeat_grace": "10", "job_max_count": "0", "raft_multiplier": "1"}
@@ -93,13 +93,13 @@ def test_all_that_is_wrong_is_said_at_once() -> None:
         ({"tls.http": "1", "tls.cert_file": "c", "tls.key_file": "/k"}, 'must be an absolute path.*, not "c"'),
     ],
 )
-def test_half_a_configuration_of_tls_is_refused(options: dict[str, str], complaint: str) -> None:
+def test_an_incomplete_tls_configuration_is_rejected(options: dict[str, str], complaint: str) -> None:
     check_server_options({"tls.http": "1", "tls.cert_file": "/c", "tls.key_file": "/k"})
     check_server_options({"tls.http": "0"})
     with pytest.raises(UserError, match=complaint):
         check_server_options(options)
 
 
-def test_the_page_on_operations_has_the_same_table() -> None:
+def test_the_operations_page_documents_every_server_option() -> None:
     rows = dict(re.findall(r"^\| `([\w.]+)` \| (.*) \|$", PAGE.read_text(), re.MULTILINE))
     assert {name: rows.get(name) for name in SERVER_OPTIONS} == {name: one.text for name, one in SERVER_OPTIONS.items()}

@@ -42,7 +42,7 @@ def deployment(cluster: LocalCluster) -> str:
     return found[-1].status if found else ""
 
 
-async def test_a_deployment_waits_for_a_script_and_a_failing_one_restarts_its_task(tmp_path: Path) -> None:
+async def test_a_script_check_gates_a_deployment_and_restarts_its_task_on_failure(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, options={STAND_IN: "1"}) as cluster:
         check = {"Type": "script", "Command": "/bin/sh", "Args": ["-c", "test -e $NOMAD_TASK_DIR/ready"]}
         check["CheckRestart"] = {"Limit": 2, "Grace": SECOND}

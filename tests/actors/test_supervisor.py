@@ -1,4 +1,4 @@
-"""An actor whose disk or folder is in trouble waits for better times, and says so."""
+"""An actor that cannot use its disk or directory reports the error and keeps retrying."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def make_at_third_try(config: bytes) -> Echo:
     return Echo()
 
 
-async def test_an_actor_that_cannot_start_tries_again_and_tells_why(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_actor_that_cannot_start_retries_and_reports_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(supervisor, "RETRY_SECONDS", 0.01)
     TRIES.clear()
     shell = Shell(f"{__name__}:make_at_third_try", b"settings")
@@ -42,14 +42,14 @@ async def test_an_actor_that_cannot_start_tries_again_and_tells_why(monkeypatch:
     assert open_envelope(await shell.handle("anything", b"hello")) == b"hello"
 
 
-def test_a_port_in_use_is_told_before_anything_starts() -> None:
+def test_a_port_in_use_is_reported_before_anything_starts() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(UserError, match="Choose another port"):
         port = other.getsockname()[1]
         with dev(ClusterSettings(http_port=port)):
             pass
 
 
-def test_clusters_of_one_process_have_the_token_that_ray_read_first() -> None:
+def test_clusters_in_one_process_share_the_first_ray_auth_token() -> None:
     tokens = set()
     with socket.create_server(("127.0.0.1", 0)) as other:
         for _ in range(2):

@@ -12,7 +12,7 @@ from tests.compat.test_data import read_expected, unpack
 from tests.support.secured import job_of, secured, shell_task
 
 
-def test_only_the_other_end_reads_a_message_once_and_in_order() -> None:
+def test_only_the_recipient_decrypts_a_message_once_and_in_order() -> None:
     node, server = KeyExchange(), KeyExchange()
     sender = server.server_channel(node.public_key)
     first, second = sender.encrypt(b"secret"), sender.encrypt(b"secret")

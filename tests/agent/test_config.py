@@ -73,7 +73,7 @@ def test_a_nomad_file_becomes_settings(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_files_saved_on_windows_mean_the_same(tmp_path: Path, encoding: str) -> None:
+def test_config_files_saved_on_windows_parse_the_same(tmp_path: Path, encoding: str) -> None:
     assert read(tmp_path, SAMPLE.replace("\n", "\r\n").encode(encoding)) == read(tmp_path, SAMPLE)
 
 
@@ -126,7 +126,7 @@ def test_a_disabled_vault_is_not_used(tmp_path: Path) -> None:
     ],
     ids=range(20),
 )
-def test_errors_name_the_place_and_the_fix(tmp_path: Path, text: str | bytes, message: str) -> None:
+def test_errors_name_the_location_and_the_fix(tmp_path: Path, text: str | bytes, message: str) -> None:
     with pytest.raises(ConfigError) as raised:
         read(tmp_path, text)
     assert str(raised.value).startswith(f"{tmp_path}/a.hcl:")

@@ -1,4 +1,4 @@
-"""Folders of servers: made once, noticed when they are gone, and given another group on the worst day."""
+"""Server data directories: creation, detection of a lost disk, and recovery with a new Raft peer set."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 
-def test_two_who_found_a_cluster_at_once_found_one(tmp_path: Path) -> None:
+def test_two_concurrent_bootstraps_create_one_cluster(tmp_path: Path) -> None:
     directory = str(tmp_path / "server-a")
     first = Identity(server_id=1, cluster_id="x", voters=(1, 2), hosts=("a", "b"))
     assert prepare(directory, first, True) == first
@@ -36,7 +36,7 @@ def test_two_who_found_a_cluster_at_once_found_one(tmp_path: Path) -> None:
     assert (found.server, found.is_founding, found.was_node) == (first, False, False)
 
 
-def test_an_empty_folder_is_a_lost_disk_and_another_identity_is_refused(tmp_path: Path) -> None:
+def test_an_empty_directory_is_a_lost_disk_and_another_identity_is_rejected(tmp_path: Path) -> None:
     directory = str(tmp_path / "server-a")
     with pytest.raises(DiskLost):
         check_prepared(directory, 1, "x")
@@ -51,7 +51,7 @@ def test_an_empty_folder_is_a_lost_disk_and_another_identity_is_refused(tmp_path
         check_prepared(directory, 1, "x")
 
 
-def test_a_folder_is_put_aside_whole_and_never_under_a_running_server(tmp_path: Path) -> None:
+def test_a_data_directory_is_archived_whole_and_never_while_in_use(tmp_path: Path) -> None:
     directory = tmp_path / "server-a"
     prepare(str(directory), Identity(server_id=7))
     with WriteAheadLog(directory / "log"), pytest.raises(StorageError, match="in use"):
@@ -62,7 +62,7 @@ def test_a_folder_is_put_aside_whole_and_never_under_a_running_server(tmp_path: 
     assert archive_directory(str(directory)) == str(tmp_path / "server-a.left-7-2")
 
 
-def test_a_server_that_is_about_to_end_is_waited_for(tmp_path: Path) -> None:
+def test_archiving_waits_for_a_server_that_is_shutting_down(tmp_path: Path) -> None:
     directory = tmp_path / "server-a"
     prepare(str(directory), Identity(server_id=7))
     with ThreadPoolExecutor(1) as pool:
@@ -75,7 +75,7 @@ def test_a_server_that_is_about_to_end_is_waited_for(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("with_snapshot", [False, True])
-async def test_one_server_of_three_goes_on_alone_with_everything(tmp_path: Path, with_snapshot: bool) -> None:
+async def test_one_server_of_three_is_recovered_alone_with_all_data(tmp_path: Path, with_snapshot: bool) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await cluster.server.ask("job.register", {"Job": sleeper("first")})
         if with_snapshot:

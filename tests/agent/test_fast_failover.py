@@ -1,4 +1,4 @@
-"""The end of the leader's process is noticed at once, and nothing else is taken for it."""
+"""Followers detect the exit of the leader's process immediately, and mistake nothing else for an exit."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ time.sleep(600)
 
 
 @pytest.mark.parametrize("drops", [False, True], ids=["killed", "killed after the connection alone broke"])
-async def test_a_killed_process_has_ended(drops: bool) -> None:
+async def test_a_killed_process_is_detected_as_exited(drops: bool) -> None:
     command = [sys.executable, "-c", LISTENER, *(["drops"] if drops else [])]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -42,7 +42,7 @@ async def test_a_killed_process_has_ended(drops: bool) -> None:
         assert await ended
 
 
-async def test_what_was_never_reached_has_not_ended() -> None:
+async def test_a_process_that_was_never_reached_does_not_count_as_exited() -> None:
     assert not await fast_failover.has_ended("127.0.0.1", free_port())
 
 
@@ -53,14 +53,14 @@ def holders(address: str) -> int:
     return sum("{}:{}".format(*writer.get_extra_info("sockname")) == address for writer in writers)
 
 
-async def test_the_next_leader_need_not_wait_for_silence(tmp_path: Path) -> None:
+async def test_failover_does_not_wait_for_the_election_timeout(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         for server in cluster.servers.values():
             server.keep(list(fast_failover.tie(server, "127.0.0.1")))
         old = cluster.server
         await until(lambda: holders(old.watched_at) == 2)
         for server in cluster.servers.values():
-            server.replica.tick_seconds = 1_000.0  # nobody notices silence any more
+            server.replica.tick_seconds = 1_000.0  # election timeouts no longer fire
         await cluster.end_server(old.id)
         await until(lambda: cluster.server.replica.is_leader)
 

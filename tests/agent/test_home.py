@@ -1,4 +1,4 @@
-"""Homes of clusters that were killed are cleared, those of others are left alone."""
+"""Home directories of killed clusters are removed; other directories are left alone."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from orch.agent.home import DATA, PREFIX, clear_homes, temporary_home
 from orch.storage.data_dir import LOCK_FILE
 
 
-def test_only_homes_without_an_owner_are_cleared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_orphaned_home_directories_are_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     killed, foreign = tmp_path / f"{PREFIX}killed", tmp_path / "another-program"
     for directory in (killed, foreign):

@@ -1,4 +1,4 @@
-"""Options of nodes: those that are explained are those that are read."""
+"""Node options: the documented options match the options that the code reads."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ READ = re.compile(
 )
 
 
-def test_every_option_that_is_read_is_explained_and_the_other_way_round() -> None:
+def test_the_documented_options_are_exactly_those_that_are_read() -> None:
     files = [
         path
         for part in ("runtime", "devices", "integrations", "agent/ledger")
@@ -31,7 +31,7 @@ def test_every_option_that_is_read_is_explained_and_the_other_way_round() -> Non
     assert read | set(LIMITS) | set(vault.OPTIONS) == set(NODE_OPTIONS)
 
 
-def test_a_misspelt_option_is_refused() -> None:
+def test_a_misspelled_option_is_rejected() -> None:
     check_options({"gc_max_allocs": "10"})
     with pytest.raises(
         UserError, match=r'unknown node option "docker\.volume\.enabled"; did you mean "docker\.volumes\.enabled"'
@@ -39,7 +39,7 @@ def test_a_misspelt_option_is_refused() -> None:
         check_options({"docker.volume.enabled": "1"})
 
 
-def test_limits_are_read_and_wrong_ones_refused_together() -> None:
+def test_limits_are_parsed_and_invalid_limits_are_reported_together() -> None:
     good = {
         "reserved.cpu": "500",
         "reserved.reserved_ports": "22,8500-8600",

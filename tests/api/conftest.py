@@ -1,4 +1,4 @@
-"""One server without nodes, for tests of the HTTP layer. It runs on a thread; tests speak to it as clients do."""
+"""One server without nodes, for tests of the HTTP layer. The server runs on a thread, and tests call it over HTTP."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.cluster import local_cluster, until
 
 @pytest.fixture(scope="session")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Where the server answers."""
+    """The HTTP address of the server."""
     directory = tmp_path_factory.mktemp("api")
     ready, loop, stop = threading.Event(), asyncio.new_event_loop(), asyncio.Event()
     found: list[str] = []
@@ -45,5 +45,5 @@ def _is_responding(port: int) -> bool:
 
 @pytest.fixture
 def client(address: str) -> Client:
-    """A client of that server."""
+    """A client for the test server."""
     return Client(address)

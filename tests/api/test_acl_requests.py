@@ -10,7 +10,7 @@ from tests.support.secured import job_of, secured, shell_task
 WRITER = 'namespace "default" { policy = "write" }'
 
 
-async def test_fixed_fields_of_a_token_cannot_be_changed(tmp_path: Path) -> None:
+async def test_immutable_fields_of_a_token_cannot_be_changed(tmp_path: Path) -> None:
     async with secured(tmp_path) as api:
         token = await api.ok("PUT", "/v1/acl/token", {"Type": "client", "Policies": ["p"], "ExpirationTTL": "1h"})
         path = f"/v1/acl/token/{token['AccessorID']}"

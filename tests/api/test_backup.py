@@ -1,4 +1,4 @@
-"""Snapshots as files: what was saved can be read, and what is damaged is refused."""
+"""Snapshot files: a saved snapshot can be read back, and a damaged snapshot is rejected."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def saved() -> tuple[StateStore, bytes]:
     return store, data
 
 
-def test_a_saved_state_is_read_back_whole() -> None:
+def test_a_snapshot_round_trips() -> None:
     store, data = saved()
     assert digest(load(unpack_snapshot(io.BytesIO(data)).parts)) == digest(store)
 
 
-def test_a_state_saved_earlier_does_not_change_with_the_store() -> None:
+def test_a_snapshot_is_unaffected_by_later_writes() -> None:
     store = StateStore()
     write = pack_snapshot(store, index=0, term=1)
     before = digest(store)
@@ -38,7 +38,7 @@ def test_a_state_saved_earlier_does_not_change_with_the_store() -> None:
     assert digest(load(unpack_snapshot(write().file).parts)) == before
 
 
-def test_damage_is_noticed() -> None:
+def test_a_damaged_snapshot_is_rejected() -> None:
     _, data = saved()
     plain = bytearray(gzip.decompress(data))
     plain[plain.index(b"prod")] ^= 1

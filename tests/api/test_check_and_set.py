@@ -57,7 +57,7 @@ async def canary_deployment(api: Secured, job_id: str) -> str:
     return str(api.state.latest_deployment("default", job_id).id)
 
 
-async def test_jobs(api: Secured) -> None:
+async def test_check_and_set_on_jobs(api: Secured) -> None:
     await register(api, job_of("cron", shell_task("true"), Type="batch", Periodic={"Spec": "0 0 29 2 *"}))
     await register(api, job_of("form", shell_task("true"), Type="batch", ParameterizedJob={"Payload": "optional"}))
     for job_id, method, verb, body in (
@@ -89,7 +89,7 @@ async def test_a_job_that_was_purged_and_registered_again_is_another_job(api: Se
     assert not api.state.job("default", "again").stop
 
 
-async def test_deployments_and_allocations(api: Secured) -> None:
+async def test_check_and_set_on_deployments_and_allocations(api: Secured) -> None:
     key = await canary_deployment(api, "web")
     for verb, body in (("pause", {"Pause": True}), ("pause", {"Pause": False}), ("promote", {"All": True})):
         path = f"/v1/deployment/{verb}/{key}"
@@ -120,7 +120,7 @@ async def test_volumes(api: Secured) -> None:
     assert not data.exists() and api.state.csi_volume("default", "disk") is None
 
 
-async def test_policies_roles_and_tokens(api: Secured) -> None:
+async def test_check_and_set_on_policies_roles_and_tokens(api: Secured) -> None:
     policy = {"Name": "ops", "Rules": RULES}
     await api.ok("PUT", "/v1/acl/policy/ops?if_match=none", policy)
     status, text = await api.raw("PUT", "/v1/acl/policy/ops?if_match=none", policy)
@@ -165,7 +165,7 @@ async def test_the_check_sees_a_write_of_the_leader_that_is_not_yet_applied(api:
         await server.ask("node.drain", {"NodeID": node.id, "DrainSpec": {}, "IfMatch": seen})
 
 
-async def test_nodes(api: Secured) -> None:
+async def test_check_and_set_on_nodes(api: Secured) -> None:
     """The node has no agent and is down, so neither a fingerprint nor a missed heartbeat changes it."""
     node = make_node("00000000-0000-4000-8000-000000000001", status="down")
     await api.cluster.server.replica.propose(NodeRegister(node=node))

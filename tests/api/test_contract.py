@@ -1,4 +1,4 @@
-"""Requests made up from the OpenAPI document, against a cluster with a job: it answers as the document says."""
+"""Requests generated from the OpenAPI document, against a cluster with a job: responses must match the document."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 EXAMPLES: Final = 6
 ENDLESS: Final = ("/v1/event/stream", "/v1/agent/monitor", "/v1/client/fs/{verb}/{alloc_id}")
-"""Streams have no whole answer to look at."""
+"""Streaming endpoints, which have no complete response to validate."""
 LEFT_ALONE: Final = (
     "/v1/operator/scheduler/configuration",
     "/v1/node/{node_id}/purge",
@@ -27,9 +27,9 @@ LEFT_ALONE: Final = (
     "/v1/client/gc",
     "/v1/operator/raft/configuration",
 )
-"""They would take away what the other requests ask for."""
+"""Endpoints that would remove objects that the other requests need."""
 WHOLE_JOBS: Final = ("/v1/jobs", "/v1/job/{job_id}", "/v1/validate/job")
-"""Made-up jobs take minutes to make up; `tests/spec` has its own."""
+"""Generating whole jobs takes minutes; `tests/spec` has its own generated jobs."""
 BUG: Final = b"Internal error"
 JOB: Final[Mapping[str, Any]] = {
     "ID": "contract",
@@ -52,7 +52,7 @@ def client() -> Iterator[Client]:
 
 
 def _known(client: Client) -> dict[str, str]:
-    """Ids of things that are there, by the names of parts of paths."""
+    """Return the IDs of existing objects, by path parameter name."""
     response = client.register_job(JOB)
     wait_until(lambda: _runs(client), "the job to run", timeout=60)
     alloc = client.job_allocations("contract")[0]
@@ -75,7 +75,7 @@ def _runs(client: Client) -> bool:
 
 
 @pytest.mark.timeout(240)
-def test_the_api_answers_as_its_document_says(client: Client) -> None:
+def test_responses_conform_to_the_openapi_document(client: Client) -> None:
     known = _known(client)
     schema = schemathesis.openapi.from_url(f"{client.address}/v1/openapi.json")
     checks = [
@@ -98,7 +98,7 @@ def test_the_api_answers_as_its_document_says(client: Client) -> None:
 
 
 def _play(operation: Any, known: Mapping[str, str], checks: list[Any]) -> None:
-    """Once with what is there, then with whatever comes to mind."""
+    """Call the operation once with existing IDs, then with generated input."""
     says = "content" in operation.definition.raw["responses"]["200"]
 
     @settings(
@@ -111,7 +111,7 @@ def _play(operation: Any, known: Mapping[str, str], checks: list[Any]) -> None:
     )
     @given(case=operation.as_strategy())
     def ask(case: Any) -> None:
-        (case.query or {}).pop("index", None)  # it would wait for news
+        (case.query or {}).pop("index", None)  # an index would make this a blocking query
         response = case.call(timeout=60)
         assert BUG not in response.content, f"{case.as_curl_command()}: {response.text}"
         assert response.status_code != 200 or says or not response.content, f"an answer without a type: {response.text}"

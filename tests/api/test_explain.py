@@ -1,4 +1,4 @@
-"""`GET /v1/evaluation/:id/explain` tells what the scheduler thinks."""
+"""`GET /v1/evaluation/:id/explain` reports the reasons for the scheduler's decisions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.actors.test_cluster import sleeper
 from tests.support.cluster import local_cluster, until
 
 
-async def test_a_group_that_fits_nowhere_is_told_what_would_help(tmp_path: Path) -> None:
+async def test_explain_suggests_fixes_for_a_group_that_cannot_be_placed(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
         job = sleeper("huge")
         job["TaskGroups"][0]["Tasks"][0]["Resources"]["MemoryMB"] = 10_000_000
@@ -28,7 +28,7 @@ async def test_a_group_that_fits_nowhere_is_told_what_would_help(tmp_path: Path)
         assert planned["Explanations"] == account["Groups"]
 
 
-async def test_every_allocation_has_its_rule(tmp_path: Path) -> None:
+async def test_explain_gives_a_rule_for_every_allocation(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
         response = await cluster.server.ask("job.register", {"Job": sleeper("web", count=2)})
         await until(lambda: len(cluster.server.state().allocs_by_job("default", "web")) == 2)

@@ -1,4 +1,4 @@
-"""Logging in with a token of another issuer, and in a browser with Vault as the identity provider."""
+"""Login with a JWT from another issuer, and OIDC login in a browser with Vault as the identity provider."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def _login(owner: Client, method: str, token: str) -> Any:
     return Client(owner.address).post("/v1/acl/login", {"AuthMethodName": method, "LoginToken": token}).data
 
 
-def test_rules_give_rights_to_who_logs_in(owner: Client) -> None:
+def test_a_jwt_login_gets_privileges_from_binding_rules(owner: Client) -> None:
     issuer = Issuer(new_key("a"))
     config = {
         "OIDCDiscoveryURL": issuer.address, "BoundAudiences": ["orch"],
@@ -90,8 +90,8 @@ def _command(owner: Client, text: str, *flags: str, **environment: str) -> str:
     return ended.stdout or ended.stderr
 
 
-def test_one_cluster_takes_the_identities_of_another(owner: Client) -> None:
-    """Here of itself: what it signs can be checked by its published keys."""
+def test_a_cluster_accepts_identities_verified_by_a_clusters_jwks(owner: Client) -> None:
+    """The cluster acts as its own issuer: its published keys verify the identities that it signs."""
     _method(owner, "peers", {"JWKSURL": f"{owner.address}/.well-known/jwks.json", "ClaimMappings": {"sub": "sub"}})
     _bind(owner, "peers", 'value.sub matches "^node-introduction:.*:n7:"', "management")
     introduce = "/v1/acl/identity/client-introduction-token"
@@ -104,7 +104,7 @@ def test_one_cluster_takes_the_identities_of_another(owner: Client) -> None:
 
 
 class World(NamedTuple):
-    """A cluster whose people log in at Vault: `token` is ann's there, `secret` what the cluster shows to Vault."""
+    """A cluster with OIDC login through Vault: `token` is ann's Vault token, `secret` the OIDC client secret."""
 
     owner: Client
     token: str
@@ -124,7 +124,7 @@ def world(owner: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[W
 
 
 def _provider(vault: RealVault) -> tuple[str, dict[str, Any]]:
-    """Make Vault an identity provider that knows ann, of the group eng; her token, and the client's data."""
+    """Set up Vault as an OIDC provider with user ann in group eng; return her token and the client credentials."""
     vault.call("POST", "sys/auth/userpass", {"type": "userpass"})
     vault.call("POST", "auth/userpass/users/ann", {"password": "pw"})
     login = vault.call("POST", "auth/userpass/login/ann", {"password": "pw"})["auth"]
@@ -148,7 +148,7 @@ def _open_to(owner: Client, issuer: str, client: dict[str, Any]) -> None:
 
 
 def test_login_opens_the_browser_and_gives_a_token(world: World) -> None:
-    """The whole way, as a user goes it."""
+    """The complete login flow, as a user runs it."""
     player, back = f"{sys.executable} {browser.__file__} %s", f"-oidc-callback-addr=localhost:{free_port()}"
     token = json.loads(_command(world.owner, "", "-json", back, BROWSER=player, VAULT_TOKEN=world.token))
     assert (token["Name"], token["Policies"]) == ("OIDC-sso", ["eng"])
@@ -156,13 +156,13 @@ def test_login_opens_the_browser_and_gives_a_token(world: World) -> None:
 
 
 def _begin(world: World, **changed: str) -> tuple[str, dict[str, str]]:
-    """The address for the browser, and what goes with what it brings back."""
+    """Start a login; return the auth URL and the request fields needed to complete the login."""
     request = {"AuthMethodName": "sso", "RedirectURI": BACK, "ClientNonce": "mine", **changed}
     return Client(world.owner.address).post("/v1/acl/oidc/auth-url", request).data["AuthURL"], request
 
 
 def _end(world: World, place: str, begun: dict[str, str], **changed: str) -> str:
-    """Log in at Vault and then here; how that ends."""
+    """Log in at Vault and complete the login; return the token's name or the error message."""
     back = {name: value[0] for name, value in parse_qs(urlsplit(browser.log_in(place, world.token)).query).items()}
     request = {**begun, "State": back["state"], "Code": back["code"], **changed}
     try:
@@ -171,7 +171,7 @@ def _end(world: World, place: str, begun: dict[str, str], **changed: str) -> str
         return str(error)
 
 
-def test_a_login_counts_once_and_only_for_who_began_it(world: World) -> None:
+def test_an_oidc_login_completes_once_and_only_for_the_client_that_started_it(world: World) -> None:
     place, begun = _begin(world)
     assert "code_challenge=" in place and "mine" not in place
     state = parse_qs(urlsplit(place).query)["state"][0]
@@ -187,13 +187,13 @@ def test_a_login_counts_once_and_only_for_who_began_it(world: World) -> None:
     assert "responded with status 400: invalid_grant" in _end(world, place, begun, Code="guessed")
 
 
-def test_the_browser_comes_back_only_to_allowed_places(world: World) -> None:
+def test_only_allowed_redirect_uris_are_accepted(world: World) -> None:
     for place in ("http://evil/oidc/callback", "http://localhost:1/other", "http://localhost@evil/oidc/callback", "["):
         with pytest.raises(OrchError, match="the redirect URI"):
             _begin(world, RedirectURI=place)
 
 
-def test_the_clients_secret_is_never_shown_and_stays_when_it_is_written_back(world: World) -> None:
+def test_the_oidc_client_secret_is_redacted_and_survives_a_write_back(world: World) -> None:
     shown = world.owner.get("/v1/acl/auth-method/sso").data
     assert shown["Config"]["OIDCClientSecret"] == "redacted"
     place = f"{world.owner.address}/v1/event/stream?topic=ACLAuthMethod"

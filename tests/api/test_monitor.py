@@ -14,8 +14,8 @@ from orch.model.errors import BadRequest, NotFound
 LOG = logging.getLogger("orch.test")
 
 
-def test_the_newest_lines_come_plain_as_json_or_in_frames(client: Client) -> None:
-    client.get("/v1/agent/monitor/export", on_disk=True, plain=True)  # lines are kept from the first reader on
+def test_recent_log_lines_are_served_as_text_json_or_frames(client: Client) -> None:
+    client.get("/v1/agent/monitor/export", on_disk=True, plain=True)  # the first read starts log buffering
     LOG.error("the disk is odd")
     plain = b"".join(
         client.read("/v1/agent/monitor/export", on_disk=True, plain=True, log_level="error", server_id="leader")
@@ -27,7 +27,7 @@ def test_the_newest_lines_come_plain_as_json_or_in_frames(client: Client) -> Non
     assert b"the disk is odd" in b64decode(frame["Data"])
 
 
-def test_whoever_is_not_there_has_no_log(client: Client) -> None:
+def test_an_unknown_or_ambiguous_agent_is_an_error(client: Client) -> None:
     with pytest.raises(NotFound, match="server nobody not found: the servers are "):
         client.get("/v1/agent/monitor", server_id="nobody")
     with pytest.raises(NotFound, match="Unknown node"):

@@ -1,4 +1,4 @@
-"""python-nomad, as it comes from PyPI, against a cluster with a node: nothing but the address is orch's."""
+"""The unmodified python-nomad package against a cluster with one node; only the address is specific to orch."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def cluster() -> Iterator[Any]:
         yield nomad.Nomad(host=place.hostname, port=place.port, timeout=60)
 
 
-def test_a_job_lives_and_ends(cluster: Any) -> None:
+def test_a_job_is_registered_inspected_and_purged(cluster: Any) -> None:
     assert cluster.validate.validate_job(_job("web")).status_code == 200
     assert cluster.job.plan_job("web", _job("web"))["JobModifyIndex"] == 0
     response = cluster.job.register_job("web", _job("web"))
@@ -72,7 +72,7 @@ def test_nodes_are_read_and_made_ineligible(cluster: Any) -> None:
     assert node_id in cluster.nodes
 
 
-def test_variables_namespaces_and_the_rest(cluster: Any) -> None:
+def test_variable_namespace_status_and_system_endpoints(cluster: Any) -> None:
     cluster.variable.create_variable("nomad/jobs/web", {"Items": {"user": "me"}})
     assert cluster.variable.get_variable("nomad/jobs/web")["Items"] == {"user": "me"}
     assert [one["Path"] for one in cluster.variables.get_variables()] == ["nomad/jobs/web"]

@@ -1,4 +1,4 @@
-"""Variables over HTTP: locks, keys that change, and tokens of tasks that others can check."""
+"""Variables over HTTP: locks, key rotation, and workload identity tokens that third parties can verify."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from orch.model.security import StoredVariable
 from tests.support.cluster import local_cluster, until
 
 
-def test_a_lock_keeps_others_out_until_it_is_given_back(client: Client) -> None:
+def test_a_lock_blocks_other_writers_until_it_is_released(client: Client) -> None:
     held = client.put("/v1/var/lock/me?lock-acquire", {"Items": {"who": "a"}, "Lock": {"TTL": "30s"}}).data
     lock = held["Lock"]
     assert (lock["TTL"], lock["LockDelay"], held["Items"]) == ("30s", "15s", {"who": "a"})
@@ -40,7 +40,7 @@ def test_a_lock_keeps_others_out_until_it_is_given_back(client: Client) -> None:
             client.put("/v1/var/lock/other?lock-acquire", {"Items": {"a": "b"}, "Lock": {"TTL": wrong}})
 
 
-def test_variables_outlive_the_key_that_sealed_them(client: Client) -> None:
+def test_variables_survive_rotation_and_removal_of_their_encryption_key(client: Client) -> None:
     client.put("/v1/var/key/one", {"Items": {"a": "b"}})
     first = next(key for key in client.get("/v1/operator/keyring/keys").data if key["State"] == "active")
     client.put("/v1/operator/keyring/rotate")

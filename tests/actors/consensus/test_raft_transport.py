@@ -20,7 +20,7 @@ DATA = bytes(range(256)) * (CHUNK_BYTES // 64)
 
 
 class Receiver:
-    """The other server. Its calls fail from the piece `fails_at` on."""
+    """The receiving server. Calls fail from chunk number `fails_at` on."""
 
     def __init__(self) -> None:
         self.incoming = IncomingSnapshots()
@@ -52,7 +52,7 @@ class Receiver:
 
 
 async def send(receiver: Receiver, data: bytes, index: int = 7) -> bool:
-    """Whether the sender believes that it was carried over."""
+    """Send a snapshot; return whether the sender reports success."""
     done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
     links = RaftTransport(
         receiver,
@@ -66,7 +66,7 @@ async def send(receiver: Receiver, data: bytes, index: int = 7) -> bool:
     return await done
 
 
-def test_a_snapshot_goes_on_where_it_was_broken_off() -> None:
+def test_an_interrupted_snapshot_transfer_resumes_at_its_offset() -> None:
     async def story() -> None:
         receiver = Receiver()
         receiver.fails_at = 2
@@ -79,7 +79,7 @@ def test_a_snapshot_goes_on_where_it_was_broken_off() -> None:
     asyncio.run(story())
 
 
-def test_another_snapshot_is_never_mixed_with_what_is_left_of_the_last_one() -> None:
+def test_a_new_snapshot_is_never_mixed_with_chunks_of_an_interrupted_transfer() -> None:
     async def story() -> None:
         receiver = Receiver()
         receiver.fails_at = 2

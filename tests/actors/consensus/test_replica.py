@@ -1,4 +1,4 @@
-"""A server on its disk: restarts, snapshots, and followers that come back long after."""
+"""A server and its disk: restarts, snapshots, and followers that return after a long outage."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.actors.test_cluster import sleeper
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 
-async def test_a_server_finds_its_state_again(tmp_path: Path) -> None:
+async def test_a_server_recovers_its_state_after_a_restart(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         for number in range(5):
             await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}")})
@@ -33,10 +33,10 @@ async def test_a_server_finds_its_state_again(tmp_path: Path) -> None:
         await again.close()
 
 
-async def test_no_read_has_the_name_of_one_from_before_a_restart(
+async def test_read_index_contexts_are_not_reused_after_a_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A late answer to the old one would tell the new one of an old state."""
+    """A late response to a read from before the restart would otherwise give a new read stale state."""
     names: list[bytes] = []
     ask = RaftCore.read_index
 
@@ -51,7 +51,7 @@ async def test_no_read_has_the_name_of_one_from_before_a_restart(
     assert len(names) >= 2 and len(set(names)) == len(names)
 
 
-async def test_a_server_that_was_away_for_long_gets_a_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_lagging_follower_catches_up_from_a_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshotter, "ENTRIES_KEPT", 2)
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await cluster.server.ask("job.register", {"Job": sleeper("before")})
@@ -70,7 +70,7 @@ async def test_a_server_that_was_away_for_long_gets_a_snapshot(tmp_path: Path, m
 
 
 def slow_disk(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> threading.Event:
-    """Have the leader's disk keep the next save waiting until the event is set."""
+    """Block the leader's next disk sync until the returned event is set."""
     disk, is_free = cluster.server.replica._log, threading.Event()
     save = disk.sync
 
@@ -82,7 +82,7 @@ def slow_disk(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> threadi
     return is_free
 
 
-async def test_a_leader_waits_for_its_disk_and_goes_on_leading(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_leader_with_a_slow_disk_keeps_its_leadership(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         leader, term = cluster.server, cluster.server.replica.core.status().term
         ticks: list[None] = []
@@ -91,7 +91,7 @@ async def test_a_leader_waits_for_its_disk_and_goes_on_leading(tmp_path: Path, m
         is_free = slow_disk(cluster, monkeypatch)
         written = asyncio.create_task(leader.ask("job.register", {"Job": sleeper("late")}))
         try:
-            await until(lambda: len(ticks) > 3 * ELECTION_TICKS)  # others wait for a silent leader twice that at most
+            await until(lambda: len(ticks) > 3 * ELECTION_TICKS)  # election timeout: at most 2 * ELECTION_TICKS
         finally:
             is_free.set()
         await written
@@ -112,8 +112,8 @@ async def test_a_leader_whose_disk_hangs_is_replaced(tmp_path: Path, monkeypatch
             is_free.set()
 
 
-async def test_writes_go_on_while_the_state_is_saved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A large state takes many seconds."""
+async def test_writes_continue_while_a_snapshot_is_saved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Saving a snapshot of a large state takes many seconds."""
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         is_begun, may_end = threading.Event(), threading.Event()
         save = SnapshotStore.save
@@ -134,7 +134,7 @@ async def test_writes_go_on_while_the_state_is_saved(tmp_path: Path, monkeypatch
         await saved
 
 
-async def test_a_log_of_many_bytes_is_cut_as_one_of_many_entries(
+async def test_the_log_is_compacted_by_size_as_well_as_by_entry_count(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshotter, "BYTES_PER_SNAPSHOT", 20_000)

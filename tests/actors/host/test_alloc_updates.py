@@ -1,4 +1,4 @@
-"""Which reports of allocations are sent at once."""
+"""Which allocation updates a node sends immediately, and which it batches."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from orch.model.alloc import Allocation, AllocDeploymentStatus
 NEW = Allocation(id="a", client_status="pending")
 
 
-def test_what_decides_nothing_waits_and_only_its_newest_form_is_sent() -> None:
+def test_minor_updates_are_batched_and_only_the_newest_is_sent() -> None:
     reports = Reports()
     newer = replace(NEW, client_description="an image is being pulled")
     assert reports.add((NEW,)) == () == reports.add((newer,))
@@ -18,7 +18,7 @@ def test_what_decides_nothing_waits_and_only_its_newest_form_is_sent() -> None:
     assert reports.take() == ()
 
 
-def test_a_new_status_or_health_goes_at_once_and_takes_the_place_of_what_waits() -> None:
+def test_a_status_or_health_change_is_sent_at_once_and_replaces_the_pending_update() -> None:
     reports = Reports()
     reports.add((NEW,))
     running = replace(NEW, client_status="running")
@@ -29,7 +29,7 @@ def test_a_new_status_or_health_goes_at_once_and_takes_the_place_of_what_waits()
     assert reports.add((healthy,)) == ()
 
 
-def test_the_end_goes_at_once_and_so_does_what_comes_after() -> None:
+def test_a_terminal_status_and_later_updates_are_sent_at_once() -> None:
     reports = Reports()
     ended = replace(NEW, client_status="complete")
     assert reports.add((ended,)) == (ended,)

@@ -1,4 +1,4 @@
-"""Who may decide when."""
+"""The per-key lock: which requests the leader may handle concurrently."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ DISPATCH = {"Namespace": "default", "JobID": "train"}
 
 
 async def story(*subjects: Subject) -> list[str]:
-    """Who came in and went out when all ask at once, each staying for as long as others may come in."""
+    """Return the acquire (+) and release (-) order of concurrent requests that each yield while holding the lock."""
     turns, heard = KeyedLock(), list[str]()
 
     async def visit(number: int, about: Subject) -> None:
@@ -30,12 +30,12 @@ def test_dispatches_of_one_job_do_not_wait_for_each_other() -> None:
     assert asyncio.run(story(one, one)) == ["+0", "+1", "-0", "-1"]
 
 
-def test_dispatches_with_one_token_do() -> None:
+def test_dispatches_with_the_same_idempotency_token_are_serialized() -> None:
     one, other = (subject("job.dispatch", {**DISPATCH, "IdempotencyToken": token}) for token in ("a", "b"))
     assert asyncio.run(story(one, other, one)) == ["+0", "+1", "-0", "-1", "+2", "-2"]
 
 
-def test_a_change_of_the_job_waits_for_dispatches_and_later_ones_for_it() -> None:
+def test_a_job_change_waits_for_earlier_dispatches_and_blocks_later_dispatches() -> None:
     launch, change = subject("job.dispatch", DISPATCH), subject("job.deregister", DISPATCH)
     assert asyncio.run(story(launch, launch, change, launch, change)) == [
         "+0", "+1", "-0", "-1", "+2", "-2", "+3", "-3", "+4", "-4",

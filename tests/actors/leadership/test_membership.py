@@ -1,4 +1,4 @@
-"""Servers come and go while the cluster works."""
+"""Raft membership changes in a running cluster."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ QUICK = AutopilotConfig(server_stabilization_time=100 * MILLISECOND, last_contac
 
 
 async def run_autopilot(cluster: LocalCluster, config: AutopilotConfig = QUICK) -> None:
-    """Have the autopilot work quickly."""
+    """Configure autopilot with short timeouts."""
     from orch.model.codec import to_json
 
     await until(lambda: cluster.server.state().autopilot_config())
@@ -35,7 +35,7 @@ def conf(cluster: LocalCluster) -> ConfState:
     return cluster.server.replica.core.status().conf
 
 
-async def test_a_server_is_added_votes_and_another_one_goes(tmp_path: Path) -> None:
+async def test_a_server_is_added_and_promoted_and_the_leader_is_removed(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
         await cluster.server.ask("job.register", {"Job": sleeper("before")})
@@ -64,13 +64,13 @@ async def test_a_write_during_a_leadership_transfer_is_retried(tmp_path: Path) -
         await until(lambda: all(one.state().job("default", "web") for one in cluster.servers.values()))
 
 
-async def test_a_leader_that_hands_over_need_not_answer(tmp_path: Path) -> None:
+async def test_a_leadership_transfer_succeeds_when_the_old_leader_responds_late(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         leader = cluster.server
         asked, target = (one for one in cluster.servers.values() if one is not leader)
 
         class Late:
-            """The leader, whose answers come after others learned who leads now."""
+            """The old leader, whose responses arrive after the caller has learned of the new leader."""
 
             async def handle(self, method: str, payload: bytes) -> bytes:
                 response = await leader.handle(method, payload)
@@ -84,7 +84,7 @@ async def test_a_leader_that_hands_over_need_not_answer(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("has_late_messages", [False, True])
-async def test_a_server_that_was_removed_while_away_says_so(tmp_path, monkeypatch, has_late_messages):
+async def test_a_server_that_was_removed_while_down_reports_its_removal(tmp_path, monkeypatch, has_late_messages):
     """Late messages of the leader can make the server follow that leader until its election timeout."""
     monkeypatch.setattr(server, "PLACE_SECONDS", 0.05)
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
@@ -107,7 +107,7 @@ async def test_a_server_that_was_removed_while_away_says_so(tmp_path, monkeypatc
         assert cluster.server.replica.core.status().term == term, "the removed server causes no election"
 
 
-async def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
+async def test_invalid_membership_changes_are_rejected(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
         for request, kind, words in (
@@ -122,7 +122,7 @@ async def test_what_cannot_be_done_is_refused(tmp_path: Path) -> None:
         assert conf(cluster) == ConfState(voters=(1,))
 
 
-async def test_a_reader_answers_and_never_votes(tmp_path: Path) -> None:
+async def test_a_read_replica_serves_reads_and_stays_a_non_voter(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
         reader = await cluster.server.change_group(MembershipChange(what="add", host="h2", is_reader=True))
@@ -157,7 +157,7 @@ async def test_a_server_that_lost_its_disk_is_replaced_and_never_votes_again(tmp
         assert cluster.servers[new].state().job("default", "web") is not None
 
 
-async def test_a_server_with_a_damaged_snapshot_says_which_and_is_replaced(tmp_path: Path) -> None:
+async def test_a_server_with_a_damaged_snapshot_names_the_file_and_is_replaced(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=0) as cluster:
         await run_autopilot(cluster)
         await cluster.server.ask("job.register", {"Job": sleeper("web")})

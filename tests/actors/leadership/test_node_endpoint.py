@@ -1,4 +1,4 @@
-"""What nodes hear from the leader."""
+"""What the leader returns to polling nodes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 
 
 async def poll(cluster: LocalCluster, index: int) -> NodeAllocs:
-    """What the node would hear if it knew everything up to an index."""
+    """Poll for allocations as a node that is up to date as of `index`."""
     agent = cluster.nodes["n1"]
     request = PollNode(
         node_id=agent.client.node_id, secret_id=agent.client.secret_id, epoch=agent._epoch, index=index, wait_ms=5000
@@ -25,7 +25,7 @@ async def poll(cluster: LocalCluster, index: int) -> NodeAllocs:
     return work.allocs
 
 
-async def test_a_node_hears_everything_once_and_then_only_what_changed(tmp_path: Path) -> None:
+async def test_a_node_gets_all_its_allocations_once_and_then_only_changes(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
 
         def statuses(job: str) -> list[str]:
@@ -51,7 +51,7 @@ async def test_a_node_hears_everything_once_and_then_only_what_changed(tmp_path:
         await until(lambda: len(cluster.nodes["n1"].client.allocs()) == 1)
 
 
-async def test_an_agent_that_was_replaced_is_refused_whatever_it_asks(tmp_path: Path) -> None:
+async def test_all_requests_of_a_superseded_node_agent_are_rejected(tmp_path: Path) -> None:
     async with local_cluster(tmp_path) as cluster:
         agent = cluster.nodes["n1"]
         node_id, secret_id, older = agent.client.node_id, agent.client.secret_id, agent._epoch - 1

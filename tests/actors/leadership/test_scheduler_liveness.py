@@ -1,4 +1,4 @@
-"""The leader hears of a scheduler's death, and others get its evaluations at once."""
+"""The leader detects a scheduler's death and redelivers its evaluations immediately."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from orch.state.store import StateStore
 from tests.support.cluster import LocalCluster, local_cluster, until
 
 SOON = 15.0
-"""Far less than the time that a silent scheduler has (60 s)."""
+"""Far less than the nack timeout for an unresponsive scheduler (60 s)."""
 JOB = {
     "ID": "web",
     "Type": "service",
@@ -27,7 +27,7 @@ JOB = {
 
 
 class Mortal:
-    """A scheduler that does nothing, until its process is gone."""
+    """A fake scheduler that does nothing until its process dies."""
 
     def __init__(self, end: Exception | None = None) -> None:
         self.end = end or Timeout("it went away")
@@ -43,7 +43,7 @@ class Mortal:
 
 
 @pytest.mark.parametrize("end", [Timeout("it went away"), RuntimeError("nobody expected this")], ids=["dies", "breaks"])
-def test_what_a_dead_scheduler_held_is_done_by_another_one(tmp_path: Path, end: Exception) -> None:
+def test_evaluations_of_a_dead_scheduler_go_to_another_scheduler(tmp_path: Path, end: Exception) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             mortal = Mortal(end)
@@ -59,7 +59,7 @@ def test_what_a_dead_scheduler_held_is_done_by_another_one(tmp_path: Path, end: 
     asyncio.run(run())
 
 
-def test_a_scheduler_that_was_stopped_loses_its_work_to_another_one(tmp_path: Path) -> None:
+def test_evaluations_of_a_stopped_scheduler_go_to_another_scheduler(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             stopped = Mortal()
@@ -75,7 +75,7 @@ def test_a_scheduler_that_was_stopped_loses_its_work_to_another_one(tmp_path: Pa
     asyncio.run(run())
 
 
-def test_a_scheduler_that_cannot_be_reached_yet_keeps_its_work(tmp_path: Path) -> None:
+def test_a_scheduler_that_is_not_yet_reachable_keeps_its_evaluations(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             response = await cluster.server.ask("job.register", {"Job": JOB})
@@ -83,7 +83,7 @@ def test_a_scheduler_that_cannot_be_reached_yet_keeps_its_work(tmp_path: Path) -
             work = unpack(await cluster.server.handle("eval.dequeue", pack(request)), Work)
             assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
             late = Mortal()
-            cluster.peers.add("late", late)  # the leader was told that there is no such actor
+            cluster.peers.add("late", late)  # the leader's first lookup found no such actor
             await until(lambda: late.is_held)
             assert [one.token for one in cluster.server.deliveries()] == [work.bundles[0].token]
             late.dies.set()
@@ -91,7 +91,7 @@ def test_a_scheduler_that_cannot_be_reached_yet_keeps_its_work(tmp_path: Path) -
     asyncio.run(run())
 
 
-def test_work_is_not_given_to_the_request_of_a_dead_scheduler(tmp_path: Path) -> None:
+def test_a_pending_dequeue_of_a_dead_scheduler_gets_no_evaluation(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             mortal = Mortal()
@@ -108,7 +108,7 @@ def test_work_is_not_given_to_the_request_of_a_dead_scheduler(tmp_path: Path) ->
     asyncio.run(run())
 
 
-def test_work_whose_answer_got_lost_is_given_out_again(tmp_path: Path) -> None:
+def test_an_evaluation_is_redelivered_when_the_dequeue_response_is_lost(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
             lonely = cluster.start_scheduler("lonely")
@@ -122,7 +122,7 @@ def test_work_whose_answer_got_lost_is_given_out_again(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-def test_a_scheduler_whose_view_is_wrong_starts_anew(tmp_path: Path) -> None:
+def test_a_scheduler_reloads_its_view_after_a_checksum_mismatch(tmp_path: Path) -> None:
     async def run() -> None:
         async with local_cluster(tmp_path, nodes=1, schedulers=1) as cluster:
             (scheduler,) = cluster.schedulers.values()
@@ -135,7 +135,7 @@ def test_a_scheduler_whose_view_is_wrong_starts_anew(tmp_path: Path) -> None:
 
 
 def test_schedulers_keep_their_view_when_the_leader_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """To load a large cluster anew takes many seconds, in which nothing would be placed."""
+    """Reloading the view of a large cluster takes many seconds, during which nothing would be placed."""
     loads: list[int] = []
     load = StateStore.view_parts
     monkeypatch.setattr(StateStore, "view_parts", lambda store: (loads.append(store.index), load(store))[1])

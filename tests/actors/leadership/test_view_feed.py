@@ -18,7 +18,7 @@ def loaded(cluster: Cluster) -> ClusterView:
     return view
 
 
-def test_views_reach_the_state_from_any_index() -> None:
+def test_views_catch_up_with_the_state_from_any_index() -> None:
     rng, cluster, feed, now = Random(1), Cluster(), ViewFeed(), 0
     cluster.apply(NodeRegister(node=make_node("first")))
     views = [loaded(cluster) for _ in range(4)]

@@ -1,4 +1,4 @@
-"""Actors that say nothing start anew if their process hangs, and only then."""
+"""The watchdog restarts an unresponsive actor only if its process hangs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.cluster import until
 
 
 class Process:
-    """Answers its pulse as it was told to."""
+    """A fake process that responds to liveness checks, fails or hangs, as configured."""
 
     def __init__(self, responses: bool = True, error: Exception | None = None) -> None:
         self.answers, self.error = responses, error
@@ -26,7 +26,7 @@ class Process:
         return b""
 
 
-def test_only_a_process_that_hangs_starts_anew() -> None:
+def test_only_a_hung_process_is_restarted() -> None:
     async def run() -> None:
         peers = LocalPeers()
         actors = {

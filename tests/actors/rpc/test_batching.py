@@ -54,7 +54,7 @@ async def turns(number: int = 50) -> None:
         await asyncio.sleep(0)
 
 
-async def test_the_calls_of_one_turn_share_one_exchange() -> None:
+async def test_the_calls_of_one_event_loop_iteration_share_one_exchange() -> None:
     wire, payloads = Wire(), [b"%d\0" % number for number in range(200)]
     assert await asyncio.gather(*(wire.call("echo", payload) for payload in payloads)) == payloads
     await turns()

@@ -15,7 +15,7 @@ class Working:
         return b"ok"
 
 
-async def test_a_server_with_a_damaged_disk_is_left_for_another():
+async def test_calls_fail_over_from_a_server_with_a_damaged_disk():
     peers = LocalPeers()
     peers.add("server-1", Waiting("the snapshot is damaged"))
     peers.add("server-2", Working())

@@ -1,4 +1,4 @@
-"""Streams of a host: bytes go from a thread to a reader, at the reader's speed."""
+"""Streams from a host: bytes flow from a thread to a reader, with backpressure."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ async def read_all(flow: Flow) -> bytes:
             return data
 
 
-def test_everything_arrives_in_order_and_then_the_flow_is_over() -> None:
+def test_all_data_arrives_in_order_and_then_the_stream_ends() -> None:
     async def run() -> bytes:
         return await read_all(Flow(iter([b"one ", b"", b"two ", b"three"])))
 
     assert asyncio.run(run()) == b"one two three"
 
 
-def test_a_source_that_fails_at_once_never_opens() -> None:
+def test_a_stream_whose_source_fails_immediately_is_not_opened() -> None:
     def broken() -> Iterator[bytes]:
         raise NotFound("no such file")
         yield b""
@@ -43,7 +43,7 @@ def test_a_source_that_fails_at_once_never_opens() -> None:
     asyncio.run(run())
 
 
-def test_a_later_failure_is_told_after_the_data() -> None:
+def test_a_later_failure_is_raised_after_the_data() -> None:
     def half() -> Iterator[bytes]:
         yield b"begun"
         raise DriverError("the task ended")
@@ -61,7 +61,7 @@ def test_a_later_failure_is_told_after_the_data() -> None:
     assert asyncio.run(run()) == [b"begun", "the task ended"]
 
 
-def test_the_source_waits_for_a_slow_reader() -> None:
+def test_a_slow_reader_applies_backpressure_to_the_source() -> None:
     made = 0
 
     def endless() -> Iterator[bytes]:
@@ -84,7 +84,7 @@ def test_the_source_waits_for_a_slow_reader() -> None:
     asyncio.run(asyncio.wait_for(run(), 10))
 
 
-def test_closing_ends_a_source_that_blocks_and_frees_it() -> None:
+def test_closing_a_stream_stops_and_releases_a_blocked_source() -> None:
     stopped, freed = threading.Event(), threading.Event()
 
     def blocking() -> Iterator[bytes]:

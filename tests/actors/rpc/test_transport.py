@@ -1,4 +1,4 @@
-"""Actors are reached while Ray's head, which knows them all, is away."""
+"""Actors stay reachable while the Ray head, which resolves actor names, is down."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.cluster import until
 
 
 class Head:
-    """Ray's head: gives out handles, unless it is `away`; each call of an actor ends as `fate` says."""
+    """A fake Ray head. Lookups block while `here` is clear; actor calls fail with `fate` if it is set."""
 
     def __init__(self) -> None:
         self.here = threading.Event()
@@ -57,10 +57,10 @@ class Head:
 def head() -> Iterator[Head]:
     made = Head()
     yield made
-    made.here.set()  # its threads end
+    made.here.set()  # let the blocked lookup threads exit
 
 
-def test_who_was_met_is_reached_while_the_head_is_away(head: Head) -> None:
+def test_known_actors_are_reachable_while_the_head_is_down(head: Head) -> None:
     async def story() -> None:
         peers = RayPeers(head.find)
         peers.meet(["server-2", "nobody"])
@@ -75,7 +75,7 @@ def test_who_was_met_is_reached_while_the_head_is_away(head: Head) -> None:
     asyncio.run(story())
 
 
-def test_one_question_for_all_who_want_to_know(head: Head) -> None:
+def test_concurrent_lookups_of_an_actor_share_one_request_to_the_head(head: Head) -> None:
     async def story() -> None:
         peers = RayPeers(head.find)
         head.here.clear()
@@ -96,7 +96,7 @@ def test_one_question_for_all_who_want_to_know(head: Head) -> None:
         pytest.param(ActorDiedError(), 2, id="gone for good"),
     ],
 )
-def test_a_handle_lasts_as_long_as_its_actor(head: Head, fate: Exception, asked: int) -> None:
+def test_a_handle_is_cached_until_its_actor_dies(head: Head, fate: Exception, asked: int) -> None:
     async def story() -> None:
         peers = RayPeers(head.find)
         head.fate = fate
@@ -121,7 +121,7 @@ def test_open_calls_fail_as_soon_as_ray_restarts_their_actor(head: Head) -> None
     asyncio.run(story())
 
 
-def test_nobody_of_that_name(head: Head) -> None:
+def test_calling_an_unknown_actor_raises_not_found(head: Head) -> None:
     async def story() -> None:
         with pytest.raises(NotFound):
             await RayPeers(head.find).call("nobody", "ping")

@@ -1,4 +1,4 @@
-"""The API by way of a node: through the socket in a task's folder, and at the port of a host without a server."""
+"""The API through a node: on the socket in a task's directory, and on the port of a host without a server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 
 
 async def asked(directory: Path, token: str, work: Callable[[Client], Any]) -> Any:
-    """What the API answers there, or the status and sentence of its refusal."""
+    """Call the API on the socket in `directory`; return the response or the error message."""
     with_short_path = os.open(directory, os.O_PATH)
     client = Client(f"unix:///proc/self/fd/{with_short_path}/api.sock", token)
     try:
@@ -35,7 +35,7 @@ async def asked(directory: Path, token: str, work: Callable[[Client], Any]) -> A
 
 
 async def secrets_of(cluster: LocalCluster, directory: Path) -> Path:
-    """The secrets folder of the job's only task, once it runs."""
+    """Run a job and return the secrets directory of its only task."""
     job: dict[str, Any] = sleeper("job")
     job["TaskGroups"][0]["Tasks"][0]["Identity"] = {"File": True}
     await cluster.server.ask("job.register", {"Job": job})
@@ -68,7 +68,7 @@ async def test_a_task_asks_the_api_with_its_identity_and_nobody_without(tmp_path
 
         agent = cluster.nodes.pop("n1")
         cluster.peers.remove("node-n1")
-        await agent.close()  # the task goes on, and its socket comes back with the next agent
+        await agent.close()  # the task keeps running, and the next agent restores its socket
         assert isinstance(await asked(directory, token, lambda api: api.get("/v1/jobs")), str)
         cluster.start_node("n1")
         reply = None
@@ -77,7 +77,7 @@ async def test_a_task_asks_the_api_with_its_identity_and_nobody_without(tmp_path
         assert [job["ID"] for job in reply.data] == ["job"]
 
 
-async def test_a_host_without_a_server_answers_the_api_until_a_server_wants_the_port(tmp_path: Path) -> None:
+async def test_a_host_without_a_server_proxies_the_api_until_a_server_needs_the_port(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
         port = free_port()
         cluster.nodes["n1"].answer_api("127.0.0.1", port)

@@ -148,7 +148,7 @@ async def test_a_command_above_the_byte_limit_still_reaches_subscribers() -> Non
     assert replayed(hub, 0) == [2]
 
 
-async def test_a_payload_ends_at_its_size_limit() -> None:
+async def test_a_payload_is_capped_at_its_size_limit() -> None:
     hub = Hub()
     await add_payloads(hub, 10, MAX_UNREAD // 2)
     assert hub.payload_after(0, SUBSCRIPTION)[0] == 2

@@ -1,4 +1,4 @@
-"""Metrics in the forms that others read."""
+"""Metrics in the Prometheus and JSON formats."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FOUND = [
 ]
 
 
-def test_prometheus_reads_what_was_written() -> None:
+def test_the_prometheus_parser_accepts_the_exported_text() -> None:
     families = {family.name: family for family in text_string_to_metric_families(prometheus_text(FOUND))}
     memory = families["nomad_client_allocs_memory_rss"]
     assert memory.type == "gauge"
@@ -34,7 +34,7 @@ def test_prometheus_reads_what_was_written() -> None:
     assert families["nomad_client_allocs_running"].type == "counter"
 
 
-def test_json_keeps_gauges_and_counters_apart() -> None:
+def test_json_separates_gauges_from_counters() -> None:
     shown = metrics_json(FOUND)
     assert [(one["Name"], one["Value"]) for one in shown["Gauges"]] == [(one.name, one.value) for one in FOUND[:2]]
     assert [(one["Name"], one["Sum"]) for one in shown["Counters"]] == [("nomad.client.allocs.running", 1)]

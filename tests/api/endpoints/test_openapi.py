@@ -38,7 +38,7 @@ def _references(value: Any) -> Iterator[str]:
             yield from _references(one)
 
 
-def test_the_document_is_whole(spec: dict[str, Any]) -> None:
+def test_references_resolve_and_operation_ids_are_unique(spec: dict[str, Any]) -> None:
     for reference in set(_references(spec)):
         place: Any = spec
         for part in reference.removeprefix("#/").split("/"):
@@ -48,12 +48,12 @@ def test_the_document_is_whole(spec: dict[str, Any]) -> None:
     assert len(ids) == len(set(ids)) > 100
 
 
-def test_servers_send_it(client: Client, spec: dict[str, Any]) -> None:
+def test_servers_serve_the_openapi_document(client: Client, spec: dict[str, Any]) -> None:
     assert client.get("/v1/openapi.json").data == json.loads(json.dumps(spec))
 
 
 class _Recorder(Calls):
-    """Notes the one request that a method sends."""
+    """Records the single request that a client method sends."""
 
     def __init__(self) -> None:
         self.sent: tuple[str, str, Any, Mapping[str, Any]] = ("", "", None, {})
@@ -68,7 +68,7 @@ SAMPLES: Mapping[str, Any] = {"items": {"a": "b"}, "job": {"ID": "a/b"}, "count"
 
 
 @pytest.mark.parametrize("name", CALLS)
-def test_typed_requests_are_as_the_document_says(name: str, spec: dict[str, Any]) -> None:
+def test_typed_client_methods_match_the_document(name: str, spec: dict[str, Any]) -> None:
     recorder, method = _Recorder(), getattr(Calls, name)
     wanted = [one for one in inspect.signature(method).parameters.values() if one.default is one.empty]
     arguments = [SAMPLES.get(one.name, "some") for one in wanted if one.kind is one.POSITIONAL_OR_KEYWORD][1:]
@@ -112,10 +112,10 @@ UNDOCUMENTED: Mapping[str, str] = {
         "it says that something else is meant",
     "profile": "it is for whoever looks for a fault of orch",
 }  # fmt: skip
-"""Modules and handlers that are no part of the document, and why."""
+"""Modules and handlers that the document omits, with the reason."""
 
 
-def test_every_route_is_in_the_document_or_stands_here(spec: dict[str, Any]) -> None:
+def test_every_route_is_documented_or_listed_as_undocumented(spec: dict[str, Any]) -> None:
     listed = {name for names in UNDOCUMENTED for name in names.split()}
     used: set[str] = set()
     for route in ROUTES:

@@ -11,7 +11,7 @@ from orch.model.service import ServiceRegistration
 ALL = [ServiceRegistration(id=f"s{number}", service_name="web") for number in range(10)]
 
 
-def test_a_key_keeps_its_instances_when_others_go() -> None:
+def test_a_key_keeps_its_instances_when_other_instances_are_removed() -> None:
     chosen = choose(ALL, "3|me")
     assert len(chosen) == 3
     assert choose(reversed(ALL), "3|me") == chosen
@@ -23,6 +23,6 @@ def test_keys_are_spread_over_instances() -> None:
 
 
 @pytest.mark.parametrize("wish", ["x", "x|key", "-1|key", "|key"])
-def test_a_wish_that_is_no_number_and_key_is_refused(wish: str) -> None:
+def test_a_malformed_choose_parameter_is_rejected(wish: str) -> None:
     with pytest.raises(BadRequest, match="write the parameter choose as COUNT"):
         choose(ALL, wish)

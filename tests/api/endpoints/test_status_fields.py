@@ -27,7 +27,7 @@ async def read_until(address: str, path: str, condition: Callable[[Any, Any], bo
             await asyncio.sleep(0.05)
 
 
-async def test_dead_schedulers_and_a_lost_leader_show(tmp_path: Path) -> None:
+async def test_status_fields_reflect_dead_schedulers_and_a_lost_leader(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, servers=3, nodes=0, schedulers=2, http=True) as cluster:
         address, stale = cluster.address, "/v1/operator/scheduler/configuration?stale"
         await read_until(address, "/v1/agent/schedulers", lambda body, _: len(body["schedulers"]) == 2)

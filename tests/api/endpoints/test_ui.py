@@ -20,12 +20,12 @@ PAGES: Final = (
 
 
 @pytest.mark.parametrize("path", PAGES)
-def test_every_page_is_the_shell_so_that_links_from_elsewhere_work(address: str, path: str) -> None:
+def test_every_ui_path_serves_the_app_shell_so_that_deep_links_work(address: str, path: str) -> None:
     status, headers, body = send(address, "GET", path)
     assert (status, headers["Content-Type"], body) == (200, "text/html; charset=utf-8", SHELL_TEXT)
 
 
-def test_files_come_with_their_type_and_guards(address: str) -> None:
+def test_files_have_their_content_type_and_security_headers(address: str) -> None:
     kinds = {
         "html": "text/html",
         "js": "text/javascript",
@@ -74,7 +74,7 @@ def test_a_cached_file_is_not_sent_again(address: str) -> None:
         "/ui/files/none.js",
     ],
 )
-def test_no_path_leads_out_of_the_files(address: str, path: str) -> None:
+def test_path_traversal_cannot_escape_the_ui_files(address: str, path: str) -> None:
     status, headers, body = send(address, "GET", path)
     for _ in range(3):
         if status != 307:
@@ -83,14 +83,14 @@ def test_no_path_leads_out_of_the_files(address: str, path: str) -> None:
     assert status == 404 or body == SHELL_TEXT
 
 
-def test_files_refer_to_no_other_host_and_make_no_html_of_texts() -> None:
+def test_files_refer_to_no_other_host_and_build_no_html_from_strings() -> None:
     for name, file in OWN.items():
         text = file.data.decode().replace('xmlns="http://www.w3.org/2000/svg"', "")
         assert not re.search(r"(https?:)?//[\w-]+\.\w", text), f"{name} refers to another host"
         assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|srcdoc", text), name
 
 
-def test_every_file_that_a_file_names_exists() -> None:
+def test_every_referenced_file_exists() -> None:
     for name, file in FILES.items():
         text = file.data.decode()
         for named in re.findall(r'"/ui/files/([^"]+)"', text):

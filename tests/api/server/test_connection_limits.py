@@ -45,7 +45,7 @@ def test_one_client_cannot_take_all_connections() -> None:
     asyncio.run(story())
 
 
-def test_who_never_asks_anything_is_sent_away() -> None:
+def test_a_connection_without_a_complete_request_times_out() -> None:
     async def story() -> None:
         limiter = ConnectionLimiter(patience=0.05)
         server, port = await listen(limiter)
@@ -58,7 +58,7 @@ def test_who_never_asks_anything_is_sent_away() -> None:
     asyncio.run(story())
 
 
-def test_what_is_no_http_is_one_line_of_the_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_invalid_http_request_logs_one_line_without_a_traceback(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
 
     async def story() -> None:
@@ -74,8 +74,8 @@ def test_what_is_no_http_is_one_line_of_the_log(caplog: pytest.LogCaptureFixture
     assert "127.0.0.1 sent an invalid HTTP request" in caplog.text
 
 
-def test_what_a_flood_of_headers_sent_is_not_kept() -> None:
-    """Errors that hold what was sent, in circles, would stay until the next thorough cleaning."""
+def test_a_header_flood_is_not_retained_in_memory() -> None:
+    """Exceptions that hold the request data in reference cycles would survive until the next full collection."""
 
     async def story() -> None:
         server, port = await listen(ConnectionLimiter())

@@ -40,9 +40,7 @@ def status(address: str, method: str, path: str, headers: dict[str, str]) -> int
         ("PUT", {"Host": "127.0.0.2:80"}, 200),
     ],
 )
-def test_a_page_of_another_site_changes_nothing(
-    address: str, method: str, headers: dict[str, str], expected: int
-) -> None:
+def test_a_cross_origin_page_cannot_write(address: str, method: str, headers: dict[str, str], expected: int) -> None:
     assert status(address, method, "/v1/system/reconcile/summaries", headers) == expected
 
 

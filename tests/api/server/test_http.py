@@ -1,4 +1,4 @@
-"""The HTTP layer against whatever clients send: a clear sentence with the right status, and others unharmed."""
+"""The HTTP layer with arbitrary input: a clear error with the right status, and no effect on other clients."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.requests.conftest import job
 def send(
     address: str, method: str, path: str, body: bytes | None = None, headers: dict[str, str] | None = None
 ) -> tuple[int, dict[str, str], bytes]:
-    """One request over a connection of its own."""
+    """Send one request on a new connection."""
     connection = http.client.HTTPConnection(urllib.parse.urlsplit(address).netloc, timeout=120)
     try:
         connection.request(method, path, body, headers or {})
@@ -82,7 +82,7 @@ REQUESTS: dict[str, tuple[str, str, bytes | None, int, str]] = {
 
 
 @pytest.mark.parametrize(("method", "path", "body", "status", "text"), REQUESTS.values(), ids=list(REQUESTS))
-def test_wrong_requests_get_a_sentence(
+def test_invalid_requests_get_a_clear_error_message(
     address: str, method: str, path: str, body: bytes | None, status: int, text: str
 ) -> None:
     found, _, response = send(address, method, path, body)
@@ -90,7 +90,7 @@ def test_wrong_requests_get_a_sentence(
     assert b"Traceback" not in response and b"Internal error" not in response
 
 
-def test_a_body_beyond_the_limit_is_refused_while_others_are_served(address: str) -> None:
+def test_an_oversized_body_is_rejected_while_other_clients_are_served(address: str) -> None:
     host, port = urllib.parse.urlsplit(address).netloc.split(":")
     with socket.create_connection((host, int(port)), timeout=120) as flood:
         flood.sendall(b"PUT /v1/jobs HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (100 << 20))
@@ -100,7 +100,7 @@ def test_a_body_beyond_the_limit_is_refused_while_others_are_served(address: str
                 flood.sendall(part)
                 sent += len(part)
         except OSError:
-            pass  # the server has hung up already
+            pass  # the server has already closed the connection
         assert send(address, "GET", "/v1/jobs")[0] == 200
         try:
             response = flood.recv(4096)
@@ -109,19 +109,19 @@ def test_a_body_beyond_the_limit_is_refused_while_others_are_served(address: str
     assert not response or b" 413 " in response.split(b"\r\n")[0]
 
 
-def test_who_sends_too_large_a_body_first_reads_the_reason_then(address: str) -> None:
+def test_a_client_that_sends_an_oversized_body_can_still_read_the_413(address: str) -> None:
     status, headers, response = send(address, "PUT", "/v1/jobs", b" " * (server.MAX_BODY + (1 << 20)))
     assert (status, headers["Connection"]) == (413, "close")
     assert response == b"the body of the request is larger than 16 MiB, which is the limit"
 
 
-def test_a_body_that_is_packed_wrongly_is_the_mistake_of_who_sent_it(address: str) -> None:
+def test_a_body_with_invalid_gzip_is_a_bad_request(address: str) -> None:
     status, headers, response = send(address, "PUT", "/v1/jobs", b"abcde", {"Content-Encoding": "gzip"})
     assert (status, headers["Connection"]) == (400, "close")
     assert response == b"the body of the request cannot be read: Can not decode content-encoding: gzip"
 
 
-def test_a_job_of_more_tasks_than_a_server_can_look_through_is_refused(address: str) -> None:
+def test_a_job_with_too_many_tasks_is_rejected(address: str) -> None:
     tasks = [{"Name": f"t{number}"} for number in range(MAX_TASKS + 1)]
     body = json.dumps({"Job": {"ID": "large", "TaskGroups": [{"Name": "g", "Tasks": tasks}]}}).encode()
     for path in ("/v1/jobs", "/v1/job/large/plan", "/v1/validate/job"):
@@ -130,7 +130,7 @@ def test_a_job_of_more_tasks_than_a_server_can_look_through_is_refused(address: 
 
 
 def test_a_large_job_is_stored_as_it_was_sent(address: str) -> None:
-    """Threads read and write it, so that nobody waits for that."""
+    """A large job is decoded and encoded on threads, so that other requests do not wait."""
     tasks = [{"Name": f"t{number}", "Driver": "raw_exec", "Config": {"command": "x"}} for number in range(300)]
     tasks = [{**task, "Env": {"PADDING": "x" * 1000, "OWN": task["Name"]}} for task in tasks]
     wanted = {**job("ht-large"), "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": tasks}]}
@@ -156,25 +156,25 @@ def test_a_client_that_sends_slowly_does_not_hold_up_others(address: str) -> Non
             connection.close()
 
 
-def test_answers_are_compressed_for_who_asks(address: str) -> None:
+def test_responses_are_compressed_on_request(address: str) -> None:
     status, headers, body = send(address, "GET", "/v1/jobs?prefix=zz", headers={"Accept-Encoding": "gzip, deflate"})
     assert (status, headers["Content-Encoding"], gzip.decompress(body)) == (200, "gzip", b"[]")
 
 
-def test_large_answers_are_compressed_too(address: str) -> None:
+def test_large_responses_are_compressed_too(address: str) -> None:
     plain = send(address, "GET", "/v1/openapi.json?pretty")[2]
     packed = send(address, "GET", "/v1/openapi.json?pretty", headers={"Accept-Encoding": "gzip"})
     assert len(plain) > LARGE and gzip.decompress(packed[2]) == plain
     assert int(packed[1]["Content-Length"]) == len(packed[2])
 
 
-def test_pretty_answers_are_indented(address: str) -> None:
+def test_pretty_responses_are_indented(address: str) -> None:
     send(address, "PUT", "/v1/jobs", JOB)
     _, _, body = send(address, "GET", "/v1/job/ht?pretty")
     assert body.startswith(b"{\n    ") and body.endswith(b"}\n")
 
 
-def test_a_reader_waits_for_news_or_for_its_time(address: str) -> None:
+def test_a_blocking_query_without_changes_returns_at_its_timeout(address: str) -> None:
     send(address, "PUT", "/v1/jobs", JOB)
     index = _settled_index(address)
     started = time.monotonic()
@@ -183,7 +183,7 @@ def test_a_reader_waits_for_news_or_for_its_time(address: str) -> None:
 
 
 def _settled_index(address: str) -> str:
-    """The job's index once its evaluation has left it alone."""
+    """Return the job's index once its evaluation has stopped changing the job."""
     index, seen = "", ""
     while not index or index != seen:
         seen = index
@@ -191,14 +191,14 @@ def _settled_index(address: str) -> str:
     return index
 
 
-def test_a_wrong_filter_is_told_at_once_also_to_who_waits(address: str) -> None:
+def test_an_invalid_filter_fails_a_blocking_query_immediately(address: str) -> None:
     index = int(send(address, "GET", "/v1/jobs")[1]["X-Nomad-Index"])
     started = time.monotonic()
     status, _, _ = send(address, "GET", f"/v1/jobs?filter=x&wait=60s&index={index + 1000}")
     assert status == 400 and time.monotonic() - started < 30
 
 
-def test_one_job_may_be_written_from_many_sides_and_one_wins(address: str) -> None:
+def test_one_of_many_concurrent_registrations_with_enforce_index_wins(address: str) -> None:
     document: dict[str, Any] = {"Job": job("ht-cas"), "EnforceIndex": True, "JobModifyIndex": 0}
     body = json.dumps(document).encode()
     host = urllib.parse.urlsplit(address).netloc

@@ -1,4 +1,4 @@
-"""The API by TLS: real listeners of a server and of a node, with certificates that `orch tls` made."""
+"""The API over TLS: real listeners of a server and of a node, with certificates from `orch tls`."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from tests.support.wait import wait_until
 
 
 class Place(NamedTuple):
-    """Where the API answers: at its server, and at a node that passes connections on to it."""
+    """The API ports of the server and of a node that proxies connections to the server."""
 
     folder: Path
     server: int
@@ -79,11 +79,11 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
 
 @pytest.fixture(params=["server", "node"])
 def port(place: Place, request: pytest.FixtureRequest) -> int:
-    """Either way leads to the same API."""
+    """The server's port or the node's port; both serve the same API."""
     return int(getattr(place, request.param))
 
 
-def test_who_has_a_certificate_comes_in(place: Place, port: int) -> None:
+def test_a_client_with_a_valid_certificate_is_accepted(place: Place, port: int) -> None:
     (node,) = place.client(port).get("/v1/nodes").data
     found = place.client(port).get(f"/v1/node/{node['ID']}").data
     assert (found["HTTPAddr"], found["TLSEnabled"]) == (f"127.0.0.1:{place.node}", True)
@@ -97,8 +97,8 @@ def test_who_has_a_certificate_comes_in(place: Place, port: int) -> None:
     asyncio.run(ask())
 
 
-def test_others_do_not_come_in_and_hear_why(place: Place, port: int, tmp_path: Path) -> None:
-    make(tmp_path, "-cli")  # of another authority
+def test_misconfigured_tls_clients_fail_with_the_reason(place: Place, port: int, tmp_path: Path) -> None:
+    make(tmp_path, "-cli")  # signed by another CA
     own = client_tls(place.folder)
     with pytest.raises(SystemFailure, match="pass -client-cert"):
         place.client(port, TLS(ca=own.ca)).get("/v1/nodes")
@@ -111,7 +111,7 @@ def test_others_do_not_come_in_and_hear_why(place: Place, port: int, tmp_path: P
     assert rejected.value.status == NEEDS_TLS
 
 
-def test_the_name_to_expect_may_differ_from_the_address(place: Place) -> None:
+def test_the_tls_server_name_may_differ_from_the_address(place: Place) -> None:
     own = client_tls(place.folder)
     named = TLS(ca=own.ca, cert=own.cert, key=own.key, server_name="server.global.nomad")
     assert place.client(place.server, named).get("/v1/status/leader").data
@@ -120,8 +120,8 @@ def test_the_name_to_expect_may_differ_from_the_address(place: Place) -> None:
         place.client(place.server, other).get("/v1/status/leader")
 
 
-def test_a_new_certificate_disturbs_nobody(place: Place, port: int) -> None:
-    """A command in a task, by websocket, and a stream of events go on while the server takes a new certificate."""
+def test_a_certificate_reload_keeps_open_connections(place: Place, port: int) -> None:
+    """An exec session over WebSocket and an event stream stay open while the server loads a new certificate."""
     client = place.client(port)
     task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["600"]}}
     job = {"ID": f"sleeper-{port}", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
@@ -148,7 +148,7 @@ def test_a_new_certificate_disturbs_nobody(place: Place, port: int) -> None:
 
 
 def _serial(place: Place) -> bytes:
-    """The certificate that a new connection is shown."""
+    """Return the certificate that the server presents to a new connection."""
     context = client_tls(place.folder).context()
     with (
         socket.create_connection(("127.0.0.1", place.server)) as connection,
@@ -157,7 +157,7 @@ def _serial(place: Place) -> bytes:
         return shown.getpeercert(binary_form=True) or b""
 
 
-def test_half_open_handshakes_hold_up_nobody(place: Place) -> None:
+def test_half_open_handshakes_do_not_block_other_clients(place: Place) -> None:
     half = [socket.create_connection(("127.0.0.1", place.server)) for _ in range(400)]
     for connection in half[::2]:
         connection.sendall(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a handshake
@@ -168,7 +168,7 @@ def test_half_open_handshakes_hold_up_nobody(place: Place) -> None:
         connection.close()
 
 
-def test_half_open_handshakes_count_against_their_address(place: Place) -> None:
+def test_half_open_handshakes_count_toward_the_per_client_limit(place: Place) -> None:
     async def hello(_request: web.BaseRequest) -> web.Response:
         return web.Response(text="hello")
 
@@ -181,7 +181,7 @@ def test_half_open_handshakes_count_against_their_address(place: Place) -> None:
             half[0][1].write(b"\x16\x03\x01")
             context = client_tls(place.folder).context()
             reader, writer = await asyncio.open_connection(*at)
-            assert await asyncio.wait_for(reader.read(), 10) == b""  # sent away at once
+            assert await asyncio.wait_for(reader.read(), 10) == b""  # closed immediately
             writer.close()
             for _, other in half:
                 other.close()
@@ -191,7 +191,7 @@ def test_half_open_handshakes_count_against_their_address(place: Place) -> None:
                     try:
                         reader, writer = await asyncio.open_connection(*at, ssl=context)
                     except (ssl.SSLError, ConnectionError):
-                        continue  # the others have not quite left yet
+                        continue  # the server still counts the closed connections
                     writer.write(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
                     line = await reader.readline()
                     writer.close()

@@ -1,4 +1,4 @@
-"""Long lists: others have their turn while one is made, and it arrives whole."""
+"""Encoding a long list yields to other requests, and the list arrives complete."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ def all_evals(events: list[str]) -> Page:
 
 
 @pytest.mark.parametrize("encoding", ["gzip", "identity"])
-async def test_others_are_answered_while_a_long_list_is_sent(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_other_requests_are_served_while_a_long_list_is_sent(
+    encoding: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(lists, "SLICE_SECONDS", -1.0)
     events: list[str] = []
 

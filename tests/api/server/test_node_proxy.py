@@ -1,4 +1,4 @@
-"""What hosts answer, over HTTP: a whole small cluster with real tasks."""
+"""HTTP requests that are proxied to nodes, tested on a small cluster with real tasks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SCRIPT = "echo begun; i=0; while true; do i=$((i+1)); echo line $i; sleep 0.05; 
 
 @asynccontextmanager
 async def running_task(directory: Path) -> AsyncIterator[tuple[aiohttp.ClientSession, str, Any]]:
-    """A session with the API, the id of an allocation whose task `main` writes lines, and its cluster."""
+    """Yield an API session, the ID of an allocation whose task `main` writes lines, and the cluster."""
     task = {"Name": "main", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", SCRIPT]}}
     job = {"ID": "talker", "TaskGroups": [{"Name": "g", "Tasks": [{**task, "KillTimeout": 1_000_000_000}]}]}
     async with local_cluster(directory, http=True) as cluster, aiohttp.ClientSession(cluster.address) as session:
@@ -32,7 +32,7 @@ async def running_task(directory: Path) -> AsyncIterator[tuple[aiohttp.ClientSes
         yield session, next(iter(cluster.server.state().allocs())).id, cluster
 
 
-def test_logs_are_followed_as_they_grow_and_commands_talk_back(tmp_path: Path) -> None:
+def test_followed_logs_stream_and_exec_is_interactive(tmp_path: Path) -> None:
     async def run() -> None:
         async with running_task(tmp_path) as (session, alloc_id, cluster):
             wanted = {"task": "main", "type": "stdout", "follow": "true", "plain": "true"}
@@ -41,7 +41,7 @@ def test_logs_are_followed_as_they_grow_and_commands_talk_back(tmp_path: Path) -
             assert lines[:2] == [b"begun\n", b"line 1\n"]
             assert lines[-1] == b"line 11\n"
             await _talk(session, alloc_id)
-            flows = cluster.nodes["n1"]._endpoint._flows._flows  # nothing else shows what is left open
+            flows = cluster.nodes["n1"]._endpoint._flows._flows  # no public API lists the open streams
             await until(lambda: not flows)
 
     asyncio.run(run())
@@ -60,7 +60,7 @@ async def _talk(session: aiohttp.ClientSession, alloc_id: str) -> None:
     assert (said, code) == (b"hello back\n", 3)
 
 
-def test_a_client_that_reads_nothing_harms_nobody(tmp_path: Path) -> None:
+def test_a_client_that_never_reads_does_not_block_other_streams(tmp_path: Path) -> None:
     async def run() -> None:
         async with running_task(tmp_path) as (session, alloc_id, cluster):
             host, port = cluster.address.removeprefix("http://").split(":")
@@ -86,7 +86,7 @@ def _sleeper() -> dict[str, Any]:
 
 
 async def _until_event(events: aiohttp.ClientResponse) -> AsyncIterator[dict[str, Any]]:
-    """Lines up to the first that holds an event."""
+    """Yield lines up to and including the first that holds an event."""
     while True:
         line = json.loads(await asyncio.wait_for(events.content.readline(), 20))
         yield line

@@ -1,4 +1,4 @@
-"""Pages of lists."""
+"""Pagination of lists."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def ids(**values: str) -> tuple[list[Any], str]:
 
 
 @given(size=st.integers(1, 12), backwards=st.booleans(), text=st.sampled_from(["", "Priority != 4"]))
-def test_pages_together_are_the_whole_list(size: int, backwards: bool, text: str) -> None:
+def test_concatenated_pages_equal_the_whole_list(size: int, backwards: bool, text: str) -> None:
     options = {"reverse": "true" if backwards else "", "filter": text}
     whole, _ = ids(**options)
     joined, token = ids(per_page=str(size), **options)
@@ -32,7 +32,7 @@ def test_pages_together_are_the_whole_list(size: int, backwards: bool, text: str
     assert joined == whole
 
 
-def test_a_filter_that_makes_no_sense_is_told_apart_from_one_that_fails_on_the_way() -> None:
+def test_filter_syntax_errors_differ_from_filter_evaluation_errors() -> None:
     with pytest.raises(BadRequest, match="failed to create result paginator"):
         ids(filter="Priority ~ 1")
     with pytest.raises(BadRequest, match="cannot apply the filter"):

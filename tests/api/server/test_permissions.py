@@ -1,4 +1,4 @@
-"""The table of rights: it names every route, and nothing else."""
+"""The route permission table lists every route, and nothing else."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ def _offered() -> set[tuple[str, str]]:
     return every - {(method, "/v1/acl/{rest:.*}") for method in ANY_METHOD}
 
 
-def test_every_route_says_what_it_needs() -> None:
-    """A route without a row is refused to everybody: whoever adds one must decide."""
+def test_every_route_has_a_permission_entry() -> None:
+    """A route without an entry is denied to all tokens, so a new route must declare its permission."""
     assert sorted(f"{method} {path}" for method, path in _offered() if need_of(method, path) is None) == []
 
 
-def test_every_row_is_about_a_route() -> None:
-    """A row that fits no route is a spelling mistake, and so a hole."""
+def test_every_permission_entry_matches_a_route() -> None:
+    """An entry that matches no route is a typo, and so a security hole."""
     used = {id(need_of(method, path)) for method, path in _offered()}
     paths = {path for _, path in _offered()}
     assert [row for row in NEEDS if row.partition(" ")[2] not in paths] == []

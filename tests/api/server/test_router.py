@@ -1,4 +1,4 @@
-"""Which handler a path leads to."""
+"""Routing of paths to handlers."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ FOUND = {
 
 
 @pytest.mark.parametrize(("path", "expected"), FOUND.items(), ids=list(FOUND))
-def test_the_most_exact_path_wins(path: str, expected: tuple[str, dict[str, str]]) -> None:
+def test_the_most_specific_route_wins(path: str, expected: tuple[str, dict[str, str]]) -> None:
     place = ROUTER.find(path)
     assert place is not None
     assert (place.methods["GET"], place.parts) == expected
 
 
 @pytest.mark.parametrize("path", ["/", "/v1", "/v1/jobs/", "/v1/node/a/b", "/v2/jobs"])
-def test_other_paths_lead_nowhere(path: str) -> None:
+def test_unknown_paths_match_no_route(path: str) -> None:
     assert ROUTER.find(path) is None
 
 
@@ -42,10 +42,10 @@ def test_other_paths_lead_nowhere(path: str) -> None:
     ("path", "meant"),
     [("/v1//jobs", "/v1/jobs"), ("/v1/../v1/jobs", "/v1/jobs"), ("/v1/job", "/v1/job/"), ("/v1/jobs", None)],
 )
-def test_what_is_nearly_a_path_is_put_right(path: str, meant: str | None) -> None:
+def test_non_canonical_paths_are_redirected(path: str, meant: str | None) -> None:
     assert ROUTER.redirect(path) == meant
 
 
-def test_two_handlers_for_one_thing_are_a_mistake() -> None:
+def test_two_handlers_for_one_method_and_path_are_an_error() -> None:
     with pytest.raises(AssertionError, match="two handlers are registered for GET /a"):
         Router([(("GET",), "/a", 1), (("GET", "PUT"), "/a", 2)])

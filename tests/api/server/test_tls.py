@@ -1,4 +1,4 @@
-"""Which files a server takes for TLS, and what it says of others."""
+"""Which TLS files a server accepts, and the errors for invalid files."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.support.certificates import CLIENT, SERVER, make, server_options
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One of each kind, and one of each fault."""
+    """A directory with a valid file of each kind and an example of each fault."""
     directory = tmp_path_factory.mktemp("certificates")
     make(directory, "-cli")
     make(directory, "-server", "-days", "0")
@@ -59,7 +59,9 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("", "", "expired", "tls.ca_file: DIRECTORY/expired.pem expired"),
     ],
 )
-def test_files_that_will_not_do_are_named(directory: Path, cert: str, key: str, ca: str, complaint: str) -> None:
+def test_invalid_certificate_files_are_named_in_the_error(
+    directory: Path, cert: str, key: str, ca: str, complaint: str
+) -> None:
     options = server_options(directory)
     check_files(options)
     for option, name in (("cert", cert), ("key", key), ("ca", ca)):
@@ -69,17 +71,17 @@ def test_files_that_will_not_do_are_named(directory: Path, cert: str, key: str, 
         check_files(options)
 
 
-def test_the_log_tells_in_time_that_a_certificate_ends(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_warns_before_a_certificate_expires(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     make(tmp_path, "-server", "-days", "5")
     files = files_of(server_options(tmp_path))
     assert files is not None
     certificates = Certificates(files)
     for _ in range(3):
         certificates.look()
-    assert caplog.text.count("replace it before then") in (1, 2)  # two if the day ended meanwhile
+    assert caplog.text.count("replace it before then") in (1, 2)  # two if the date changed during the test
 
 
-def test_new_files_are_taken_once_they_rest_and_broken_ones_never(
+def test_changed_certificates_are_reloaded_once_stable_and_only_if_valid(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level("INFO")
@@ -92,7 +94,7 @@ def test_new_files_are_taken_once_they_rest_and_broken_ones_never(
 
     make(tmp_path, "-server")
     new_key = (tmp_path / f"{SERVER}-key.pem").read_bytes()
-    (tmp_path / f"{SERVER}-key.pem").write_bytes(old_key)  # as between the two copies that replace a pair
+    (tmp_path / f"{SERVER}-key.pem").write_bytes(old_key)  # a half-replaced pair: new certificate, old key
     certificates.look()
     assert not caplog.records
     certificates.look()

@@ -1,4 +1,4 @@
-"""Long job files are read by another process, with the same answers as short ones."""
+"""Long job files are parsed in a worker process, with the same responses as short files."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ def _parse(address: str, text: str) -> tuple[int, Any]:
 
 
 @pytest.mark.parametrize("text", [FILE, FILE.replace("driver", "drivr")], ids=["right", "wrong"])
-def test_a_long_job_file_is_answered_as_a_short_one(address: str, text: str) -> None:
+def test_a_long_job_file_parses_like_a_short_job_file(address: str, text: str) -> None:
     assert _parse(address, text + PADDING) == _parse(address, text)
 
 
-def test_a_large_job_is_checked_as_a_small_one(address: str) -> None:
+def test_a_large_job_validates_like_a_small_job(address: str) -> None:
     def check(padding: str) -> Any:
         task = {"Name": "t", "Driver": "", "Meta": {"k": padding}}
         job = {"ID": "a", "Type": "batch", "TaskGroups": [{"Name": "g", "Tasks": [task]}], "NodePool": "nowhere"}
