@@ -15,7 +15,7 @@ from tests.support.cluster import local_cluster
 
 
 class Ran(NamedTuple):
-    """What a command did."""
+    """The exit code and output of a command."""
 
     code: int
     out: str
@@ -27,7 +27,7 @@ Run = Callable[..., Ran]
 
 @pytest.fixture(scope="session")
 def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The API of a cluster with one node."""
+    """The API address of a cluster with one node."""
     directory = tmp_path_factory.mktemp("cli")
     ready, loop, stop = threading.Event(), asyncio.new_event_loop(), asyncio.Event()
     found: list[str] = []
@@ -49,7 +49,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture
 def run(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Run a command line in this process; no cluster answers unless `address` is named."""
+    """Run a command line in this process; no cluster is reachable unless the test passes `address`."""
     monkeypatch.setenv("ORCH_ADDR", "http://127.0.0.1:9")
     monkeypatch.setenv("NOMAD_CLI_SHOW_HINTS", "false")
 

@@ -73,7 +73,7 @@ def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None
     assert "dead (stopped)" in run("status", "life").out
 
 
-def test_what_a_name_or_a_job_lacks_is_told_to_people(run: Run, tmp_path: Path) -> None:
+def test_errors_explain_an_unknown_node_name_and_a_job_without_parameters(run: Run, tmp_path: Path) -> None:
     assert "Name            = n1" in run("node", "status", "n1").out
     assert run("node", "status", "zz").err == 'No node has the ID or name "zz": see `orch node status`\n'
     assert run("node", "status", "n1", program="nomad").code == 1, "as nomad, the command takes only IDs"
@@ -89,8 +89,8 @@ def test_completion_offers_names_of_allocations(run: Run, tmp_path: Path) -> Non
 
 
 @pytest.mark.skipif(which("fish") is None, reason="needs the shell fish")
-def test_fish_offers_files_only_where_the_cluster_has_nothing(tmp_path: Path) -> None:
-    """It would mix them with the names of jobs."""
+def test_fish_completes_files_only_when_the_cluster_has_no_candidates(tmp_path: Path) -> None:
+    """Otherwise fish would mix file names with job names."""
     (tmp_path / "orch").write_text("#!/bin/sh\ncase $COMP_LINE in *stop*) echo web;; *) echo;; esac\n")
     (tmp_path / "orch").chmod(0o755)
     (tmp_path / "web.hcl").touch()
@@ -108,12 +108,12 @@ def test_fish_offers_files_only_where_the_cluster_has_nothing(tmp_path: Path) ->
     assert offered == [["web"], ["web.hcl"]]
 
 
-def test_top_says_how_fast_the_state_changes(run: Run) -> None:
+def test_top_shows_raft_writes_per_second(run: Run) -> None:
     assert re.search(r"\n\n\d+\.\d Raft writes per second\n", run("top", "-n=2", "-interval=0.1").out)
 
 
 @pytest.mark.timeout(60)
-def test_exec_on_a_terminal_gives_the_task_one_and_can_be_left(run: Run, tmp_path: Path) -> None:
+def test_exec_on_a_terminal_allocates_a_tty_and_exits_on_escape_or_hangup(run: Run, tmp_path: Path) -> None:
     run("job", "run", job_file(tmp_path, "shell", "exec sleep 300"))
     ours, theirs = pty.openpty()
     program = "import sys; from orch.cli.main import main; sys.exit(main(tuple(sys.argv[1:])))"
@@ -131,7 +131,7 @@ def test_exec_on_a_terminal_gives_the_task_one_and_can_be_left(run: Run, tmp_pat
     with subprocess.Popen([*words, "-c", "echo $((6 * 7)); exec sleep 300"], stdin=theirs, stdout=theirs) as left:
         os.close(theirs)
         assert b"42" in os.read(ours, 4096)
-        os.close(ours)  # nobody sends a signal: this is not the program's own terminal
+        os.close(ours)  # no SIGHUP is sent: this is not the program's controlling terminal
         left.wait(20)
     run("job", "stop", "-purge", "-detach", "shell")
 
@@ -142,7 +142,7 @@ def test_run_with_wait_returns_the_exit_code_of_the_task(run: Run, tmp_path: Pat
     assert "g[0] main | bye" in ran.out
 
 
-def test_what_finds_no_place_is_told_with_exit_code_2(run: Run, tmp_path: Path) -> None:
+def test_a_placement_failure_is_explained_and_exits_with_code_2(run: Run, tmp_path: Path) -> None:
     path = Path(job_file(tmp_path, "big", "true", type="batch"))
     path.write_text(path.read_text().replace("memory = 16", "memory = 90000000"))
     ran = run("job", "run", str(path))
@@ -162,7 +162,7 @@ def test_the_overview_names_failures(run: Run, tmp_path: Path) -> None:
     assert "Exit Code: 9" in run("overview").out
 
 
-def test_a_bundle_for_reports_holds_events_but_no_job_files(run: Run, tmp_path: Path) -> None:
+def test_a_debug_bundle_holds_events_but_no_job_files(run: Run, tmp_path: Path) -> None:
     ran = run("job", "run", job_file(tmp_path, "reported", "PASSPHRASE=hidden exec sleep 300"))
     assert ran.code == 0, ran
     bundle = tmp_path / "bundle.tar.gz"

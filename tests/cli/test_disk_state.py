@@ -1,4 +1,4 @@
-"""Reading what orch keeps on a disk, without a cluster."""
+"""Commands that read orch's on-disk state without a cluster."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.cli.conftest import Run
 
 @pytest.fixture
 def server(tmp_path: Path) -> str:
-    """A server's folder with two entries, of which one is certain."""
+    """A server's data directory with two log entries, of which one is committed."""
     pools = [NodePoolUpsert(node_pools=(NodePool(name=name),)) for name in ("sure", "unsure")]
     with WriteAheadLog(tmp_path / "log") as log:
         entries = tuple(Entry(index=at, term=2, data=encode_command(pool)) for at, pool in enumerate(pools, 1))
@@ -36,7 +36,7 @@ def server(tmp_path: Path) -> str:
     return str(tmp_path)
 
 
-def test_the_log_of_a_server_is_shown(run: Run, server: str) -> None:
+def test_raft_info_and_logs_read_a_servers_data_directory(run: Run, server: str) -> None:
     info = run("operator", "raft", "info", server).out
     assert "Length         = 2" in info and "Commit Index   = 1" in info
     first, second = map(json.loads, run("operator", "raft", "logs", server).out.splitlines())
@@ -44,7 +44,7 @@ def test_the_log_of_a_server_is_shown(run: Run, server: str) -> None:
     assert second["Body"]["NodePools"][0]["Name"] == "unsure"
 
 
-def test_the_state_is_what_is_certain_unless_more_is_asked_for(run: Run, server: str) -> None:
+def test_raft_state_shows_only_committed_entries_by_default(run: Run, server: str) -> None:
     def pools(*flags: str) -> set[str]:
         state = json.loads(run("operator", "raft", "state", *flags, server).out)
         return {pool["Name"] for pool in state["node_pools"]} & {"sure", "unsure"}
@@ -54,7 +54,7 @@ def test_the_state_is_what_is_certain_unless_more_is_asked_for(run: Run, server:
     assert pools("-last-index=-1") == {"sure"}
 
 
-def test_what_a_node_remembers_is_shown(run: Run, tmp_path: Path) -> None:
+def test_client_state_shows_the_node_database(run: Run, tmp_path: Path) -> None:
     database = NodeDatabase(tmp_path / "node.db")
     database.put(Write("alloc", "a1", Allocation(id="a1", job_id="web")))
     shown = json.loads(run("operator", "client-state", str(tmp_path)).out)  # while the node runs
@@ -63,12 +63,12 @@ def test_what_a_node_remembers_is_shown(run: Run, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["client-state", "raft info"])
-def test_a_folder_that_is_none_of_orchs_is_named(run: Run, tmp_path: Path, name: str) -> None:
+def test_an_invalid_data_directory_is_named_in_the_error(run: Run, tmp_path: Path, name: str) -> None:
     ran = run("operator", *name.split(), str(tmp_path))
     assert ran.code == 1 and str(tmp_path) in ran.err and "data directory" in ran.err
 
 
-def test_a_saved_state_is_shown_and_freed_of_its_keys(run: Run, tmp_path: Path) -> None:
+def test_snapshot_state_shows_a_snapshot_and_redact_removes_its_keys(run: Run, tmp_path: Path) -> None:
     store = StateStore()
     store.apply(1, RootKeyUpsert(root_key=RootKey(key_id="k1", wrapped_keys=({"secret": "x"},))))
     store.apply(2, NodePoolUpsert(node_pools=(NodePool(name="gpu"),)))

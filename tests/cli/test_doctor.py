@@ -1,4 +1,4 @@
-"""What `doctor` finds wrong with a host."""
+"""The host problems that `doctor` reports."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.cli.conftest import Run
 def test_a_port_that_another_program_holds_is_named(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "PROBE_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as other:
-        other.settimeout(0)  # it never answers
+        other.settimeout(0)  # this listener never responds
         port = other.getsockname()[1]
         ran = run("doctor", "-address", f"http://127.0.0.1:{port}")
     assert f"port {port} is in use, and not by orch" in ran.out
@@ -38,7 +38,7 @@ def test_a_program_that_does_not_speak_http_is_named(run: Run) -> None:
     assert (ran.code, ran.err) == (1, "")
 
 
-def test_without_a_cluster_the_host_is_checked_all_the_same(run: Run) -> None:
+def test_the_host_is_checked_even_without_a_cluster(run: Run) -> None:
     ran = run("doctor")
     assert "no server responds at http://127.0.0.1:9" in ran.out
     assert "GiB are free" in ran.out or "MiB are free" in ran.out

@@ -1,4 +1,4 @@
-"""Explanations as people read them."""
+"""Placement explanations rendered as text."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from orch.scheduling.explanation.explain import Candidate, Explanation, Filtered
 from orch.scheduling.explanation.suggestions import Suggestion
 
 
-def test_what_finds_no_node_is_told_with_what_would_help() -> None:
+def test_a_placement_failure_is_shown_with_suggestions() -> None:
     group = Explanation(
         group="web", nodes=14, fits=0, placed=1, missing=2,
         candidates=(Candidate(node_id="a", node="n1", score=0.25, scores={"binpack": 0.25, "node-affinity": 0.0}),),
@@ -36,7 +36,7 @@ Group 'web': 1 of 3 new allocations can be placed
     )
 
 
-def test_a_group_that_needs_nothing_says_so() -> None:
+def test_a_group_with_nothing_to_place_says_so() -> None:
     assert explanation(full(Explanation(group="web", nodes=3, fits=2))) == (
         "Group 'web': nothing to place; 2 of 3 nodes could take one more"
     )

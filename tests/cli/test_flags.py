@@ -1,4 +1,4 @@
-"""Flags as Go's programs take them."""
+"""Flag parsing in the style of Go programs."""
 
 from __future__ import annotations
 
@@ -16,28 +16,28 @@ def read(*words: str, forwards: bool = False) -> Parsed:
     return parse(KNOWN, words, forwards=forwards)
 
 
-def test_one_dash_and_two_mean_the_same() -> None:
+def test_single_and_double_dash_flags_are_equivalent() -> None:
     assert read("-short", "-n", "3") == read("--short", "--n=3")
 
 
-def test_a_switch_takes_a_value_only_behind_an_equals_sign() -> None:
+def test_a_boolean_flag_takes_a_value_only_after_an_equals_sign() -> None:
     found = read("-short", "false", "-diff=false")
     assert found.flags["short"] is True
     assert found.flags["diff"] is False
     assert found.arguments == ("false",)
 
 
-def test_a_repeated_flag_gathers_its_values() -> None:
+def test_a_repeated_flag_collects_its_values() -> None:
     assert read("-var", "a=1", "-var=b=2").flags["var"] == ("a=1", "b=2")
 
 
-def test_known_flags_count_behind_arguments_others_are_arguments() -> None:
+def test_after_an_argument_only_known_flags_are_parsed_as_flags() -> None:
     found = read("web", "-short", "-1")
     assert found.flags["short"] is True
     assert found.arguments == ("web", "-1")
 
 
-def test_what_is_forwarded_is_left_alone() -> None:
+def test_forwarded_arguments_are_not_parsed() -> None:
     assert read("-short", "alloc", "ls", "-short", "--", "x", forwards=True).arguments == (
         "alloc", "ls", "-short", "--", "x",
     )  # fmt: skip
@@ -56,7 +56,7 @@ def test_two_dashes_end_the_flags() -> None:
         (("-short=maybe",), "use true or false"),
     ],
 )
-def test_wrong_flags_are_told(words: tuple[str, ...], says: str) -> None:
+def test_invalid_flags_are_reported(words: tuple[str, ...], says: str) -> None:
     with pytest.raises(Failure, match=says.replace("?", r"\?")):
         read(*words)
 
@@ -80,7 +80,7 @@ def test_any_command_line_parses_or_fails_cleanly(words: list[str], forwards: bo
 
 @FUZZ
 @given(st.lists(st.tuples(TEXT, st.sampled_from(["-", "--"]), st.booleans()), max_size=3), st.lists(TEXT, max_size=3))
-def test_any_value_survives_every_spelling(values: list[tuple[str, str, bool]], arguments: list[str]) -> None:
+def test_any_value_round_trips_in_every_flag_syntax(values: list[tuple[str, str, bool]], arguments: list[str]) -> None:
     words: list[str] = []
     for value, dashes, is_joined in values:
         words += [f"{dashes}var={value}"] if is_joined else [f"{dashes}var", value]

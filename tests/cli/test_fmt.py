@@ -1,4 +1,4 @@
-"""`fmt` as people use it: on files, on folders, and as a filter."""
+"""`fmt` on files, on directories, and on standard input."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_the_files_of_a_folder_are_put_in_order_once(run: Run, directory: Path) -> None:
+def test_a_directory_is_formatted_idempotently(run: Run, directory: Path) -> None:
     assert run("fmt") == (0, "a.hcl\nb.nomad\n", "")
     assert [(directory / name).read_text() for name in ("a.hcl", "notes.txt", "below/c.hcl")] == [TIDY, UGLY, UGLY]
     assert run("fmt", "-recursive", ".") == (0, "below/c.hcl\n", "")
@@ -50,7 +50,7 @@ def test_diff_shows_what_changes(run: Run, directory: Path) -> None:
     assert (directory / "a.hcl").read_text() == UGLY
 
 
-def test_files_with_errors_do_not_keep_others_from_being_put_in_order(run: Run, directory: Path) -> None:
+def test_files_with_errors_do_not_stop_formatting_of_other_files(run: Run, directory: Path) -> None:
     (directory / "a.hcl").write_text("job {{")
     (directory / "below/a.hcl").write_text("job = ")
     ran = run("fmt", "-recursive", ".")
@@ -58,7 +58,7 @@ def test_files_with_errors_do_not_keep_others_from_being_put_in_order(run: Run, 
     assert "a.hcl:1:6" in ran.err and "below/a.hcl:1:" in ran.err
 
 
-def test_as_a_filter_it_prints_the_text(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stdin_is_formatted_to_stdout(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def piped(*flags: str) -> tuple[int, str]:
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(UGLY.encode())))
         return run("fmt", *flags, "-")[:2]

@@ -1,4 +1,4 @@
-"""The difference of two jobs as text."""
+"""Job diffs rendered as text."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_markers_and_names_are_aligned() -> None:
     ]
 
 
-def test_what_is_in_a_new_task_is_shown_only_when_asked_for() -> None:
+def test_fields_of_an_added_task_are_shown_only_with_verbose() -> None:
     task = {**block("Added", "main", field("Added", "Driver", "", "exec")), "Annotations": None}
     group = {**block("Added", "g"), "Tasks": [task], "Updates": None}
     job = {"Type": "Added", "ID": "web", "Fields": None, "Objects": None, "TaskGroups": [group]}

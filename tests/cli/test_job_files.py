@@ -1,4 +1,4 @@
-"""What people see of a job file that is wrong, with a cluster and without one."""
+"""How errors in job files are reported, with and without a cluster."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ pytestmark = pytest.mark.usefixtures("directory")
 
 
 @pytest.mark.parametrize("command", ["validate", "plan", "run"])
-def test_all_mistakes_are_shown_with_their_lines(run: Run, command: str) -> None:
+def test_all_errors_are_shown_with_their_source_lines(run: Run, command: str) -> None:
     assert run("job", command, "wrong.hcl").err == (
         'wrong.hcl:3:5: Unknown attribute "cuont" at this place. Did you mean "count"?\n'
         "  3 |     cuont = 3\n"
@@ -65,7 +65,7 @@ def test_all_mistakes_are_shown_with_their_lines(run: Run, command: str) -> None
     )
 
 
-def test_scripts_that_know_nomad_get_its_format(run: Run) -> None:
+def test_errors_use_nomads_format_when_run_as_nomad(run: Run) -> None:
     assert run("job", "validate", "wrong.hcl", program="nomad").err.splitlines()[:2] == [
         "Error: the job file wrong.hcl is invalid:",
         'wrong.hcl:3,5-10: Unknown attribute; Unknown attribute "cuont" at this place. Did you mean "count"?',
@@ -74,7 +74,7 @@ def test_scripts_that_know_nomad_get_its_format(run: Run) -> None:
     assert ran.code == 1 and 'Job validation errors:\n1 error occurred:\n\t* In group "web"' in ran.err
 
 
-def test_a_file_is_checked_without_a_cluster(run: Run) -> None:
+def test_a_file_is_validated_without_a_cluster(run: Run) -> None:
     ran = run("job", "validate", "right.hcl")
     assert (ran.code, ran.out) == (0, "Job validation successful\n")
     assert "Checked without a cluster" in ran.err
@@ -84,7 +84,7 @@ def test_a_file_is_checked_without_a_cluster(run: Run) -> None:
 
 
 @pytest.mark.parametrize("command", ["validate", "plan", "run"])
-def test_what_the_cluster_refuses_is_shown_in_the_file(
+def test_server_validation_errors_point_into_the_file(
     run: Run, address: str, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
@@ -100,7 +100,7 @@ def test_what_the_cluster_refuses_is_shown_in_the_file(
 
 
 @pytest.mark.parametrize("words", [("validate",), ("plan",), ("run", "-detach")])
-def test_warnings_are_shown_in_the_file(
+def test_warnings_point_into_the_file(
     run: Run, address: str, monkeypatch: pytest.MonkeyPatch, directory: Path, words: tuple[str, ...]
 ) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
@@ -115,7 +115,7 @@ def test_warnings_are_shown_in_the_file(
     assert "Job Warnings:\n1 warning:\n\n* memory_max of task" in ran.out
 
 
-def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, directory: Path) -> None:
+def test_driver_config_warnings_point_into_the_file(run: Run, directory: Path) -> None:
     text = REJECTED.replace("cpu = -5", "cpu = 50").replace(
         "      resources", "      config { run_fro = 1 }\n      resources"
     )
@@ -126,7 +126,7 @@ def test_what_the_driver_will_refuse_is_shown_in_the_file(run: Run, directory: P
     assert f"slip.hcl:5:16: {slip}\n  5 |       config {{ run_fro = 1 }}\n    |                ^^^^^^^^^^^\n" in ran.err
 
 
-def test_what_a_cluster_lacks_is_shown_in_the_file(
+def test_a_missing_node_pool_error_points_into_the_file(
     run: Run, address: str, monkeypatch: pytest.MonkeyPatch, directory: Path
 ) -> None:
     monkeypatch.setenv("ORCH_ADDR", address)
@@ -138,13 +138,13 @@ def test_what_a_cluster_lacks_is_shown_in_the_file(
     assert ran.err.startswith('pool.hcl:2:15: the node pool "gpus" of job "shop" does not exist\n')
 
 
-def test_what_no_other_cluster_would_say_has_no_place() -> None:
+def test_an_unrecognized_server_error_has_no_source_location() -> None:
     found = JobFile({"ID": "shop"}, {}, "shop.hcl")
     (problem,) = located("1 error occurred:\n\t* The quota is used up\n\n", found)
     assert str(problem) == "shop.hcl: The quota is used up"
 
 
-def test_the_json_of_the_api_needs_no_flag(run: Run, directory: Path) -> None:
+def test_api_json_is_detected_without_a_flag(run: Run, directory: Path) -> None:
     (directory / "job.json").write_text(run("job", "run", "-output", "refused.hcl").out)
     ran = run("job", "validate", "job.json")
     assert "job.json: TaskGroups[0].Tasks[0].Resources.CPU: cpu must be at least 1 MHz, not -5\n" in ran.err
@@ -165,7 +165,7 @@ def test_the_schema_for_editors_is_printed(run: Run) -> None:
 
 
 @pytest.mark.parametrize("flags", [(), ("-short",)], ids=str)
-def test_examples_are_valid_jobs_in_the_usual_form(run: Run, flags: tuple[str, ...]) -> None:
+def test_example_jobs_are_valid_and_formatted(run: Run, flags: tuple[str, ...]) -> None:
     assert run("job", "init", *flags, "new.hcl").code == 0
     ran = run("job", "validate", "new.hcl")
     assert ran.out == "Job validation successful\n" and "warning" not in ran.err
@@ -173,7 +173,7 @@ def test_examples_are_valid_jobs_in_the_usual_form(run: Run, flags: tuple[str, .
     assert "already exists" in run("job", "init", "new.hcl").err
 
 
-def test_examples_of_quotas_can_be_read_in_both_forms(run: Run) -> None:
+def test_example_quotas_parse_as_hcl_and_json(run: Run) -> None:
     assert run("quota", "init").out == "Wrote a starter quota specification to spec.hcl\n"
     assert run("quota", "init", "-json").out == "Wrote a starter quota specification to spec.json\n"
     assert run("fmt", "-check", "spec.hcl") == (0, "", "")
@@ -183,7 +183,7 @@ def test_examples_of_quotas_can_be_read_in_both_forms(run: Run) -> None:
     assert same["Limits"][0]["RegionLimit"] == {"CPU": 4000, "MemoryMB": 8192}
 
 
-def test_a_team_keeps_its_own_templates_in_the_cluster(run: Run, address: str) -> None:
+def test_job_init_uses_templates_stored_in_variables(run: Run, address: str) -> None:
     at = ("-address", address)
     assert "No job template is stored under nomad/job-templates" in run("job", "init", *at, "-list-templates").err
     run("var", "put", *at, "nomad/job-templates/small", "template=@right.hcl")

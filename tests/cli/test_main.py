@@ -1,4 +1,4 @@
-"""Finding commands, help, and errors in one sentence."""
+"""Command lookup, help, and one-line errors."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.cli.conftest import Run
 HEAVY = ("ray", "numpy", "aiohttp", "pydantic", "rich")
 
 
-def test_every_command_of_the_tree_is_there_with_its_help() -> None:
+def test_every_command_in_the_tree_loads_and_has_help() -> None:
     for name, entry in tree.COMMANDS.items():
         if entry.target:
             command = load(name)
@@ -29,7 +29,7 @@ def test_every_command_of_the_tree_is_there_with_its_help() -> None:
     assert all(target in {*tree.COMMANDS, *tree.UNSUPPORTED} for target in tree.ALIASES.values())
 
 
-def test_the_program_loads_nothing_heavy_to_ask_a_server() -> None:
+def test_querying_a_server_imports_no_heavy_modules() -> None:
     code = (
         "import sys\nfrom orch.cli.main import main\nmain(('status', '-address', 'http://127.0.0.1:9'))\n"
         f"print([name for name in {HEAVY!r} if name in sys.modules])"
@@ -38,8 +38,8 @@ def test_the_program_loads_nothing_heavy_to_ask_a_server() -> None:
     assert done.stdout.strip() == "[]"
 
 
-def test_checking_a_job_builds_no_validators() -> None:
-    """They take longer to build than everything else that `job validate` does."""
+def test_job_validate_builds_no_pydantic_validators() -> None:
+    """Building the validators takes longer than everything else that `job validate` does."""
     code = (
         "import sys\nfrom orch.cli.main import main\n"
         "code = main(('job', 'validate', '-address', 'http://127.0.0.1:9', 'examples/web.hcl'))\n"
@@ -49,12 +49,12 @@ def test_checking_a_job_builds_no_validators() -> None:
     assert done.stdout.splitlines()[-1] == "0 False"
 
 
-def test_an_unknown_command_is_answered_with_the_near_one(run: Run) -> None:
+def test_an_unknown_command_suggests_the_closest_match(run: Run) -> None:
     assert run("jbo").err == "orch has no command 'jbo'. Did you mean 'job'?\n"
     assert run("job", "stauts").err == "orch job has no command 'stauts'. Did you mean 'status'?\n"
 
 
-def test_no_server_is_one_sentence(run: Run) -> None:
+def test_an_unreachable_server_is_a_one_line_error(run: Run) -> None:
     ran = run("status")
     assert ran.code == 1
     assert ran.err.count("\n") == 1
@@ -68,7 +68,7 @@ def test_help_shows_flags_and_the_name_of_the_program(run: Run) -> None:
     assert "doctor" not in run("-h", program="nomad").out
 
 
-def test_wrong_arguments_say_what_the_command_takes(run: Run) -> None:
+def test_wrong_arguments_print_the_usage(run: Run) -> None:
     ran = run("job", "run")
     assert (ran.code, ran.err) == (
         1,
@@ -87,7 +87,7 @@ def test_wrong_arguments_say_what_the_command_takes(run: Run) -> None:
     ],
     ids=["missing", "folder", "no text", "100 MB", "wrong"],
 )
-def test_a_bad_job_file_is_told_without_a_traceback(run: Run, tmp_path: Path, make: object, says: str) -> None:
+def test_a_bad_job_file_is_reported_without_a_traceback(run: Run, tmp_path: Path, make: object, says: str) -> None:
     path = tmp_path / "job.hcl"
     make(path)  # type: ignore[operator]  # a function of the table above
     ran = run("job", "validate", str(path))
@@ -96,14 +96,14 @@ def test_a_bad_job_file_is_told_without_a_traceback(run: Run, tmp_path: Path, ma
     assert "Traceback" not in ran.err
 
 
-def test_what_is_no_allocation_is_told_with_how_to_name_one(run: Run) -> None:
+def test_an_invalid_allocation_reference_shows_the_accepted_forms(run: Run) -> None:
     ran = run("alloc", "status", "web")
     assert ran.code == 1
     assert ran.err.startswith('"web" is not an allocation: use an ID prefix or job.group[0].')
 
 
 @pytest.mark.parametrize(("noun", "group"), [("deployment", "deployment"), ("evaluation", "eval")])
-def test_what_is_no_id_is_told_with_where_to_find_one(run: Run, noun: str, group: str) -> None:
+def test_an_invalid_id_prefix_points_to_the_list_command(run: Run, noun: str, group: str) -> None:
     ran = run(group, "status", "web")
     assert (ran.code, ran.err) == (1, f'"web" is not a valid {noun} ID prefix; see `orch {group} list`\n')
 
@@ -117,7 +117,7 @@ def test_completion_knows_commands_and_flags() -> None:
 
 
 @pytest.mark.parametrize(("name", "words"), [(name, words) for name, all_ in EXAMPLES.items() for words, _ in all_])
-def test_examples_are_command_lines_that_work(name: str, words: str) -> None:
+def test_help_examples_are_valid_command_lines(name: str, words: str) -> None:
     command = load(name)
     parsed = parse(command.flags, tuple(shlex.split(words)), forwards=command.forwards)
     least, most = command.takes

@@ -234,13 +234,17 @@ async def check_migration(
 
 
 @pytest.mark.slow
-async def test_from_another_orch(check_migration: Callable[[Client], Awaitable[None]], tmp_path: Path) -> None:
+async def test_migration_from_another_orch_cluster(
+    check_migration: Callable[[Client], Awaitable[None]], tmp_path: Path
+) -> None:
     async with secured(tmp_path / "source") as api:
         await check_migration(Client(api.cluster.address, token=api.root))
 
 
 @pytest.mark.extended
-async def test_from_nomad(check_migration: Callable[[Client], Awaitable[None]], run: Run, tmp_path: Path) -> None:
+async def test_migration_from_nomad(
+    check_migration: Callable[[Client], Awaitable[None]], run: Run, tmp_path: Path
+) -> None:
     ports = [free_port() for _ in range(4)]
     (tmp_path / "nomad.hcl").write_text(NOMAD.format(directory=tmp_path / "nomad", ports=ports))
     source = Client(f"http://127.0.0.1:{ports[0]}")
@@ -285,12 +289,12 @@ RACK = [{"LTarget": "${meta.rack}", "Operand": "=", "RTarget": "r1"}]
         (docker(), {"Constraints": RACK}, "${meta.rack} = r1"),
     ],
 )
-def test_what_a_job_needs(task: dict[str, Any], group: dict[str, Any], need: str) -> None:
+def test_the_assessment_lists_a_jobs_prerequisites(task: dict[str, Any], group: dict[str, Any], need: str) -> None:
     found = assess(job_of("j", task, group=group))
     assert not found.blockers and any(need in one for one in found.needs), found
 
 
-def test_harmless_settings_need_nothing() -> None:
+def test_harmless_settings_add_no_prerequisites() -> None:
     template = {"DestPath": "local/a", "EmbeddedTmpl": 'plugin {{ env "plugin" }} {{ $key := 1 }}{{/* key */}}'}
     task = {**docker(volumes=["local/a:/a"], network_mode="host", cap_add=["chown"]), "Templates": [template]}
     assert assess(job_of("j", task))[:2] == ((), ("a Docker daemon",))
@@ -305,11 +309,11 @@ def test_harmless_settings_need_nothing() -> None:
         (shell_task("", Resources="many"), "Resources"),
     ],
 )
-def test_what_keeps_a_job_from_running(task: dict[str, Any], problem: str) -> None:
+def test_the_assessment_lists_a_jobs_blockers(task: dict[str, Any], problem: str) -> None:
     assert any(problem in one for one in assess(job_of("j", task)).blockers)
 
 
-def test_a_consul_gateway_keeps_a_job_from_running() -> None:
+def test_a_consul_gateway_is_a_blocker() -> None:
     ingress = {"Listeners": [{"Port": 8080, "Protocol": "tcp", "Services": [{"Name": "api"}]}]}
     service = {"Name": "in", "Connect": {"Gateway": {"Ingress": ingress}}}
     job = job_of("j", docker(), group={"Networks": [{"Mode": "bridge"}], "Services": [service]})

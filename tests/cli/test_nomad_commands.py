@@ -1,4 +1,4 @@
-"""The command tree and its flags, against those of Nomad 1.11, and the words of the recorded commands."""
+"""The command tree and its flags, checked against Nomad 1.11 and against the recorded command lines."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from orch.cli.main import load
 from tests.vectors.support import documents
 
 LIST: Final = Path(__file__).with_name("nomad_commands.txt")
-"""A line for each command of Nomad: its name and its flags, but for those that all commands take."""
+"""One line per Nomad command: its name and its flags, except those that all commands take."""
 NO_GATHERING: Final = "there is nothing of Consul, Vault, Go's profiles and systemd's journal to gather"
 LACKING: Final[Mapping[str, tuple[str, str]]] = {
     "job init": ("connect", "there is no Consul Connect"),
@@ -28,7 +28,7 @@ LACKING: Final[Mapping[str, tuple[str, str]]] = {
     "operator root keyring remove": ("force", "a key that something is sealed with is never removed"),
     "operator root keyring rotate": ("prepublish", "a new key is used at once"),
 }
-"""Flags that orch has not, by command, and why. `*`: there is no such command."""
+"""Flags that orch lacks, by command, with the reason. `*` means that the whole command is missing."""
 
 
 def _listed() -> Iterator[tuple[str, frozenset[str]]]:
@@ -41,7 +41,7 @@ LISTED: Final = tuple(_listed())
 
 
 @pytest.mark.parametrize(("name", "wanted"), LISTED, ids=[name for name, _ in LISTED])
-def test_commands_of_nomad_are_there_with_their_flags(name: str, wanted: frozenset[str]) -> None:
+def test_nomad_commands_exist_with_their_flags(name: str, wanted: frozenset[str]) -> None:
     lacking, _ = LACKING.get(name, ("", ""))
     found, rest = tree.find(tuple(name.split()))
     if lacking == "*":
@@ -54,8 +54,8 @@ def test_commands_of_nomad_are_there_with_their_flags(name: str, wanted: frozens
     assert wanted - known == set(lacking.split()), f"flags that `{name}` lacks, against those listed here"
 
 
-def test_recorded_commands_can_be_read() -> None:
-    """Each recorded command line has a command here that takes its flags and as many arguments."""
+def test_recorded_command_lines_parse() -> None:
+    """For each recorded command line, orch has a command that accepts its flags and its number of arguments."""
     wrong: list[str] = []
     for document in (one for one in documents("api", "cli*.json") if "files" in one):
         wrong += (problem for case in document["cases"] if (problem := _problem(case)))

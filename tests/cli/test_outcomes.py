@@ -50,7 +50,7 @@ def statuses(run: Run, program: str = "orch") -> dict[str, str]:
     return {row[0]: " ".join(row[3:-1]) for row in rows}
 
 
-def test_batch_jobs_show_how_they_ended(run: Run, tmp_path: Path) -> None:
+def test_batch_jobs_show_their_outcome(run: Run, tmp_path: Path) -> None:
     assert run("job", "run", "-wait", job(tmp_path, "o-good", "true")).code == 0
     assert run("job", "run", "-wait", job(tmp_path, "o-all", "true", NO_RESTART, "sysbatch")).code == 0
     failed = run("job", "run", "-wait", job(tmp_path, "o-bad", "exit 3"))

@@ -109,7 +109,7 @@ def scenario(site: Site, run: Run) -> None:
     site.await_queue(("huge", "infeasible"))
 
 
-def test_a_large_job_starts_next_and_the_queue_says_why(tmp_path: Path, run: Run) -> None:
+def test_a_large_job_starts_next_and_the_queue_shows_why(tmp_path: Path, run: Run) -> None:
     async def play() -> None:
         async with local_cluster(tmp_path, http=True, schedulers=2, server_options={"acl_enabled": "1"}) as cluster:
             await asyncio.to_thread(lambda: scenario(Site(cluster.address, tmp_path), run))

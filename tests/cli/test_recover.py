@@ -1,4 +1,4 @@
-"""What is wrong with a peers file is said before anything is touched."""
+"""Errors in a peers file are reported before anything is modified."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("text", "complaint"), CASES.values(), ids=CASES)
-def test_a_bad_peers_file_is_refused(run: Run, tmp_path: Path, text: str, complaint: str) -> None:
+def test_an_invalid_peers_file_is_rejected(run: Run, tmp_path: Path, text: str, complaint: str) -> None:
     path = tmp_path / "peers.json"
     path.write_text(text)
     ran = run("operator", "raft", "recover", str(path))

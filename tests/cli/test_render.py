@@ -9,7 +9,7 @@ from orch.cli.render import age, duration, go_duration, moment, nanoseconds, pai
 SECOND = 10**9
 
 
-def test_table_aligns_columns_and_names_what_is_empty() -> None:
+def test_table_aligns_columns_and_marks_empty_cells() -> None:
     assert table((("ID", "Status"), ("abcdef", ""), ("x", True))) == "ID      Status\nabcdef  <none>\nx       true"
 
 
@@ -33,7 +33,7 @@ def test_duration_shows_its_two_largest_units(seconds: int, text: str) -> None:
     assert duration(seconds) == text
 
 
-def test_age_says_on_which_side_of_now_it_is() -> None:
+def test_age_distinguishes_past_from_future() -> None:
     assert age(100 * SECOND, 160 * SECOND) == "1m ago"
     assert age(160 * SECOND, 100 * SECOND) == "1m from now"
     assert age(0, 100 * SECOND) == ""

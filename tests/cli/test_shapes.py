@@ -1,4 +1,4 @@
-"""Objects of the API with exactly the fields that clients know."""
+"""API objects normalized to exactly the fields that clients know."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ def test_absent_fields_are_filled_and_unknown_ones_dropped() -> None:
     assert "New" not in found
 
 
-def test_objects_that_are_never_null_are_made() -> None:
+def test_non_nullable_objects_are_created_with_defaults() -> None:
     assert shaped("Allocation", {})["DesiredTransition"]["Migrate"] is None
     assert shaped("Allocation", {})["Metrics"] is None
 
 
-def test_what_comes_and_goes_is_listed_newest_first() -> None:
+def test_evaluations_are_sorted_newest_first_and_jobs_keep_their_order() -> None:
     found = [{"CreateIndex": 1}, {"CreateIndex": 3}, {"CreateIndex": 2}]
     assert [one["CreateIndex"] for one in in_order("Evaluation", found)] == [3, 2, 1]
     assert in_order("JobListStub", found) == found

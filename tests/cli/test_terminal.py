@@ -25,7 +25,7 @@ def written(text: str, encoding: str = "utf-8") -> bytes:
     return raw.getvalue()
 
 
-def test_only_marked_sequences_get_through() -> None:
+def test_only_marked_escape_sequences_reach_the_terminal() -> None:
     text = control("1m") + "a\x1b[2J\x07\r\x9b\u202e" + control("0m") + "\n"
     assert written(text) == b"\x1b[1ma\\x1b[2J\\x07\\r\\u009b\\u202e\x1b[0m\n"
 

@@ -1,4 +1,4 @@
-"""Files that describe volumes mean the same in HCL and JSON."""
+"""Volume specifications are equivalent in HCL and JSON."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.cli.conftest import Run
 
 
 @pytest.mark.parametrize(("kind", "read"), [("host", host_volume), ("csi", csi_volume)])
-def test_both_examples_are_one_volume(tmp_path: Path, kind: str, read: type) -> None:
+def test_hcl_and_json_examples_describe_the_same_volume(tmp_path: Path, kind: str, read: type) -> None:
     found = {}
     for form in ("hcl", "json"):
         (tmp_path / f"v.{form}").write_text(EXAMPLES[kind, form])
@@ -23,7 +23,7 @@ def test_both_examples_are_one_volume(tmp_path: Path, kind: str, read: type) -> 
     assert said == {"Namespace": "default", **found["json"]}
 
 
-def test_places_and_sizes_of_a_csi_volume(tmp_path: Path) -> None:
+def test_csi_volume_topology_and_capacity_are_parsed(tmp_path: Path) -> None:
     (tmp_path / "v.hcl").write_text("""
         id           = "data"
         capacity_max = "2GB"
@@ -52,7 +52,7 @@ def test_size_units(text: str, size: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["1,5G", "1.2.3G", "-1G", "10iB", "G"])
-def test_an_unclear_size_is_rejected(text: str) -> None:
+def test_an_ambiguous_size_is_rejected(text: str) -> None:
     with pytest.raises(Failure, match=r"capacity_min = .* is not a size"):
         host_volume({"capacity_min": text}, "")
 
@@ -74,6 +74,6 @@ def test_constraints_keep_their_interpolation(tmp_path: Path, encoding: str) -> 
         ('type = "csi"', 'v.hcl:2: "type" is set twice'),
     ],
 )
-def test_mistakes_in_a_file_are_named(run: Run, tmp_path: Path, line: str, message: str) -> None:
+def test_errors_in_a_volume_file_name_the_key(run: Run, tmp_path: Path, line: str, message: str) -> None:
     (tmp_path / "v.hcl").write_text(f'type = "host"\n{line}\n')
     assert message in run("volume", "create", str(tmp_path / "v.hcl")).err

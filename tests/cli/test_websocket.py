@@ -1,4 +1,4 @@
-"""What a command says when its connection breaks."""
+"""The error that a command reports when its WebSocket connection breaks."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from orch.model.errors import SystemFailure
 
 ACCEPTED = b"HTTP/1.1 101 OK\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: %s\r\n\r\n"
 LINGER = struct.pack("ii", 1, 0)
-"""Makes a socket's end a reset, as when a host or a proxy gives a connection up."""
+"""Makes `close` send a TCP reset, as when a host or a proxy drops a connection."""
 
 
 @pytest.mark.parametrize("is_reset", [False, True])
-def test_a_lost_connection_is_told_as_that(is_reset: bool) -> None:
+def test_a_lost_connection_is_reported(is_reset: bool) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
         def serve() -> None:

@@ -22,7 +22,7 @@ def test_jobs_are_written_read_and_listed_page_by_page(client: Client) -> None:
     assert [one["ID"] for one in client.pages("/v1/jobs", prefix="cl-", per_page=2)] == ["cl-a", "cl-b", "cl-c"]
 
 
-def test_watching_gives_the_state_now_and_after_each_change(client: Client, address: str) -> None:
+def test_watch_yields_the_current_state_and_each_change(client: Client, address: str) -> None:
     client.put("/v1/jobs", {"Job": job("cl-w", Priority=10)})
     seen = client.watch("/v1/job/cl-w", wait="20s")
     first = next(seen).data
@@ -36,7 +36,7 @@ def test_watching_gives_the_state_now_and_after_each_change(client: Client, addr
     changing.join()
 
 
-def test_refusals_are_errors_with_the_servers_sentence(client: Client) -> None:
+def test_error_responses_raise_with_the_servers_message(client: Client) -> None:
     with pytest.raises(NotFound, match=r"^job not found$") as missing:
         client.get("/v1/job/none")
     assert missing.value.status == 404
@@ -44,42 +44,42 @@ def test_refusals_are_errors_with_the_servers_sentence(client: Client) -> None:
         client.put("/v1/jobs", {})
 
 
-def test_statuses_become_the_errors_of_the_model() -> None:
+def test_http_statuses_map_to_error_classes() -> None:
     assert type(error_of(403, b"Permission denied")) is Forbidden
     assert type(error_of(500, b"No cluster leader")) is NoLeader
     other = error_of(500, b"oh")
     assert type(other) is OrchError and str(other) == "oh"
 
 
-def test_a_server_that_is_not_there_is_said_so() -> None:
+def test_an_unreachable_server_or_invalid_address_is_reported() -> None:
     with pytest.raises(SystemFailure, match=r"no server responds at http://127\.0\.0\.1:9"):
         Client("127.0.0.1:9").get("/v1/jobs")
     with pytest.raises(BadRequest, match="is not a server address"):
         Client("ftp://somewhere")
 
 
-def test_parameters_are_written_as_servers_read_them() -> None:
+def test_query_parameters_are_encoded_as_servers_expect() -> None:
     client = Client("http://x", namespace="prod")
     target = client.target("/v1/event/stream", {"topic": ["Job:a b", "Node"], "follow": True, "none": None})
     assert target == "/v1/event/stream?namespace=prod&topic=Job%3Aa+b&topic=Node&follow=true"
 
 
-def test_a_write_of_one_key_is_carried_out_once(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_writes_with_the_same_idempotency_key_are_applied_once(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.urandom", lambda size: b"k" * size)
     first = client.put("/v1/jobs", {"Job": job("cl-once")}).data
     assert client.put("/v1/jobs", {"Job": job("cl-once")}).data == first
-    evals = client.get("/v1/job/cl-once/evaluations").data  # a scheduler may have added one that waits for room
+    evals = client.get("/v1/job/cl-once/evaluations").data  # a scheduler may have added a blocked evaluation
     assert [one["ID"] for one in evals if one["TriggeredBy"] == "job-register"] == [first["EvalID"]]
     monkeypatch.undo()
     assert client.put("/v1/jobs", {"Job": job("cl-once")}).data["EvalID"] != first["EvalID"]
 
 
-def test_a_write_is_sent_again_under_its_key_when_the_connection_was_gone() -> None:
+def test_a_write_is_retried_with_the_same_idempotency_key_after_a_lost_connection() -> None:
     keys = []
     response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
     def serve(listening: socket.socket) -> None:
-        for requests, answered in ((2, 1), (1, 1)):  # the second request loses its answer
+        for requests, answered in ((2, 1), (1, 1)):  # the second request gets no response
             connection, _ = listening.accept()
             with connection, connection.makefile("rb") as lines:
                 for number in range(requests):

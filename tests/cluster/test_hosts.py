@@ -19,7 +19,7 @@ def pools(hosts: Hosts) -> dict[str, str]:
     return {node["Name"]: node["NodePool"] for node in nodes if node["Status"] == "ready"}
 
 
-def test_hosts_that_are_not_ready_and_settings_that_fail() -> None:
+def test_up_handles_hosts_that_are_not_ready_and_rolls_back_failed_settings() -> None:
     with fresh_hosts("a", "b") as hosts:
         hosts.run("a", "pip install orch-*.whl; ray get-auth-token --generate; scp -rp ~/.ray b:")
         hosts.run("a", "ray start --head")

@@ -172,7 +172,7 @@ def test_one_change_sends_one_object_and_a_large_update_is_split() -> None:
     assert change.deleted == (many[7].accessor_id,) and len(change.rows) == 1
 
 
-def test_a_pool_in_use_is_retained_and_a_collected_token_stays_gone() -> None:
+def test_a_pool_in_use_is_retained_and_a_garbage_collected_token_stays_deleted() -> None:
     source = cluster("eu", token("expired", expiration_time=5))
     follower = cluster("us", commands.NodeRegister(node=Node(id="n", node_pool="gpu"), create_node_pool=True))
     assert adoption(follower, source) == ((), ())
@@ -180,7 +180,7 @@ def test_a_pool_in_use_is_retained_and_a_collected_token_stays_gone() -> None:
     assert follower.snapshot().node_pool("gpu") and not follower.snapshot().acl_token("expired")
 
 
-def test_own_objects_are_conflicts_unless_the_source_has_the_same() -> None:
+def test_local_objects_conflict_unless_the_source_has_identical_objects() -> None:
     source = cluster("eu", policy("same"), policy("other", "a"), token("root"))
     follower = cluster(
         "us", policy("same"), policy("other", "b"), policy("only"), token("own"), token("local", is_global=False),

@@ -65,7 +65,7 @@ def service(**config: str) -> dict[str, Any]:
         (batch(1, 3, Gang=True), offers.NO_FIT),
     ],
 )
-def test_how_well_a_job_fits(job: dict[str, Any], fit: int) -> None:
+def test_a_probe_reports_full_partial_or_no_fit(job: dict[str, Any], fit: int) -> None:
     assert One().call(offers.PROBE, job).fit == fit
 
 

@@ -1,4 +1,4 @@
-"""Real servers whose disks fill up: one hands over, all refuse writes, and go on by themselves when there is room."""
+"""Real servers with full disks: leadership moves, writes are rejected, and writes resume once space is freed."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from tests.support.writes import Writers, check_writes
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 DISK = 400
-"""MiB: four pieces of the log with the one that is kept in reserve, and room for the state."""
+"""In MiB: four log segments, including the spare segment, and space for the state."""
 LARGE = "x" * (4 << 20)
 LOG_LEFT = 128 << 20
-"""Bytes that a log has room for, at most, after its disk got full: its last piece and the one in reserve."""
+"""The most bytes that a log can take after its disk fills up: its last segment and the spare segment."""
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def group(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Group]:
 
 
 def grow(group: Group, place: int = 1) -> str:
-    """Write something large at a server; returns what it said against it."""
+    """Send a large write to a server; return the error message, or an empty string on success."""
     try:
         group.clients[place - 1].put("/v1/namespace", {"Name": "large", "Meta": {"text": LARGE}})
     except OrchError as rejection:
@@ -43,14 +43,14 @@ def grow(group: Group, place: int = 1) -> str:
 
 
 def reads(client: Client) -> bool:
-    """Whether there is an answer, however old. Its disk may keep a server behind; then its port changes hands."""
+    """Whether a stale read succeeds. When a full disk makes a server lag, another process takes over its port."""
     try:
         return bool(client.get("/v1/namespaces", stale=True).data)
     except SystemFailure:
         return False
 
 
-def test_who_asks_a_server_that_is_left_behind_hears_what_the_others_know(group: Group) -> None:
+def test_the_address_of_a_server_with_a_full_disk_still_serves_current_data(group: Group) -> None:
     first = wait_until(group.leader, "a leader", timeout=60)
     behind = first % len(HOSTS) + 1
     ballast = fill(group.data / f"server-{HOSTS[behind - 1]}")
@@ -61,7 +61,7 @@ def test_who_asks_a_server_that_is_left_behind_hears_what_the_others_know(group:
     def knows() -> bool:
         try:
             return "newest" in [one["Name"] for one in group.clients[behind - 1].get("/v1/namespaces").data]
-        except OrchError:  # its port goes from one process to another
+        except OrchError:  # the port is moving from one process to another
             return False
 
     wait_until(knows, "an answer at its address")
@@ -70,9 +70,9 @@ def test_who_asks_a_server_that_is_left_behind_hears_what_the_others_know(group:
     assert knows()
 
 
-def test_full_disks_refuse_writes_and_answer_reads(group: Group) -> None:
+def test_full_disks_reject_writes_and_serve_reads(group: Group) -> None:
     def status() -> str:
-        """What `orch status` says; nothing in a moment in which nobody leads."""
+        """Return the output of `orch status`, or an empty string while there is no leader."""
         done = group.ray.orch("status")
         return "" if done.returncode else done.stdout + done.stderr
 

@@ -1,6 +1,6 @@
-"""Three servers on three raylets: no acknowledged write is lost or applied twice, whoever dies or sleeps.
+"""Three servers on three raylets: no acknowledged write is lost or applied twice when servers are killed or paused.
 
-`ORCH_TEST_KILLS` says how often the leader is killed; 50 make a run of some minutes.
+`ORCH_TEST_KILLS` sets how often the leader is killed; 50 kills take several minutes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ WRITES = 400 * KILLS
 
 @pytest.fixture(scope="module")
 def group(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Group]:
-    with three_servers(tmp_path_factory.mktemp("data"), founders=2) as group:  # who found one cluster
+    with three_servers(tmp_path_factory.mktemp("data"), founders=2) as group:  # both must bootstrap one cluster
         yield group
 
 
@@ -54,7 +54,7 @@ def test_no_acknowledged_write_is_lost_when_leaders_are_killed(group: Group) -> 
     print(json.dumps(facts))
 
 
-def test_a_leader_that_slept_loses_nothing(group: Group) -> None:
+def test_pausing_the_leader_with_sigstop_loses_no_write(group: Group) -> None:
     writers = Writers(group.addresses, prefix="s")
     try:
         wait_until(lambda: len(writers.acks) > 100, "writes", timeout=120)
@@ -73,7 +73,7 @@ def test_a_leader_that_slept_loses_nothing(group: Group) -> None:
     group.check(writers)
 
 
-def test_all_come_back_from_their_disks(group: Group) -> None:
+def test_all_servers_recover_from_disk_after_being_killed(group: Group) -> None:
     writers = Writers(group.addresses, prefix="a")
     try:
         wait_until(lambda: len(writers.acks) > 100, "writes", timeout=120)
@@ -86,7 +86,7 @@ def test_all_come_back_from_their_disks(group: Group) -> None:
     group.check(writers)
 
 
-def test_ray_dies_on_one_host_and_its_tasks_go_on(group: Group, tmp_path: Path) -> None:
+def test_tasks_keep_running_when_ray_dies_on_their_host(group: Group, tmp_path: Path) -> None:
     client = group.clients[0]
 
     def running() -> int:
@@ -101,7 +101,7 @@ def test_ray_dies_on_one_host_and_its_tasks_go_on(group: Group, tmp_path: Path) 
     group.ray.start("b")
     for actor in ("server-2", "node-b"):
         wait_until(partial(worker_of, group.ray, actor), f"{actor} to be back")
-    wait_until(lambda: is_responding(client), "a leader")  # the one that was lost may have led
+    wait_until(lambda: is_responding(client), "a leader")  # the lost server may have been the leader
     wait_until(lambda: running() == 3, "the node to reconnect, if its heartbeat expired")
     assert pids_in(tmp_path) == pids, "a task was started again"
     assert all(psutil.pid_exists(pid) for pid in pids)
@@ -110,7 +110,7 @@ def test_ray_dies_on_one_host_and_its_tasks_go_on(group: Group, tmp_path: Path) 
 
 
 def one_on_each_host(directory: Path) -> dict[str, Any]:
-    """A job whose tasks write their process ids, and that waits for hosts that are silent."""
+    """A job whose tasks write their PIDs, and whose allocations are not replaced while their node is disconnected."""
     task = {
         "Name": "t",
         "Driver": "raw_exec",
@@ -123,6 +123,6 @@ def one_on_each_host(directory: Path) -> dict[str, Any]:
 
 
 def pids_in(directory: Path) -> set[int]:
-    """What the tasks wrote."""
+    """Return the PIDs that the tasks wrote."""
     file = directory / "pids"
     return set(map(int, file.read_text().split())) if file.exists() else set()

@@ -1,4 +1,4 @@
-"""Whatever of orch or Ray is killed, tasks go on, and nothing that was acknowledged is lost."""
+"""Whichever orch or Ray process is killed, tasks keep running and no acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def heartbeat_job(directory: Path) -> dict[str, Any]:
-    """A task that writes its process id and then a line every tenth of a second: a gap or a second start shows."""
+    """A task that writes its PID and then a line every 0.1 s, so that a gap or a restart is visible."""
     script = f"echo $$ >> {directory}/pids; i=0; while true; do i=$((i+1)); echo $i; sleep 0.1; done"
     task = {
         "Name": "main",
@@ -37,7 +37,7 @@ def heartbeat_job(directory: Path) -> dict[str, Any]:
     return {"Job": {"ID": "beat", "Type": "service", "TaskGroups": [{"Name": "g", "Count": 1, "Tasks": [task]}]}}
 
 
-def test_tasks_and_state_outlive_every_kill(cluster: Cluster, tmp_path: Path) -> None:
+def test_tasks_and_state_survive_every_kill(cluster: Cluster, tmp_path: Path) -> None:
     assert cluster.call("/v1/jobs", heartbeat_job(tmp_path))
     alloc = wait_until(lambda: cluster.running("beat"), what="the task to run")
     pids = tmp_path / "pids"

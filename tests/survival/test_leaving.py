@@ -1,4 +1,4 @@
-"""`orch down` on a real Ray cluster, for one host or while one is lost: it says what becomes of the tasks there."""
+"""`orch down` on a real Ray cluster, for one host or while a host is lost, reports what happens to the tasks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def nodes(cluster: Cluster) -> dict[str, dict[str, Any]]:
-    """What the API says of each host."""
+    """Return each node from the API, by host name."""
     listed = [cluster.call(f"/v1/node/{one['ID']}") for one in cluster.call("/v1/nodes") or []]
     return {one["Attributes"]["unique.orch.agent"].removeprefix("node-"): one for one in listed}
 
@@ -34,7 +34,7 @@ def placed(cluster: Cluster, job: str = "pair") -> list[str]:
     return sorted(names.get(one["NodeID"], "?") for one in found if one["ClientStatus"] == "running")
 
 
-def test_a_host_leaves_empty_and_comes_back_with_ray(cluster: Cluster) -> None:
+def test_a_host_is_drained_when_it_leaves_and_rejoins_when_ray_restarts(cluster: Cluster) -> None:
     task = {"Name": "main", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["1000"]},
             "Resources": {"CPU": 20, "MemoryMB": 16}}  # fmt: skip
     spread = [{"Attribute": "${node.unique.id}", "Weight": 100}]
@@ -69,6 +69,6 @@ def test_a_host_leaves_empty_and_comes_back_with_ray(cluster: Cluster) -> None:
 
 
 def processes_of(cluster: Cluster) -> list[str]:
-    """Commands that name the cluster's folder: those that hold tasks do."""
+    """Return the command lines that contain the cluster's data directory, which include those of task supervisors."""
     commands = [" ".join(one.info["cmdline"] or ()) for one in process_iter(["cmdline"])]
     return [command for command in commands if str(cluster.data_dir) in command]

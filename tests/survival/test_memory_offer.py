@@ -42,6 +42,6 @@ def test_the_threshold_follows_rays_settings() -> None:
     assert kill_threshold({"RAY_memory_usage_threshold": "0.8"}, {"memory_usage_threshold": 0.6}) == 0.6
 
 
-def test_the_offer_leaves_out_the_object_store_and_orch() -> None:
+def test_the_offered_memory_excludes_the_object_store_and_orch() -> None:
     assert offered_mb(100 * GIB, 30 * GIB, 0.95) == pytest.approx((95 - 2 - 30 - 1) * 1024, abs=1)
     assert offered_mb(GIB, GIB, 1) == 1

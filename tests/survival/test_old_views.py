@@ -1,4 +1,4 @@
-"""Schedulers that see the cluster as it was, and a node that the leader alone knows to be bad."""
+"""Schedulers with stale views of the cluster, and a node that only the leader knows to be bad."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ def place() -> Iterator[Place]:
 
 
 def _rejected_plans() -> int:
-    """How many plans schedulers had to make anew."""
+    """Count the rejected plans that the schedulers had to retry."""
     return sum(cluster.ask_actor(f"scheduler-1-{number + 1}", "ping")["refused_plans"] for number in range(SCHEDULERS))
 
 
-def test_no_node_gets_too_much_and_the_one_that_refuses_all_is_taken_out(place: Place) -> None:
+def test_no_node_is_overcommitted_and_a_node_that_rejects_all_plans_becomes_ineligible(place: Place) -> None:
     jobs, count = 40, 50  # 2000 allocations where 2360 fit
     with ThreadPoolExecutor(8) as users:
         evals = set(users.map(lambda number: place.submit(f"crowd-{number}", count=count), range(jobs)))
@@ -51,7 +51,7 @@ def test_no_node_gets_too_much_and_the_one_that_refuses_all_is_taken_out(place: 
     assert REJECTED not in {one["NodeName"] for one in found}
     assert _rejected_plans() > REJECTIONS, "schedulers collided on other nodes, too"
 
-    # How often the crowd picked that node is chance; these jobs bring it to the threshold in any case.
+    # Those jobs picked the bad node a random number of times; these jobs always bring it to the threshold.
     only_there = [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": REJECTED}]
     for number in range(REJECTIONS):
         place.submit(f"pinned-{number}", count=1, Constraints=only_there)

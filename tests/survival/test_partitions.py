@@ -1,4 +1,4 @@
-"""Three servers on three hosts whose network breaks: nothing is lost, and who comes back disturbs nobody."""
+"""Three servers under network partitions: no write is lost, and a rejoining server causes no election."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.writes import Writers
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 CUTS = {"from both": (True, True), "one way, so that it is not heard": (True, False)}
-"""Whether what the leader sends is lost, and what is sent to it."""
+"""Whether the leader's outgoing messages are dropped, and whether its incoming messages are."""
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def hosts() -> Iterator[Network]:
 
 @pytest.fixture(scope="module")
 def group(hosts: Network, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Group]:
-    """Ray never gets to know an actor that it was about to start when the network broke, so all have started."""
+    """Wait until all actors have started: Ray never registers an actor that was starting when the partition began."""
     with three_servers(tmp_path_factory.mktemp("data"), hosts) as group:
         for host in HOSTS:
             wait_until(lambda host=host: worker_of(group.ray, f"node-{host}"), f"the agent of {host} to answer")
@@ -38,7 +38,7 @@ def group(hosts: Network, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 @pytest.mark.parametrize(("sends", "hears"), CUTS.values(), ids=CUTS)
-def test_the_leader_is_cut_off_and_comes_back(hosts: Network, group: Group, sends: bool, hears: bool) -> None:
+def test_a_partitioned_leader_is_replaced_and_rejoins(hosts: Network, group: Group, sends: bool, hears: bool) -> None:
     writers = Writers(group.addresses, prefix=f"p{hears:d}-")
     try:
         wait_until(lambda: len(writers.acks) > 100, "writes", timeout=120)
@@ -69,8 +69,8 @@ def test_the_leader_is_cut_off_and_comes_back(hosts: Network, group: Group, send
     assert group.term() == term, "who comes back calls no election"
 
 
-def test_servers_that_never_met_go_on_without_the_host_of_the_leader(hosts: Network, group: Group) -> None:
-    """It is also that of Ray's head, which alone could have told them where the others are."""
+def test_restarted_followers_elect_a_leader_after_losing_the_leaders_host(hosts: Network, group: Group) -> None:
+    """The leader's host also runs the Ray head, the only source of the other servers' addresses."""
     if group.leader() != 1:
         group.clients[0].put("/v1/operator/raft/transfer-leadership?id=1", {})
         wait_until(lambda: group.leader() == 1, "the server beside Ray's head to lead", timeout=60)

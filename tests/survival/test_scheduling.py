@@ -34,20 +34,20 @@ def strike(actor: str, number: signal.Signals) -> None:
     def pid() -> int:
         try:
             return int(cluster.ask_actor(actor, "ping")["pid"])
-        except Exception:  # Ray has an error for each way in which an actor can be away
+        except Exception:  # Ray raises a different error for each kind of actor unavailability
             return 0
 
     os.kill(wait_until(pid, f"{actor} to run", TIMEOUT), number)
 
 
-def test_schedulers_die_and_sleep_and_every_job_is_placed_once(place: Place) -> None:
+def test_schedulers_are_killed_and_paused_and_every_job_is_placed_once(place: Place) -> None:
     jobs, count = 40, 50  # 2000 allocations where 2400 fit: schedulers collide all the time
     with ThreadPoolExecutor(8) as users:
         submitted = users.map(lambda number: place.submit(f"crowd-{number}", count=count), range(jobs))
         for victim in range(1, SCHEDULERS):
             strike(f"scheduler-1-{victim}", signal.SIGKILL)
             sleeper = f"scheduler-1-{victim % SCHEDULERS + 1}"
-            strike(sleeper, signal.SIGSTOP)  # it goes on with a view that is old by then
+            strike(sleeper, signal.SIGSTOP)  # this scheduler later resumes with a stale view
             wait_for_more(lambda: _completed(place), upto=jobs)
             _wake_all()
         evals = set(submitted)
@@ -85,13 +85,13 @@ def test_the_broker_fails_and_is_replaced_and_every_job_is_placed_once(place: Pl
 def _active_broker() -> dict[str, Any] | None:
     try:
         status = cluster.ask_actor("broker-1", "ping", timeout=1.0)
-    except Exception:  # Ray has an error for each way in which an actor can be away
+    except Exception:  # Ray raises a different error for each kind of actor unavailability
         return None
     return status if status.get("is_active") else None
 
 
 def wait_for_more(found: Callable[[], Collection[Any]], *, upto: int) -> None:
-    """Wait until there are more of something than now, or all."""
+    """Wait until `found` returns more items than now, unless it already returns `upto` items."""
     now = len(found())
     wait_until(lambda: len(found()) > now or now >= upto, "progress", TIMEOUT)
 
@@ -107,7 +107,7 @@ def _ours() -> list[int]:
     return [child.pid for child in psutil.Process().children(recursive=True)]
 
 
-def test_a_rolling_update_goes_on_while_its_leader_is_killed_again_and_again(place: Place) -> None:
+def test_a_rolling_update_continues_while_the_leader_is_killed_repeatedly(place: Place) -> None:
     count, parallel = 10, 2
     update = {"MaxParallel": parallel, "MinHealthyTime": 100 * MILLISECOND, "HealthyDeadline": 60 * SECOND,
               "ProgressDeadline": 600 * SECOND}  # fmt: skip
@@ -131,7 +131,7 @@ def _healthy(place: Place) -> int:
     return int(groups["g"]["HealthyAllocs"])
 
 
-def test_a_drain_of_canaries_ends_in_time_though_its_leader_dies(place: Place) -> None:
+def test_a_drain_of_canaries_completes_in_time_although_the_leader_dies(place: Place) -> None:
     update = {"MaxParallel": 1, "Canary": 2, "MinHealthyTime": 100 * MILLISECOND, "ProgressDeadline": 600 * SECOND}
     place.submit("trial", count=4, Update=update)
     wait_until(lambda: place.deployment("trial", 0).get("Status") == "successful", "the first version", TIMEOUT)
@@ -151,7 +151,7 @@ def test_a_drain_of_canaries_ends_in_time_though_its_leader_dies(place: Place) -
     assert len([one for one in place.live("trial") if one["JobVersion"] == 0]) == 4
 
 
-def test_a_storm_of_jobs_costs_no_node_its_place(place: Place) -> None:
+def test_a_burst_of_jobs_causes_no_node_to_be_marked_down(place: Place) -> None:
     jobs = 1_000
     with ThreadPoolExecutor(16) as users:
         evals = set(users.map(lambda number: place.submit(f"storm-{number}", count=1), range(jobs)))

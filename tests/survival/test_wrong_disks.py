@@ -1,4 +1,4 @@
-"""Disks and files that are not what they should be are named, and the writes of the others are all there."""
+"""Damaged or mismatched disks and files are reported, and the healthy servers keep every write."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def flip(path: Path) -> None:
     path.write_bytes(data)
 
 
-def test_each_mistake_is_named_and_nothing_is_lost(group: Group, tmp_path: Path) -> None:
+def test_each_disk_fault_is_reported_and_no_write_is_lost(group: Group, tmp_path: Path) -> None:
     def orch(*arguments: str) -> tuple[int, str]:
         done = group.ray.orch(*arguments)
         return done.returncode, done.stdout + done.stderr
@@ -41,7 +41,7 @@ def test_each_mistake_is_named_and_nothing_is_lost(group: Group, tmp_path: Path)
     writers.stop()
     saved = tmp_path / "state.snap"
     assert orch("operator", "snapshot", "save", str(saved))[0] == 0
-    assert orch("operator", "snapshot", "restore", str(saved))[0] == 0  # the servers keep it as a snapshot of their own
+    assert orch("operator", "snapshot", "restore", str(saved))[0] == 0  # makes each server write its own snapshot
     snapshots = group.data / "server-c" / "snapshots"
     wait_until(lambda: list(snapshots.glob("*.snapshot")), "a snapshot on disk")
     flip(saved)
