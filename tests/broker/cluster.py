@@ -64,7 +64,7 @@ def make_alloc(
     name: str, node: str, *, cpu: int = 100, memory: int = 100, port: int = 0, cores: tuple[int, ...] = (),
     device: str = "", **fields: Any,
 ) -> Allocation:  # fmt: skip
-    """An allocation of the job `web` that holds so much."""
+    """An allocation of the job `web` with the given resources."""
     task = TaskResources(
         cpu=CPUShare(cpu_shares=cpu, reserved_cores=cores),
         memory=MemoryShare(memory_mb=memory),
@@ -97,7 +97,7 @@ class Cluster:
         return tuple(event for command in commands for event in self.store.apply(self.store.index + 1, command))
 
     def place(self, alloc: Allocation, deployment: Deployment | None = None) -> None:
-        """Have a plan of the job `web` accepted that places an allocation."""
+        """Apply a plan of the job `web` that places an allocation."""
         result = PlanResult(node_allocation={alloc.node_id: (alloc,)}, deployment=deployment)
         plan = Plan(eval_id="e", namespace="default", job_id="web")
         self.apply(plan_command(self.store.snapshot(), plan, result, now=1, ids=self.next_id))

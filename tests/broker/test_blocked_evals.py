@@ -1,4 +1,4 @@
-"""Blocked evaluations: woken by what may help them, never forgotten."""
+"""Blocked evaluations are unblocked by every change that may help them, and are never lost."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def blocked_eval(name: str, job: str = "job", **fields: object) -> Evaluation:
     return Evaluation(id=name, job_id=job, **{**base, **fields})
 
 
-def test_a_burst_of_changes_of_one_class_searches_once_and_still_wakes_the_next_one() -> None:
+def test_a_burst_of_changes_to_one_class_still_unblocks_a_later_evaluation() -> None:
     tracker = BlockedEvals()
     deaf = blocked_eval("deaf", "a", class_eligibility={"big": False}, snapshot_index=1)
     assert tracker.block(deaf, now=0) == ()
@@ -24,7 +24,7 @@ def test_a_burst_of_changes_of_one_class_searches_once_and_still_wakes_the_next_
     assert [item.evaluation.id for item in tracker.unblock_class("big", index=31, now=0)] == ["new"]
 
 
-def test_system_job_blocked_on_two_nodes_wakes_for_either() -> None:
+def test_system_job_blocked_on_two_nodes_is_unblocked_by_either() -> None:
     tracker = BlockedEvals()
     tracker.block(blocked_eval("first", type="system", node_id="n1", snapshot_index=1), now=0)
     tracker.block(blocked_eval("second", type="system", node_id="n2", snapshot_index=2), now=0)
@@ -44,10 +44,10 @@ steps = st.lists(
 
 
 @given(steps)
-def test_every_change_wakes_exactly_those_whom_a_full_search_finds(
+def test_every_change_unblocks_the_same_evaluations_as_a_full_search(
     script: list[tuple[str, int, dict[str, bool], bool]],
 ) -> None:
-    """The tracker skips searches that cannot find anybody; a plain list that never skips must agree with it."""
+    """The tracker skips searches that cannot match; a reference model that never skips must agree with the tracker."""
     tracker = BlockedEvals()
     kept: dict[str, Evaluation] = {}
     for index, (operation, choice, eligibility, escaped) in enumerate(script, 1):

@@ -1,4 +1,4 @@
-"""The evaluation broker: nothing is lost, and no job is looked at twice at a time."""
+"""The evaluation broker: no evaluation is lost, and no job has two evaluations in progress at once."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_dequeue_of_several_returns_highest_priority_of_all_types_first() -> Non
     assert [item.id for item, _ in given_out] == ["high", "middle"]
 
 
-def test_silent_scheduler_loses_its_evaluation_and_its_token() -> None:
+def test_nack_timeout_redelivers_the_evaluation_and_invalidates_the_token() -> None:
     broker = make_broker()
     broker.enqueue(evaluation("e"), now=0)
     ((_, old),) = broker.dequeue(TYPES, now=0)
@@ -49,7 +49,7 @@ def test_silent_scheduler_loses_its_evaluation_and_its_token() -> None:
     broker.ack("e", new, now=62 * SECOND)
 
 
-def test_others_have_at_once_what_a_dead_scheduler_held_but_for_plans_under_way() -> None:
+def test_evaluations_of_a_dead_scheduler_are_requeued_at_once_unless_a_plan_is_in_flight() -> None:
     broker = make_broker()
     for name in ("silent", "planned", "elsewhere"):
         broker.enqueue(evaluation(name, name), now=0)
@@ -65,7 +65,7 @@ def test_others_have_at_once_what_a_dead_scheduler_held_but_for_plans_under_way(
     assert [item.id for item, _ in broker.dequeue(TYPES, 9, now=2)] == ["planned"]
 
 
-def test_what_never_reaches_a_scheduler_that_lives_is_given_out_again_and_again() -> None:
+def test_lost_deliveries_to_a_live_scheduler_do_not_count_toward_the_delivery_limit() -> None:
     broker = make_broker(delivery_limit=1)
     for name in ("reached", "lost"):
         broker.enqueue(evaluation(name, name), now=0)
@@ -77,7 +77,7 @@ def test_what_never_reaches_a_scheduler_that_lives_is_given_out_again_and_again(
     assert broker.outstanding("reached") == held["reached"]
 
 
-def test_an_evaluation_that_kills_schedulers_takes_no_others_with_it() -> None:
+def test_an_evaluation_that_kills_schedulers_does_not_fail_other_evaluations() -> None:
     broker = make_broker(delivery_limit=3)
     for number, name in enumerate(("deadly", "b", "c")):
         broker.enqueue(evaluation(name, name, create_index=number), now=0)
@@ -93,7 +93,7 @@ def test_an_evaluation_that_kills_schedulers_takes_no_others_with_it() -> None:
     assert [item.id for item, _ in broker.dequeue((FAILED_QUEUE,), 9, now=0)] == ["deadly"]
 
 
-def test_who_died_in_company_is_not_to_blame() -> None:
+def test_evaluations_in_a_crashed_batch_are_retried_alone_before_they_fail() -> None:
     broker = make_broker(delivery_limit=1)
     for number, name in enumerate("abc"):
         broker.enqueue(evaluation(name, name, create_index=number), now=0)
@@ -109,7 +109,7 @@ def test_who_died_in_company_is_not_to_blame() -> None:
     assert [item.id for item, _ in broker.dequeue(TYPES, 9, now=0)] == ["c"]
 
 
-def test_unknown_evaluation_is_refused_by_name() -> None:
+def test_ack_of_an_unknown_evaluation_is_rejected() -> None:
     with pytest.raises(NotFound, match="not delivered"):
         make_broker().ack("nobody", "token", now=0)
 
@@ -124,7 +124,7 @@ def test_evaluation_that_kills_schedulers_ends_in_the_failed_queue() -> None:
     assert [item.id for item, _ in broker.dequeue((FAILED_QUEUE,), now=0)] == ["e"]
 
 
-def test_superseded_evaluation_cannot_come_again_before_the_state_knows_its_end() -> None:
+def test_superseded_evaluation_is_not_requeued_until_its_cancellation_is_applied() -> None:
     broker = make_broker()
     for number in range(3):
         broker.enqueue(evaluation(f"e{number}", modify_index=number), now=0)
@@ -147,7 +147,7 @@ operations = st.lists(
 
 
 def play(broker: EvalBroker, script: list[tuple[str, int]]) -> Iterator[set[str]]:
-    """Carry out a script; yields after each call the ids that the broker still owes an end."""
+    """Run a script; after each call, yield the IDs of the evaluations that are not yet acknowledged or canceled."""
     owed: set[str] = set()
     held: dict[str, str] = {}
     now = 0
@@ -169,7 +169,7 @@ def play(broker: EvalBroker, script: list[tuple[str, int]]) -> Iterator[set[str]
                 name = sorted(held)[choice % len(held)]
                 token = held.pop(name)
                 if broker.outstanding(name) != token:
-                    continue  # its time ran out
+                    continue  # the nack timeout expired
                 if operation == "ack":
                     broker.ack(name, token, now=now)
                     owed.discard(name)
@@ -192,7 +192,7 @@ def test_broker_never_loses_an_evaluation(script: list[tuple[str, int]]) -> None
     owed = next(reversed([set(), *play(broker, script)]))
     now = 10_000 * SECOND
     for _ in range(200):
-        now += 100 * SECOND  # whoever held an evaluation is silent by now
+        now += 100 * SECOND  # every outstanding delivery has timed out by now
         for item, token in broker.dequeue((*TYPES, FAILED_QUEUE), 100, now=now):
             broker.ack(item.id, token, now=now)
             owed.discard(item.id)

@@ -58,7 +58,7 @@ def test_small_jobs_do_not_overtake_a_large_job(limit: float, elects: bool) -> N
     assert cluster.started["large"] == 100
 
 
-def test_only_a_job_that_ends_in_time_backfills() -> None:
+def test_only_a_job_that_finishes_in_time_backfills() -> None:
     cluster = with_head()
     cluster.submit(job("long", cpu=300, seconds=10, limit=101), job("short", cpu=300, seconds=99, limit=100))
     assert queue_of(cluster)["large"].reservation.start == cluster.now + 100 * SECOND  # type: ignore[union-attr]

@@ -1,4 +1,4 @@
-"""Sums that plans are checked by, also for nodes that nobody has asked about."""
+"""The per-node resource totals that plan verification uses, including nodes that were never queried."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from orch.model.command import ApplyPlanResults
 from tests.broker.cluster import Cluster, make_alloc, make_node
 
 
-def test_what_is_accepted_on_a_node_without_a_look_at_it_counts_until_it_is_applied() -> None:
+def test_allocations_accepted_on_an_uncached_node_count_until_they_are_applied() -> None:
     cluster, loads = Cluster(make_node("n1")), NodeLoads()
 
     def fits(alloc: Allocation) -> bool:

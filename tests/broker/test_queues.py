@@ -1,4 +1,4 @@
-"""The queues of a leader: in step with the log, the same after a change of leaders, and clean behind themselves."""
+"""The leader's queues follow the log, are rebuilt identically after a leader change, and clean up after themselves."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Led(Cluster):
             self.queues.observe(self.apply(command), self.store.snapshot(), now=self.now)
 
     def pass_time(self, duration: int) -> None:
-        """Let time pass and write what the queues want to be written."""
+        """Advance time and apply the commands that the queues produce."""
         end = self.now + duration
         while (due := self.queues.next_wake()) is not None and due <= end:
             self.now = max(due, self.now)
@@ -53,7 +53,7 @@ class Led(Cluster):
         self.now = end
 
 
-def test_new_leader_gives_out_again_what_the_old_one_had_given_out() -> None:
+def test_new_leader_redelivers_outstanding_evaluations() -> None:
     led = Led()
     ((old, stale),) = led.queues.broker.dequeue(TYPES, now=0)
     led.queues = led.elect()
@@ -71,7 +71,7 @@ def test_superseded_evaluations_are_cancelled_in_the_state() -> None:
     assert sorted(states.values()) == [CANCELED, "pending", "pending"]
 
 
-def test_evaluation_that_no_scheduler_survives_fails_and_its_job_is_looked_at_later() -> None:
+def test_evaluation_at_the_delivery_limit_fails_and_gets_a_delayed_follow_up() -> None:
     led = Led(delivery_limit=2)
     for _ in range(2):
         assert led.queues.broker.dequeue(TYPES, now=led.now)
@@ -86,7 +86,7 @@ def test_evaluation_that_no_scheduler_survives_fails_and_its_job_is_looked_at_la
     assert [item.id for item, _ in led.queues.broker.dequeue(TYPES, now=led.now)] == [follow_up.id]
 
 
-def test_end_of_an_allocation_wakes_whoever_lacked_room() -> None:
+def test_terminal_allocation_unblocks_evaluations_that_lacked_capacity() -> None:
     led = Led()
     busy = make_alloc("a", "n1", client_status=RUNNING)
     accepted = PlanResult(node_allocation={"n1": (busy,)})
@@ -101,7 +101,7 @@ def test_end_of_an_allocation_wakes_whoever_lacked_room() -> None:
     assert "b" in [item.id for item in led.queues.broker.census().ready["service"]]
 
 
-def test_node_that_got_more_memory_wakes_whoever_lacked_it() -> None:
+def test_node_with_more_memory_unblocks_evaluations() -> None:
     led = Led()
     led.write(JobRegister(job=make_job("other"), namespace="default"))
     led.write(EvalUpdate(evals=(make_eval("b", "other", status=BLOCKED, snapshot_index=led.store.index),)))
@@ -109,7 +109,7 @@ def test_node_that_got_more_memory_wakes_whoever_lacked_it() -> None:
     assert len(led.queues.blocked_evals()) == 0
 
 
-def test_paused_broker_gives_nothing_out_and_goes_on_where_the_state_is() -> None:
+def test_paused_broker_delivers_nothing_and_resumes_from_the_state() -> None:
     led = Led()
     led.write(SchedulerConfigUpdate(config=SchedulerConfig(pause_eval_broker=True)))
     led.write(EvalUpdate(evals=(make_eval("f"),)))
@@ -118,7 +118,7 @@ def test_paused_broker_gives_nothing_out_and_goes_on_where_the_state_is() -> Non
     assert led.queues.broker.census().counts().ready + led.queues.broker.census().counts().pending == 2
 
 
-def test_scheduler_gives_a_blocked_evaluation_back_while_it_still_holds_it() -> None:
+def test_scheduler_reblocks_an_evaluation_before_the_ack() -> None:
     led = Led()
     ((held, token),) = led.queues.broker.dequeue(TYPES, now=0)
     returned = replace(held, status=BLOCKED, snapshot_index=led.store.index)
@@ -130,7 +130,7 @@ def test_scheduler_gives_a_blocked_evaluation_back_while_it_still_holds_it() -> 
     assert [item.id for item, _ in led.queues.broker.dequeue(TYPES, now=0)] == [held.id]
 
 
-def test_evaluation_wakes_that_found_room_between_its_return_and_its_acknowledgement() -> None:
+def test_capacity_added_between_reblock_and_ack_unblocks_the_evaluation() -> None:
     led = Led()
     ((held, token),) = led.queues.broker.dequeue(TYPES, now=0)
     returned = replace(held, status=BLOCKED, snapshot_index=led.store.index)
@@ -143,8 +143,8 @@ def test_evaluation_wakes_that_found_room_between_its_return_and_its_acknowledge
 
 
 @given(st.lists(st.tuples(st.sampled_from(["arrive", "arrive", "block", "finish"]), st.integers(0, 2)), max_size=25))
-def test_new_leader_knows_all_that_the_old_one_did(script: list[tuple[str, int]]) -> None:
-    """Evaluations come, block and end in any order; what is open afterwards must be found again by a new leader."""
+def test_new_leader_restores_all_open_evaluations(script: list[tuple[str, int]]) -> None:
+    """Evaluations arrive, block and complete in any order; a new leader must restore those that are still open."""
     led = Led()
     for number, (operation, choice) in enumerate(script):
         index = led.store.index + 1
@@ -174,7 +174,7 @@ def test_new_leader_keeps_a_blocked_evaluation_that_is_older_than_a_complete_one
     assert [item.id for item in led.elect().blocked_evals()] == ["old"]
 
 
-def test_evaluation_that_had_woken_up_wakes_again_under_a_new_leader() -> None:
+def test_unblocked_evaluation_is_unblocked_again_by_a_new_leader() -> None:
     led = Led()
     led.write(JobRegister(job=make_job("other"), namespace="default"))
     led.write(EvalUpdate(evals=(make_eval("b", "other", status=BLOCKED, snapshot_index=led.store.index),)))
@@ -185,7 +185,7 @@ def test_evaluation_that_had_woken_up_wakes_again_under_a_new_leader() -> None:
     assert "b" in [item.id for item in successor.broker.census().ready["service"]]
 
 
-def test_job_that_waits_for_a_volume_hears_when_it_is_there_and_when_it_is_given_back() -> None:
+def test_evaluation_is_unblocked_when_a_volume_is_registered_or_released() -> None:
     led = Led()
     volume = CSIVolume(id="data", namespace="default", plugin_id="p")
     holder = CSIClaim(allocation_id="a", mode="write", state="ready-to-free")

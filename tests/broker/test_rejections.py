@@ -1,4 +1,4 @@
-"""Nodes that are refused again and again."""
+"""The plan rejection tracker: nodes for which plans are rejected repeatedly."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from orch.model.values import HOUR, MINUTE
 REJECTED = PlanResult(rejected_nodes=("n1",), refresh_index=7)
 
 
-def test_node_refused_too_often_within_the_window_is_taken_out_once() -> None:
+def test_node_with_too_many_plan_rejections_in_the_window_is_made_ineligible_once() -> None:
     tracker = RejectionTracker(RejectionPolicy(is_on=True, threshold=3))
     responses = [tracker.judge(REJECTED, now=at * MINUTE).ineligible_nodes for at in (0, 4, 6, 7, 8)]
     assert responses == [(), (), (), ("n1",), ()]
 
 
-def test_nothing_happens_unless_it_is_wanted() -> None:
+def test_the_tracker_is_disabled_by_default() -> None:
     tracker = RejectionTracker(RejectionPolicy(threshold=1))
     assert tracker.judge(REJECTED, now=0) is REJECTED
 
 
-def test_a_wrong_leader_does_not_empty_the_fleet() -> None:
+def test_marking_nodes_ineligible_is_rate_limited() -> None:
     tracker = RejectionTracker(RejectionPolicy(is_on=True, threshold=1))
     everybody = PlanResult(rejected_nodes=tuple(f"n{number}" for number in range(40)))
     assert len(tracker.judge(everybody, now=0).ineligible_nodes) == 10

@@ -1,4 +1,4 @@
-"""The leader's check of plans: no node ever gets more than it has, whoever planned what."""
+"""Plan verification on the leader: no combination of plans overcommits a node."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def plan(*allocs: Allocation, stops: tuple[Allocation, ...] = (), **fields: obje
     return Plan(eval_id="e", namespace="default", job_id="web", node_allocation=placed, node_update=stopped, **fields)
 
 
-def test_second_plan_for_the_same_room_is_refused_while_the_first_is_being_written() -> None:
+def test_second_plan_for_the_same_capacity_is_rejected_while_the_first_is_in_flight() -> None:
     cluster = Cluster(make_node("n1"))
     view = cluster.store.snapshot()
     first = verify_plan(view, plan(make_alloc("a", "n1", cpu=600)))
@@ -38,7 +38,7 @@ def test_second_plan_for_the_same_room_is_refused_while_the_first_is_being_writt
     assert second.refresh_index == view.table_index("nodes", "allocs")
 
 
-def test_room_that_a_plan_frees_itself_counts() -> None:
+def test_a_plan_can_use_the_capacity_that_it_frees() -> None:
     cluster = Cluster(make_node("n1"))
     old = make_alloc("old", "n1", cpu=900)
     commit(cluster, plan(old))
@@ -46,7 +46,7 @@ def test_room_that_a_plan_frees_itself_counts() -> None:
     assert result.rejected_nodes == ()
 
 
-def test_update_in_place_is_welcome_on_an_ineligible_node() -> None:
+def test_in_place_update_is_allowed_on_an_ineligible_node() -> None:
     cluster = Cluster(make_node("n1", scheduling_eligibility=INELIGIBLE))
     known = make_alloc("a", "n1")
     unchecked = PlanResult(node_allocation={"n1": (known,)})
@@ -79,10 +79,10 @@ stories = st.lists(st.tuples(wishes, st.sets(st.integers(0, 15), max_size=3), st
 
 @settings(max_examples=60, deadline=None)
 @given(stories)
-def test_no_node_is_overcommitted_and_the_sums_change_no_answer(
+def test_no_node_is_overcommitted_and_cached_totals_change_no_result(
     script: list[tuple[list[tuple[str, dict[str, object]]], set[int], int]],
 ) -> None:
-    """Schedulers that know nothing of one another plan on an old view; some plans wait in the log for a while."""
+    """Independent schedulers plan on stale views, and some accepted plans wait in the log before they are applied."""
     cluster = Cluster(*(make_node(name) for name in NODES))
     loads = NodeLoads()
     under_way: list[tuple[Plan, PlanResult]] = []

@@ -46,7 +46,7 @@ def _fits(cluster: Cluster, *allocs: Allocation) -> bool:
         ({"device": "gpu0"}, {"device": "gpu1"}),
     ],
 )
-def test_no_resource_is_given_out_twice(held: dict[str, Any], free: dict[str, Any]) -> None:
+def test_no_resource_is_allocated_twice(held: dict[str, Any], free: dict[str, Any]) -> None:
     cluster = Cluster(_gpu_node())
     first, second = make_alloc("a", "n1", **held), make_alloc("b", "n1", **held)
     assert not _fits(cluster, first, second)

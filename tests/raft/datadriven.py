@@ -1,4 +1,4 @@
-"""Reads the files of data-driven tests: stanzas of a directive, its input, and the answer expected of it.
+"""Reads data-driven test files: stanzas of a directive, its input, and its expected output.
 
 directive argument key=value key=(a,b)
 more input
@@ -19,7 +19,7 @@ _ARGUMENT = re.compile(r"([^\s=]+)(=?)(\([^)]*\)|\S*)")
 
 @dataclass(frozen=True, slots=True)
 class Stanza:
-    """One directive and what it must answer. An argument without a value has none in `options`."""
+    """One directive and its expected output. An argument without a value has no values in `options`."""
 
     where: str
     directive: str
@@ -52,7 +52,7 @@ def read_stanzas(path: Path) -> Iterator[Stanza]:
 
 
 def _read_expected(lines: list[str], at: int) -> tuple[str, int]:
-    """Up to an empty line; or, where the answer begins with a second separator, up to two of them."""
+    """Read up to an empty line or, if the output starts with a second separator, up to two separators in a row."""
     if lines[at : at + 1] == [SEPARATOR]:
         stop = at + 1
         while lines[stop : stop + 2] != [SEPARATOR, SEPARATOR]:

@@ -1,4 +1,4 @@
-"""A few servers whose messages move only when a test says so, and whose time stands still unless it ticks."""
+"""A few Raft servers whose message delivery and clock ticks are controlled by the test."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orch.sim.disk import Disk
 
 
 class Group:
-    """Servers with disks and a network that can be cut."""
+    """Servers with disks and a network that can be partitioned."""
 
     def __init__(self, *voters: int, **settings: object) -> None:
         self.settings = {"election_ticks": 10, **settings}
@@ -30,7 +30,7 @@ class Group:
         return RaftCore(config, self.disks[server].load(), lambda ticks: server % ticks)
 
     def join(self, server: int) -> None:
-        """Start a server that knows of no group yet."""
+        """Start a server that has no Raft configuration yet."""
         self.disks[server] = Disk(Snapshot(SnapshotMeta()))
         self.cores[server] = self._start(server)
         self.applied[server], self.reads[server] = [], []
@@ -42,7 +42,7 @@ class Group:
         self.applied[server] = []
 
     def work(self, *servers: int) -> None:
-        """Let servers do what they owe; their messages wait in the network."""
+        """Process the servers' pending `Ready` batches; outgoing messages are queued in the network."""
         for server in servers or tuple(self.cores):
             core = self.cores[server]
             while ready := core.ready():
@@ -58,7 +58,7 @@ class Group:
         self.applied[server] += [entry.data for entry in entries if entry.data and entry.kind is EntryKind.NORMAL]
 
     def deliver(self, *, only: MessageKind | None = None, to: int | None = None) -> int:
-        """Hand over the waiting messages; those of cut servers are lost. How many arrived."""
+        """Deliver the queued messages, dropping those of partitioned servers; return how many arrived."""
         chosen = [m for m in self.network if only in (None, m.kind) and to in (None, m.to)]
         self.network = [m for m in self.network if m not in chosen]
         arrived = [
@@ -69,26 +69,26 @@ class Group:
         return len(arrived)
 
     def work_left(self) -> bool:
-        """Do what is owed; whether any message waits then."""
+        """Process pending work; return whether any message is queued afterwards."""
         self.work()
         return bool(self.network)
 
     def settle(self) -> None:
-        """Work and deliver until nothing moves."""
+        """Process work and deliver messages until the network is empty."""
         self.work()
         while self.network:
             self.deliver()
             self.work()
 
     def tick(self, count: int, *servers: int) -> None:
-        """Let time pass for some servers, or for all, with everything delivered at once."""
+        """Tick the given servers, or all servers, and deliver all messages after each tick."""
         for _ in range(count):
             for server in servers or tuple(self.cores):
                 self.cores[server].tick()
             self.settle()
 
     def elect(self, server: int) -> None:
-        """Make `server` the leader, whatever the others think of theirs."""
+        """Make `server` the leader, even if the other servers have a live leader."""
         for core in self.cores.values():
             core.forget_leader()
         self.cores[server].campaign()
@@ -97,7 +97,7 @@ class Group:
 
     @property
     def leader(self) -> int:
-        """The leader of the highest term that is not cut off; 0 if there is none."""
+        """The leader with the highest term among the servers that are not partitioned; 0 if there is none."""
         statuses = [core.status() for server, core in self.cores.items() if server not in self.cut]
         leaders = [status for status in statuses if status.leader == status.id]
         return max(leaders, key=lambda status: status.term).id if leaders else 0

@@ -1,8 +1,7 @@
-"""Plays interaction scripts: a few servers, a network that only moves when told to, and disks in memory.
+"""Runs interaction scripts: a few servers, a network that delivers only on command, and in-memory disks.
 
-A directive answers with what the servers owe and say. Lines that a script expects of a logger (`INFO ...`)
-are not compared as text; what they state of role, term and membership is checked against the servers
-instead.
+A directive outputs the servers' pending work and messages. Expected logger lines (`INFO ...`) are not compared
+as text; the role, term and membership that they state are checked against the servers instead.
 """
 
 from __future__ import annotations
@@ -73,7 +72,7 @@ class Node:
     def __init__(self, core: RaftCore, snapshot: Snapshot) -> None:
         self.core = core
         self.before = snapshot.meta.index
-        """The disk holds entries from behind this index."""
+        """The disk holds the entries after this index."""
         self.disk: list[Entry] = []
         self.newest = snapshot
         self.conf = snapshot.meta.conf
@@ -88,7 +87,7 @@ class Node:
             self.disk.append(entry)
 
     def apply(self, entries: Iterable[Entry]) -> None:
-        """Apply to a state that needs no room, and offer a snapshot after every entry."""
+        """Apply entries to an empty state machine, and offer a snapshot after every entry."""
         for entry in entries:
             if entry.kind is not EntryKind.NORMAL:
                 changed = apply_change(self.conf, decode_conf_change(entry.data))
@@ -99,7 +98,7 @@ class Node:
 
 
 class Script:
-    """The servers of one script, and the answers to its directives."""
+    """The servers of one script, and the handlers for its directives."""
 
     def __init__(self) -> None:
         self.nodes: dict[int, Node] = {}
@@ -109,7 +108,7 @@ class Script:
         self._indent = ""
 
     def difference(self, stanza: Stanza) -> str | None:
-        """Play one stanza; None if the answer is the expected one, else how it differs."""
+        """Run one stanza; return None if the output is as expected, otherwise the difference."""
         self.output = []
         was_quiet = self.is_quiet
         handler: Callable[[Stanza], None] = getattr(self, "do_" + stanza.directive.replace("-", "_"))
@@ -136,19 +135,19 @@ class Script:
         switched = {int(node, 16): conf for node, conf in _SWITCHED.findall(expected)}
         for node, conf in switched.items():
             actual = describe(self.nodes[node].core.status().conf)
-            # A worker that applies a change is ahead of its server until its answer arrives.
+            # A worker that applies a change is ahead of its server until the worker's response arrives.
             if conf not in (actual, describe(self.nodes[node].conf)):
                 return f"server {node} should know {conf}, but knows {actual}"
         return None
 
-    # Words of the output.
+    # Output helpers.
 
     def say(self, *lines: str) -> None:
         if not self.is_quiet:
             self.output += [self._indent + part for line in lines for part in line.split("\n")]
 
     def complain(self, line: str) -> None:
-        """Say something that no log level silences."""
+        """Output a line regardless of the log level."""
         self.output.append(self._indent + line)
 
     @contextmanager
@@ -271,7 +270,7 @@ class Script:
         if not isinstance(response, Rejection):
             return
         if response.reason is RejectionReason.MEMBERSHIP:
-            # The scripts know no answer to a proposal, as if it had come from another server.
+            # The scripts expect no response to a proposal, as if another server had forwarded it.
             entries = (Entry(0, 0, kind, encode_conf_change(change)),)
             core.step(Message(MessageKind.PROPOSE, to=core.config.id, entries=entries))
         else:
@@ -283,10 +282,10 @@ class Script:
         while self._stabilize_once(chosen):
             pass
 
-    # Work of the servers.
+    # Processing of the servers' pending work.
 
     def _stabilize_once(self, chosen: tuple[int, ...]) -> bool:
-        """One round of everything there is to do; False if there was nothing."""
+        """Run one round of all pending work; return False if there was none."""
         worked = False
         for number in chosen:
             ready = self.nodes[number].core.ready()
@@ -357,7 +356,7 @@ class Script:
         self.say("Responses:", *map(tell_message, work.responses))
 
     def _deliver(self, number: int, *, kind: str | None = None, drop: bool = False) -> int:
-        """Hand `number` its messages, or drop those from other servers; how many there were."""
+        """Deliver the messages for server `number`, or drop those from other servers; return their count."""
         chosen = [
             message
             for message in self.network
@@ -395,7 +394,7 @@ class Script:
 
 
 def _config(node: int, stanza: Stanza) -> RaftConfig:
-    """The settings that `add-nodes` asks for; the scripts assume no limits where they name none."""
+    """Build the configuration for `add-nodes`; a limit that the script does not set is unlimited."""
 
     def is_on(name: str) -> bool:
         return stanza.option(name, "false") == "true"

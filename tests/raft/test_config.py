@@ -1,4 +1,4 @@
-"""Settings that cannot work are refused with a sentence."""
+"""Invalid Raft settings are rejected with a clear message."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from orch.raft.messages import ConfState
         ({"max_inflight": 0}, "max_inflight must be greater than 0"),
     ],
 )
-def test_impossible_settings_are_refused(settings: dict[str, Any], message: str) -> None:
+def test_invalid_settings_are_rejected(settings: dict[str, Any], message: str) -> None:
     with pytest.raises(ValueError, match=message):
         RaftConfig(**{"id": 1, **settings})
 
 
-def test_all_servers_of_a_new_group_begin_alike() -> None:
+def test_all_servers_of_a_new_cluster_have_the_same_initial_state() -> None:
     assert first_state((3, 1, 2)) == first_state((1, 2, 3))
     assert first_state((3, 1, 2)).snapshot.meta.conf == ConfState((1, 2, 3))

@@ -1,4 +1,4 @@
-"""Stories that every implementation of Raft must get right, told through the shell's calls alone."""
+"""Scenarios that every Raft implementation must handle, driven only through the core's public methods."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def rejection_reason(response: object) -> RejectionReason:
     return response.reason
 
 
-def test_silence_elects_a_leader_that_commits_writes() -> None:
+def test_election_timeout_elects_a_leader_that_commits_writes() -> None:
     group = Group(1, 2, 3)
     group.tick(12, 2)
     assert group.leader == 2
@@ -49,7 +49,7 @@ def test_silence_elects_a_leader_that_commits_writes() -> None:
 
 
 def test_figure_8_an_old_entry_on_a_majority_is_not_committed_by_counting() -> None:
-    # Appends of one entry each, else the leader's own entry travels along and hides the difference.
+    # One entry per append; otherwise the leader's own entry is replicated too and hides the difference.
     group = Group(1, 2, 3, 4, 5, max_append_bytes=1)
     for server, terms in {1: (2,), 2: (2,), 5: (3,)}.items():
         group.disks[server].entries = [Entry(term, at, data=b"x") for at, term in enumerate(terms, start=2)]
@@ -69,7 +69,7 @@ def test_figure_8_an_old_entry_on_a_majority_is_not_committed_by_counting() -> N
     assert leader.status().commit == 3, "an entry of the own term carries the old one"
 
 
-def test_server_that_comes_back_disturbs_nobody() -> None:
+def test_pre_vote_keeps_a_rejoining_server_from_disrupting_the_leader() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     term = group.cores[1].status().term
@@ -81,7 +81,7 @@ def test_server_that_comes_back_disturbs_nobody() -> None:
     assert (group.leader, group.cores[1].status().term) == (1, term)
 
 
-def test_leader_without_majority_steps_down_and_its_write_is_replaced() -> None:
+def test_leader_without_quorum_steps_down_and_its_write_is_replaced() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.cut = {1}
@@ -97,7 +97,7 @@ def test_leader_without_majority_steps_down_and_its_write_is_replaced() -> None:
     assert group.applied[1] == [b"kept"]
 
 
-def test_follower_refuses_writes_and_names_the_leader() -> None:
+def test_follower_rejects_writes_and_names_the_leader() -> None:
     group = Group(1, 2, 3)
     group.elect(2)
     response = group.cores[1].propose(b"x")
@@ -105,7 +105,7 @@ def test_follower_refuses_writes_and_names_the_leader() -> None:
     assert (response.reason, response.leader) == (RejectionReason.NOT_LEADER, 2)
 
 
-def test_large_and_too_many_writes_are_refused_until_there_is_room() -> None:
+def test_oversized_writes_and_writes_over_the_uncommitted_limit_are_rejected() -> None:
     group = Group(1, 2, 3, max_entry_bytes=100, max_uncommitted_bytes=150)
     group.elect(1)
     assert rejection_reason(group.cores[1].propose(b"x" * 101)) is RejectionReason.TOO_LARGE
@@ -116,7 +116,7 @@ def test_large_and_too_many_writes_are_refused_until_there_is_room() -> None:
 
 
 @pytest.mark.parametrize("members", [(1, 2, 3), (1, 2)], ids=["three", "two"])
-def test_removed_leader_hands_over_before_it_leaves(members: tuple[int, ...]) -> None:
+def test_removed_leader_transfers_leadership_before_it_leaves(members: tuple[int, ...]) -> None:
     group = Group(*members)
     group.elect(1)
     assert isinstance(group.cores[1].propose_conf_change(ConfChange((remove(1),))), Accepted)
@@ -141,8 +141,8 @@ def test_removed_leader_tries_another_successor_when_the_first_is_dead() -> None
     assert group.leader not in (0, 1)
 
 
-def test_removed_server_with_a_longer_log_leads_until_the_others_know_that_it_left() -> None:
-    """They would need its vote, and could not get it, as it has entries that they lack."""
+def test_removed_server_with_a_longer_log_leads_until_its_removal_is_replicated() -> None:
+    """The others need the removed server's vote, but cannot get it because its log is longer than theirs."""
     group = Group(1, 2)
     group.elect(1)
     group.cores[1].propose_conf_change(ConfChange((remove(1),)))
@@ -162,7 +162,7 @@ def test_removed_server_with_a_longer_log_leads_until_the_others_know_that_it_le
     assert group.leader == 2 and group.cores[2].status().conf.voters == (2,)
 
 
-def test_no_election_is_called_while_a_lease_may_hold() -> None:
+def test_no_election_starts_while_a_leader_lease_may_be_valid() -> None:
     group = Group(1, 2, 3, lease_reads=True)
     group.tick(30)
     before = [core.status().term for core in group.cores.values()]
@@ -172,7 +172,7 @@ def test_no_election_is_called_while_a_lease_may_hold() -> None:
     assert [core.status().term for core in group.cores.values()] == before
 
 
-def test_new_server_learns_then_votes() -> None:
+def test_new_server_joins_as_a_learner_and_is_promoted_to_voter() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.write(1, b"a")
@@ -197,7 +197,7 @@ def test_new_server_learns_then_votes() -> None:
     assert group.applied[4] == [b"a", b"b", b"c"], "three of four voters are a majority"
 
 
-def test_two_servers_are_replaced_through_a_joint_membership() -> None:
+def test_two_servers_are_replaced_through_joint_consensus() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.join(4)
@@ -226,7 +226,7 @@ def test_one_membership_change_at_a_time() -> None:
     assert core.status().conf.voters == (1, 2, 3, 4)
 
 
-def test_leadership_is_handed_over_when_the_successor_has_everything() -> None:
+def test_leadership_is_transferred_once_the_target_has_caught_up() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.cut = {3}
@@ -240,7 +240,7 @@ def test_leadership_is_handed_over_when_the_successor_has_everything() -> None:
     assert group.applied[3] == [b"a"]
 
 
-def test_transfer_to_a_dead_server_is_given_up() -> None:
+def test_leadership_transfer_to_a_dead_server_is_aborted() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.cut = {3}
@@ -252,7 +252,7 @@ def test_transfer_to_a_dead_server_is_given_up() -> None:
 
 
 @pytest.mark.parametrize("by", ["time", "word"])
-def test_joint_membership_is_left_by_a_leader_whose_successor_never_came(by: str) -> None:
+def test_leader_leaves_joint_consensus_after_an_aborted_leadership_transfer(by: str) -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.join(4)
@@ -269,7 +269,7 @@ def test_joint_membership_is_left_by_a_leader_whose_successor_never_came(by: str
     assert group.cores[1].status().conf == ConfState(voters=(1, 2, 4)), "although nobody writes anything"
 
 
-def test_read_is_answered_by_a_majority_and_not_by_a_deposed_leader() -> None:
+def test_read_index_needs_a_quorum_and_is_not_served_by_a_deposed_leader() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     write = group.write(1, b"a")
@@ -289,7 +289,7 @@ def test_read_is_answered_by_a_majority_and_not_by_a_deposed_leader() -> None:
     assert len(group.reads[1]) == 1, "it cannot know of b, so it must not answer"
 
 
-def test_answer_to_an_old_heartbeat_proves_nothing_for_a_new_read() -> None:
+def test_reply_to_an_old_heartbeat_does_not_confirm_a_new_read() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.cores[1].read_index(b"old")
@@ -306,7 +306,7 @@ def test_answer_to_an_old_heartbeat_proves_nothing_for_a_new_read() -> None:
     assert [read.context for read in group.reads[1]] == [b"old"]
 
 
-def test_lease_answers_at_once_until_a_successor_was_called() -> None:
+def test_lease_reads_are_immediate_until_a_leadership_transfer_starts() -> None:
     group = Group(1, 2, 3, lease_reads=True)
     group.tick(12, 1)
     assert group.leader == 1
@@ -314,7 +314,7 @@ def test_lease_answers_at_once_until_a_successor_was_called() -> None:
     group.cores[1].read_index(b"r1")
     group.work(1)
     assert [read.context for read in group.reads[1]] == [b"r1"], "no message was needed"
-    group.lost = {MessageKind.TIMEOUT_NOW}  # or only late: then 2 campaigns, and no lease binds its voters
+    group.lost = {MessageKind.TIMEOUT_NOW}  # or just delayed: then 2 campaigns, and its voters ignore the lease
     group.cores[1].transfer_leader(2)
     group.cores[1].transfer_leader(1)
     group.cores[1].read_index(b"r2")
@@ -324,7 +324,7 @@ def test_lease_answers_at_once_until_a_successor_was_called() -> None:
     assert [read.context for read in group.reads[1]] == [b"r1", b"r2"], "a majority can still vouch"
 
 
-def test_nobody_leads_in_a_term_that_its_disk_may_forget() -> None:
+def test_candidate_does_not_become_leader_before_its_term_is_persisted() -> None:
     candidate = RaftCore(RaftConfig(id=1, pre_vote=False), first_state((1, 2, 3)), lambda ticks: 0)
     candidate.campaign()
     saving = candidate.ready()
@@ -336,8 +336,8 @@ def test_nobody_leads_in_a_term_that_its_disk_may_forget() -> None:
     assert candidate.status().role is Role.LEADER
 
 
-def test_candidates_in_vain_do_not_silence_a_removed_server_that_has_more() -> None:
-    meta = SnapshotMeta(5, 1, ConfState(voters=(1,)))  # 1 has lost the entry that says so, and needs 2's vote
+def test_failing_candidates_do_not_stop_a_removed_server_with_a_longer_log_from_campaigning() -> None:
+    meta = SnapshotMeta(5, 1, ConfState(voters=(1,)))  # 1 has lost this membership entry, and needs 2's vote
     removed = RaftCore(RaftConfig(id=2), StorageState(snapshot=Snapshot(meta)), lambda ticks: 0)
     asked: list[MessageKind] = []
     for term in range(2, 40):
@@ -350,7 +350,7 @@ def test_candidates_in_vain_do_not_silence_a_removed_server_that_has_more() -> N
     assert MessageKind.PRE_VOTE in asked
 
 
-def test_snapshot_from_before_a_server_joined_brings_it_up_all_the_same() -> None:
+def test_new_server_catches_up_from_a_snapshot_taken_before_it_joined() -> None:
     group = Group(1, 2)
     group.elect(1)
     group.write(1, b"a")
@@ -369,7 +369,7 @@ def test_snapshot_from_before_a_server_joined_brings_it_up_all_the_same() -> Non
     assert group.applied[3] == [b"b"]
 
 
-def test_lagging_server_is_given_the_snapshot_and_goes_on_from_there() -> None:
+def test_lagging_server_installs_a_snapshot_and_resumes_replication() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
     group.cut = {3}

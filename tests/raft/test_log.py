@@ -1,4 +1,4 @@
-"""The log of one server: what a late, short or foreign append does to it, and what it starts from."""
+"""The Raft log of one server: late, short and conflicting appends, and recovery after a restart."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ def terms_of(subject: RaftLog) -> list[int | None]:
     return [subject.term(index) for index in range(subject.base + 1, subject.last + 1)]
 
 
-def test_late_shorter_append_keeps_what_follows() -> None:
+def test_late_shorter_append_keeps_later_entries() -> None:
     subject = log(1, 1, 1)
     assert subject.merge(0, 0, entries(1)) == 1
     assert terms_of(subject) == [1, 1, 1]
 
 
-def test_conflicting_entry_replaces_itself_and_all_behind() -> None:
+def test_conflicting_entry_truncates_the_log_from_its_index() -> None:
     subject = log(1, 1, 1)
     assert subject.merge(1, 1, entries(2, first=2)) == 2
     assert terms_of(subject) == [1, 2]
     assert (subject.saved, subject.unsaved()) == (1, entries(2, first=2))
 
 
-def test_append_behind_an_unknown_entry_is_refused() -> None:
+def test_append_after_an_unknown_entry_is_rejected() -> None:
     assert log(1, 1).merge(3, 1, entries(1, first=4)) is None
     assert log(1, 1).merge(2, 2, entries(2, first=3)) is None
 
@@ -50,13 +50,13 @@ def test_committed_entry_is_never_replaced() -> None:
         log(1, 1, commit=2).merge(1, 1, entries(2, first=2))
 
 
-def test_agreement_skips_whole_terms() -> None:
+def test_conflict_search_skips_whole_terms() -> None:
     subject = log(1, 1, 2, 2, 2, 4)
     assert subject.last_agreement(6, 3) == (5, 2)
     assert subject.last_agreement(5, 1) == (2, 1)
 
 
-def test_save_of_replaced_entries_does_not_count_for_the_new_ones() -> None:
+def test_persisting_replaced_entries_does_not_mark_their_replacements_persisted() -> None:
     subject = log(1)
     subject.append(entries(1, first=2))
     subject.saving_all()
@@ -81,7 +81,7 @@ def test_restart_drops_entries_that_the_snapshot_replaced(terms: tuple[int, ...]
     assert (subject.base, subject.last, subject.last_term) == (5, 5, 2)
 
 
-def test_restart_refuses_a_damaged_log() -> None:
+def test_restart_rejects_a_damaged_log() -> None:
     with pytest.raises(ValueError, match="ends at entry 2, but entry 5 was committed"):
         log(1, 1, commit=5)
     with pytest.raises(ValueError, match="start at 4, but the snapshot ends at 2"):
@@ -90,12 +90,12 @@ def test_restart_refuses_a_damaged_log() -> None:
         RaftLog(StorageState(entries=(Entry(1, 1), Entry(1, 3))), max_apply_bytes=1)
 
 
-def test_lost_entries_are_noticed_when_the_leader_counts_on_them() -> None:
+def test_commit_index_beyond_the_log_is_detected_as_lost_entries() -> None:
     with pytest.raises(AssertionError, match="persisted entries were lost"):
         log(1, 1).commit_to(3)
 
 
-def test_entries_are_handed_out_for_applying_within_the_limit() -> None:
+def test_entries_to_apply_are_batched_within_the_size_limit() -> None:
     subject = log(*[1] * 300, commit=300)
     first = subject.to_apply(unsaved_too=True)
     assert 0 < len(first) < 300

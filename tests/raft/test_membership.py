@@ -1,4 +1,4 @@
-"""Changes of membership: whichever way one goes, old and new majorities must share a server."""
+"""Membership changes: in every accepted change, the old and new quorums must share a server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CONF_CHANGES = st.builds(ConfChange, CHANGES, st.sampled_from(Transition))
 
 
 def quorums(conf: ConfState) -> list[set[int]]:
-    """All smallest sets of servers that can decide something."""
+    """Return all minimal quorums of the configuration."""
     halves = [half for half in (conf.voters, conf.voters_outgoing) if half]
     majorities = [[set(group) for group in combinations(half, len(half) // 2 + 1)] for half in halves]
     found = majorities[0]
@@ -49,5 +49,5 @@ def test_any_accepted_change_keeps_majorities_overlapping(changes: list[ConfChan
 
 
 @given(CONF_CHANGES)
-def test_change_survives_the_log(change: ConfChange) -> None:
+def test_conf_change_encoding_round_trips(change: ConfChange) -> None:
     assert decode_conf_change(encode_conf_change(change)) == change

@@ -1,4 +1,4 @@
-"""Messages as bytes."""
+"""The wire encoding of Raft messages."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ MESSAGE = Message(
 )
 
 
-def test_message_survives_the_wire() -> None:
+def test_message_encoding_round_trips() -> None:
     assert decode_message(encode_message(MESSAGE)) == MESSAGE
 
 
-def test_fields_of_a_later_version_are_ignored_and_missing_ones_filled_in() -> None:
+def test_unknown_fields_are_ignored_and_missing_fields_get_defaults() -> None:
     fields = msgspec.msgpack.decode(encode_message(MESSAGE))
     assert decode_message(msgspec.msgpack.encode([*fields, "new"])) == MESSAGE
     assert decode_message(msgspec.msgpack.encode(fields[:4])) == Message(MessageKind.APPEND, to=2, sender=1, term=3)
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", encode_message(MESSAGE)[:-1], b"\x91\xcc\xff"])
-def test_other_bytes_are_refused(data: bytes) -> None:
+def test_invalid_bytes_are_rejected(data: bytes) -> None:
     with pytest.raises(msgspec.DecodeError):
         decode_message(data)

@@ -1,4 +1,4 @@
-"""Majorities against their definition."""
+"""Quorum calculations, checked against their definition."""
 
 from __future__ import annotations
 
@@ -16,18 +16,20 @@ VOTES = st.dictionaries(st.integers(1, 7), st.booleans())
 
 
 def slow_commit(voters: tuple[int, ...], saved: dict[int, int]) -> int:
-    """The best that any group of more than half has in common."""
+    """Find by brute force the highest index that some majority has persisted."""
     groups = combinations(voters, len(voters) // 2 + 1)
     return max((min(saved.get(voter, 0) for voter in group) for group in groups), default=UNBOUNDED)
 
 
 @given(VOTERS, SAVED)
-def test_commit_is_what_some_majority_has(voters: tuple[int, ...], saved: dict[int, int]) -> None:
+def test_commit_index_is_the_highest_index_on_a_majority(voters: tuple[int, ...], saved: dict[int, int]) -> None:
     assert majority_commit(voters, saved) == slow_commit(voters, saved)
 
 
 @given(VOTERS, VOTES)
-def test_vote_is_decided_exactly_when_no_answer_can_change_it(voters: tuple[int, ...], votes: dict[int, bool]) -> None:
+def test_vote_is_decided_exactly_when_outstanding_votes_cannot_change_it(
+    voters: tuple[int, ...], votes: dict[int, bool]
+) -> None:
     missing = [voter for voter in voters if voter not in votes]
     best = majority_vote(voters, {**votes, **dict.fromkeys(missing, True)})
     worst = majority_vote(voters, {**votes, **dict.fromkeys(missing, False)})
@@ -35,7 +37,7 @@ def test_vote_is_decided_exactly_when_no_answer_can_change_it(voters: tuple[int,
 
 
 @given(VOTERS, VOTERS, SAVED, VOTES)
-def test_joint_needs_both_halves(
+def test_joint_quorum_needs_both_majorities(
     voters: tuple[int, ...], outgoing: tuple[int, ...], saved: dict[int, int], votes: dict[int, bool]
 ) -> None:
     conf = ConfState(voters, voters_outgoing=outgoing)

@@ -1,4 +1,4 @@
-"""Tells what the core says in the words of the scripts, so that answers can be compared as text."""
+"""Formats the core's output in the notation of the scripts, so that the two can be compared as text."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ _LETTER_OF = {kind: letter for letter, kind in CHANGE_LETTERS.items()}
 
 
 def parse_changes(text: str) -> tuple[Change, ...]:
-    """Read `v1 l2 r3 u4`."""
+    """Parse membership changes such as `v1 l2 r3 u4`."""
     return tuple(Change(CHANGE_LETTERS[word[0]], int(word[1:])) for word in text.split())
 
 

@@ -1,4 +1,4 @@
-"""A state to decide requests on, without servers."""
+"""A state store for testing request handlers without servers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orch.state.store import StateStore
 
 
 class Endpoint:
-    """Decides requests and applies what they command, as the leader does."""
+    """Handles requests and applies the resulting commands, as the leader does."""
 
     def __init__(self) -> None:
         self.store = StateStore()
@@ -21,7 +21,7 @@ class Endpoint:
         self._ids: Iterator[int] = count(1)
 
     def ask(self, operation: str, **arguments: Any) -> Any:
-        """The answer to a request."""
+        """Handle a request and return its response."""
         self.now += 1_000_000_000
         context = Context(now=self.now, ids=lambda: f"{next(self._ids):08d}-0000-0000-0000-000000000000")
         decision = execute(operation, self.store.snapshot(), arguments, context)

@@ -1,4 +1,4 @@
-"""What registering a job would do, without doing it."""
+"""Job plans: dry runs of a job registration."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ def plan(endpoint: Endpoint, document: dict[str, Any], view: ClusterView) -> Dry
     return run(bundle, view, state.job("default", document["ID"]), now=endpoint.now)
 
 
-def test_a_plan_tells_what_would_be_placed_and_leaves_no_trace(endpoint: Endpoint) -> None:
+def test_a_dry_run_reports_placements_and_changes_no_state(endpoint: Endpoint) -> None:
     endpoint.store.apply(1, NodeRegister(node=NODE))
     view = ClusterView()
-    for _ in range(2):  # the second run finds the room that the first one pretended to use
+    for _ in range(2):  # the first dry run must not use up capacity for the second
         done = plan(endpoint, job(), view)
         assert done.evaluation.plan_annotations is not None
         assert done.evaluation.plan_annotations.desired_tg_updates["g"].place == 2
@@ -45,7 +45,7 @@ def test_a_plan_tells_what_would_be_placed_and_leaves_no_trace(endpoint: Endpoin
     assert endpoint.store.index == 1
 
 
-def test_a_plan_names_what_finds_no_place(endpoint: Endpoint) -> None:
+def test_a_dry_run_reports_placement_failures(endpoint: Endpoint) -> None:
     endpoint.store.apply(1, NodeRegister(node=NODE))
     big = job(Constraints=[{"LTarget": "${node.class}", "Operand": "=", "RTarget": "huge"}])
     done = plan(endpoint, big, ClusterView())

@@ -20,7 +20,7 @@ def test_a_new_job_is_stored_with_its_evaluation(endpoint: Endpoint) -> None:
     assert evaluation.triggered_by == "job-register"
 
 
-def test_the_same_job_again_is_no_new_version_but_looked_at(endpoint: Endpoint) -> None:
+def test_registering_an_unchanged_job_creates_an_evaluation_but_no_version(endpoint: Endpoint) -> None:
     endpoint.register()
     reply = endpoint.register()
     state = endpoint.store.snapshot()
@@ -49,14 +49,14 @@ def test_a_periodic_job_gets_no_evaluation(endpoint: Endpoint) -> None:
         (7, "Enforcing job modify index 7: job exists with conflicting job modify index: 1"),
     ],
 )
-def test_a_write_for_another_version_is_refused(endpoint: Endpoint, index: int, text: str) -> None:
+def test_a_write_with_a_wrong_job_modify_index_is_rejected(endpoint: Endpoint, index: int, text: str) -> None:
     endpoint.register()
     with pytest.raises(Conflict) as rejection:
         endpoint.ask("job.register", Job=job(Priority=70), EnforceIndex=True, JobModifyIndex=index)
     assert str(rejection.value) == text
 
 
-def test_a_document_that_is_no_job_is_told_from_one_that_is_wrong(endpoint: Endpoint) -> None:
+def test_type_errors_are_distinguished_from_validation_errors(endpoint: Endpoint) -> None:
     with pytest.raises(BadRequest, match=r"Job\.Priority must be a 64-bit integer, not a string"):
         endpoint.register(Priority="high")
     with pytest.raises(UserError, match="priority must be from") as rejection:
@@ -74,12 +74,12 @@ def test_purging_leaves_nothing_and_stopping_leaves_the_job(endpoint: Endpoint) 
     assert endpoint.store.snapshot().job("default", "two") is None
 
 
-def test_stopping_a_job_that_is_not_there_writes_nothing(endpoint: Endpoint) -> None:
+def test_stopping_an_unknown_job_writes_nothing(endpoint: Endpoint) -> None:
     reply = endpoint.ask("job.deregister", Namespace="default", JobID="none")
     assert reply["Index"] == 0 and endpoint.store.index == 0
 
 
-def test_templates_cannot_be_evaluated(endpoint: Endpoint) -> None:
+def test_parameterized_and_unknown_jobs_cannot_be_evaluated(endpoint: Endpoint) -> None:
     endpoint.register(Type="batch", ParameterizedJob={"Payload": "optional"})
     with pytest.raises(UserError, match="a parameterized job has no evaluations"):
         endpoint.ask("job.evaluate", Namespace="default", JobID="web")
@@ -87,7 +87,7 @@ def test_templates_cannot_be_evaluated(endpoint: Endpoint) -> None:
         endpoint.ask("job.evaluate", Namespace="default", JobID="none")
 
 
-def test_a_request_that_is_repeated_with_its_token_changes_nothing(endpoint: Endpoint) -> None:
+def test_a_request_repeated_with_its_idempotency_token_changes_nothing(endpoint: Endpoint) -> None:
     first = endpoint.ask("job.register", Job=job(), IdempotencyToken="once")
     again = endpoint.ask("job.register", Job=job(), IdempotencyToken="once")
     assert again["EvalID"] == first["EvalID"]
@@ -96,7 +96,7 @@ def test_a_request_that_is_repeated_with_its_token_changes_nothing(endpoint: End
     assert other["EvalID"] != first["EvalID"]
 
 
-def test_a_job_that_was_checked_beforehand_is_checked_again_if_the_cluster_has_changed(endpoint: Endpoint) -> None:
+def test_a_prevalidated_job_is_validated_again_if_the_cluster_has_changed(endpoint: Endpoint) -> None:
     checked = check_ahead(job(Namespace="prod"), ServerSettings(namespaces={"prod": Namespace(name="prod")}))
     assert checked.prepared.is_accepted
     with pytest.raises(UserError, match='namespace "prod" of job "web" does not exist'):
@@ -104,13 +104,13 @@ def test_a_job_that_was_checked_beforehand_is_checked_again_if_the_cluster_has_c
 
 
 @pytest.mark.parametrize("target", ["${arch}", "${ attr.cpu.arch }", "${node.name}", "${NOMAD_META_rack}"])
-def test_a_constraint_on_what_no_node_has_gives_a_warning(endpoint: Endpoint, target: str) -> None:
+def test_a_constraint_on_an_attribute_that_no_node_has_gives_a_warning(endpoint: Endpoint, target: str) -> None:
     rule = {"LTarget": target, "Operand": "=", "RTarget": "x"}
     assert "No node has an attribute" in endpoint.register(Constraints=[rule])["Warnings"]
     assert not endpoint.register(Constraints=[{**rule, "LTarget": "${node.unique.name}"}])["Warnings"]
 
 
-def test_a_job_may_name_one_of_several_consuls(endpoint: Endpoint) -> None:
+def test_a_job_may_name_one_of_several_consul_clusters(endpoint: Endpoint) -> None:
     group = {**job()["TaskGroups"][0], "Services": [{"Name": "web", "Cluster": "east"}]}
     endpoint.register(TaskGroups=[group])
     stored = endpoint.store.snapshot().job("default", "web")

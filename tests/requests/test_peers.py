@@ -15,7 +15,7 @@ def test_a_new_server_is_numbered_after_its_log_entry():
         peers.addition(4)
 
 
-def test_the_last_voter_stays():
+def test_the_last_voter_cannot_be_removed():
     assert peers.removal(CONF, 7) == Change(ChangeKind.REMOVE, 7)
     with pytest.raises(Conflict, match="only voter"):
         peers.removal(CONF, 1)
@@ -28,6 +28,6 @@ def test_only_a_non_voter_is_promoted():
 
 
 @pytest.mark.parametrize("change", [peers.removal, peers.promotion])
-def test_an_unknown_server_is_told_the_peers(change):
+def test_the_error_for_an_unknown_server_lists_the_peers(change):
     with pytest.raises(NotFound, match="the peers are 1, 7"):
         change(CONF, 2)

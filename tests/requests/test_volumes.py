@@ -1,4 +1,4 @@
-"""Which host gets a new volume, and what is wrong with a wish for one."""
+"""Placement and validation of new host volumes."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ def node(name: str, **fields: object) -> Node:
     return Node(id=name, name=name, **{**usual, **fields})  # type: ignore[arg-type]  # fields of a node by name
 
 
-def test_a_volume_goes_to_the_able_host_with_the_fewest() -> None:
+def test_a_volume_is_placed_on_the_feasible_node_with_the_fewest_volumes() -> None:
     store = cluster(node("a"), node("b"), node("c", attributes={}), node("d", node_pool="other"))
     store.apply(10, HostVolumeRegister(volume=HostVolume(id="v", namespace="default", name="x", node_id="a")))
     wanted = HostVolume(name="data", plugin_id="mkdir", node_pool="default")
     assert place_volume(store.snapshot(), wanted).id == "b"
 
 
-def test_why_no_host_fits_is_counted() -> None:
+def test_a_placement_failure_counts_nodes_by_reason() -> None:
     taken = {"data": ClientHostVolume(name="data", path="/x")}
     store = cluster(node("a", host_volumes=taken), node("b", attributes={}))
     with pytest.raises(UserError, match=r"1 have a volume of that name, and 1 are not ready"):
         place_volume(store.snapshot(), HostVolume(name="data", plugin_id="mkdir"))
 
 
-def test_several_mistakes_are_told_together() -> None:
+def test_several_validation_errors_are_reported_together() -> None:
     request = VolumeCapability(access_mode="single-node-writer", attachment_mode="tape")
     wrong = HostVolume(
         requested_capabilities=(request,), requested_capacity_min_bytes=5, requested_capacity_max_bytes=2

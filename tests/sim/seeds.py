@@ -1,4 +1,4 @@
-"""Each commit tries other seeds: over time they see much, and a failure can be repeated."""
+"""Each commit tests different seeds, so coverage grows over time and a failure is still reproducible."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from itertools import count
 
 
 def seeds_of_this_commit() -> Iterator[int]:
-    """Seeds without an end, the same ones for the same commit."""
+    """Return an endless sequence of seeds that depends only on the commit."""
     commit = subprocess.run(["git", "rev-parse", "HEAD"], capture_output=True, text=True, check=False).stdout
     return count(10_000 + int(commit[:6] or "0", 16))

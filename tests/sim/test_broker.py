@@ -35,7 +35,7 @@ def test_no_evaluation_is_lost_with_the_broker() -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("mutant", [m for m in CLUSTER_MUTANTS if "rebuilt broker" in m.name], ids=lambda m: m.name)
-def test_the_checkers_notice_an_incomplete_rebuild(mutant) -> None:
+def test_the_checkers_detect_an_incomplete_rebuild(mutant) -> None:
     with mutant.planted():
         assert any(CLUSTER.violation_of(broker_faults(seed)) for seed in range(20))
 

@@ -1,4 +1,4 @@
-"""Each checker speaks up when its promise is broken, and only then."""
+"""Each checker reports a violation when its invariant is broken, and only then."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def vote(sender: int, to: int, term: int, *, reject: bool = False) -> Message:
     return Message(MessageKind.VOTE_REPLY, to=to, sender=sender, term=term, reject=reject)
 
 
-def test_second_vote_in_a_term_is_noticed() -> None:
+def test_second_vote_in_a_term_is_detected() -> None:
     checkers = Checkers()
     for harmless in (vote(1, 2, 5), vote(1, 2, 5), vote(1, 3, 5, reject=True), vote(1, 3, 6), vote(2, 3, 5)):
         checkers.on_send(harmless)
@@ -20,7 +20,7 @@ def test_second_vote_in_a_term_is_noticed() -> None:
         checkers.on_send(vote(1, 3, 5))
 
 
-def test_hard_state_never_goes_back() -> None:
+def test_hard_state_regression_is_detected() -> None:
     checkers = Checkers()
     checkers.on_hard_state(1, HardState(5, 2, 9), HardState(5, 2, 9))
     checkers.on_hard_state(1, HardState(5, 2, 9), HardState(6, 0, 9))
@@ -30,7 +30,7 @@ def test_hard_state_never_goes_back() -> None:
         checkers.on_hard_state(1, HardState(5, 2, 9), HardState(4, 2, 9))
 
 
-def test_different_states_and_stale_reads_are_noticed() -> None:
+def test_diverging_states_and_stale_reads_are_detected() -> None:
     checkers = Checkers()
     checkers.last_committed = 2
     checkers.on_apply(1, 2, 77)

@@ -1,4 +1,4 @@
-"""Whole clusters of real actors under virtual time: promises are kept, and their checkers see."""
+"""Whole clusters of real actors in virtual time: invariants hold, and the checkers detect violations."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ TRACE = "from orch.sim.worlds import CLUSTER as C; print(C.run(C.draw({}), None)
 
 
 def first_broken(seeds: Iterable[int], *, limit_s: float = float("inf")) -> str:
-    """The first seed that breaks a promise, and how to see it; empty when there is none."""
+    """Describe the first seed that violates an invariant and how to replay it; empty if there is none."""
     began = time.process_time()
     for seed in seeds:
         violation = CLUSTER.violation_of(CLUSTER.draw(seed))
@@ -45,18 +45,18 @@ def first_broken(seeds: Iterable[int], *, limit_s: float = float("inf")) -> str:
     return ""
 
 
-def test_cluster_keeps_its_promises() -> None:
+def test_cluster_invariants_hold() -> None:
     assert not first_broken((3,))
 
 
 @pytest.mark.extended
-def test_clusters_keep_their_promises_for_seeds_of_this_commit() -> None:
+def test_cluster_invariants_hold_for_seeds_of_this_commit() -> None:
     assert not first_broken(seeds_of_this_commit(), limit_s=20)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", [m for m in CLUSTER_MUTANTS if m.name in QUICK], ids=lambda mutant: mutant.name)
-def test_quick_planted_bug_is_found(mutant: Mutant) -> None:
+def test_quick_injected_bug_is_found(mutant: Mutant) -> None:
     aimed = replace(CLUSTER, draw=lambda seed: replace(CLUSTER.draw(seed), **QUICK[mutant.name]))
     assert hunt(aimed, range(30), mutant=mutant).seed is not None
 
@@ -78,7 +78,7 @@ def test_same_seed_gives_the_same_cluster_in_another_process() -> None:
 
 
 @pytest.mark.parametrize(("servers", "leads"), [(1, True), (3, True), (3, False)])
-def test_a_server_that_hangs_costs_no_node_its_place(servers: int, leads: bool) -> None:
+def test_a_hung_server_causes_no_node_to_be_marked_down(servers: int, leads: bool) -> None:
     cluster = Cluster(replace(draw_cluster_options(1), servers=servers, nodes=12, loss=0.0))
     with shared_memory():
         cluster.loop.call_soon(cluster.begin)
@@ -97,7 +97,7 @@ def test_a_server_that_hangs_costs_no_node_its_place(servers: int, leads: bool) 
     assert {name: events for name, events in found.items() if events != ["Node registered"]} == {}
 
 
-def test_story_tells_faults_and_draws_processes() -> None:
+def test_story_lists_faults_and_draws_processes() -> None:
     story = Story()
     options = replace(draw_cluster_options(3), faults=("isolate_node",))
     CLUSTER.run(CLUSTER.skip(options, frozenset(range(2, 64))), story)

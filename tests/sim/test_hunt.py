@@ -1,4 +1,4 @@
-"""What is found is made simpler until it fits into a test."""
+"""A failing run is shrunk until it is small enough for a regression test."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from orch.sim.options import Options
 from orch.sim.worlds import RAFT
 
 
-def test_a_failing_run_shrinks_to_a_simpler_one_that_can_be_written_down() -> None:
+def test_a_failing_run_shrinks_to_simpler_reproducible_options() -> None:
     mutant = next(mutant for mutant in MUTANTS if mutant.name == "replies before persisting (R11)")
     seed = hunt(RAFT, range(50), mutant=mutant).seed
     assert seed is not None

@@ -1,4 +1,4 @@
-"""Histories that one order explains, and others."""
+"""The linearizability checker, on linearizable and non-linearizable histories."""
 
 from __future__ import annotations
 
@@ -43,17 +43,17 @@ BAD = {
 
 
 @pytest.mark.parametrize("history", GOOD.values(), ids=GOOD)
-def test_possible_history_has_no_contradiction(history: list[Operation]) -> None:
+def test_linearizable_history_is_accepted(history: list[Operation]) -> None:
     assert contradiction(history, 0) is None
 
 
 @pytest.mark.parametrize(("history", "text"), BAD.values(), ids=BAD)
-def test_impossible_history_is_refused(history: list[Operation], text: str) -> None:
+def test_non_linearizable_history_is_rejected(history: list[Operation], text: str) -> None:
     assert text in str(contradiction(history, 0))
 
 
 def _is_possible(history: list[Operation]) -> bool:
-    """The definition itself: some order, with or without each operation that was never answered."""
+    """Check linearizability by brute force: try every order, with and without each operation that got no response."""
     answered = [one for one in history if one.ended is not None]
     open_ones = [one for one in history if one.ended is None]
     for chosen in range(1 << len(open_ones)):
@@ -86,5 +86,5 @@ operations = st.builds(
 
 @settings(max_examples=400, deadline=None)
 @given(st.lists(operations, max_size=5))
-def test_search_agrees_with_trying_all_orders(history: list[Operation]) -> None:
+def test_search_agrees_with_brute_force(history: list[Operation]) -> None:
     assert (contradiction(history, 0) is None) == _is_possible(history)

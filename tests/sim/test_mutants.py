@@ -1,4 +1,4 @@
-"""The simulator sees: it finds bugs that are planted in the real code."""
+"""The simulator finds bugs that are injected into the real code."""
 
 from __future__ import annotations
 
@@ -19,27 +19,27 @@ QUICK = (
     "half of the replicas commit",
     "conflicting entries stay",
 )
-"""Found within a few runs."""
+"""Mutants that are found within a few runs."""
 FIRST_SEEDS = {"election timeouts never back off": 2_700}
-"""Where to begin for those that only show in a group that is rarely drawn: here one on a very slow network."""
+"""Starting seeds for mutants that show only under rarely drawn options, such as a very slow network."""
 
 
 @pytest.mark.parametrize("mutant", [m for m in MUTANTS if m.name in QUICK], ids=lambda mutant: mutant.name)
-def test_quick_planted_bug_is_found(mutant: Mutant) -> None:
+def test_quick_injected_bug_is_found(mutant: Mutant) -> None:
     assert hunt(RAFT, range(150), mutant=mutant).seed is not None
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", [m for m in MUTANTS if m.name not in QUICK], ids=lambda mutant: mutant.name)
-def test_planted_bug_is_found(mutant: Mutant) -> None:
+def test_injected_bug_is_found(mutant: Mutant) -> None:
     assert hunt(RAFT, count(FIRST_SEEDS.get(mutant.name, 0)), mutant=mutant, limit_s=120).seed is not None
 
 
-def test_planted_bug_is_gone_afterwards() -> None:
+def test_injected_bug_is_removed_afterwards() -> None:
     with MUTANTS[0].planted():
         pass
     RAFT.run(RAFT.draw(1), None)
 
 
-def test_list_names_real_mutants() -> None:
+def test_the_quick_list_names_only_existing_mutants() -> None:
     assert {*QUICK} <= {mutant.name for mutant in MUTANTS}

@@ -1,4 +1,4 @@
-"""Simulated groups keep their promises, and a run is a function of its seed."""
+"""Simulated Raft clusters keep their invariants, and a run depends only on its seed."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ TRACE = (
 )
 
 
-def test_groups_survive_a_few_seeds_of_everything() -> None:
+def test_raft_invariants_hold_for_a_few_fixed_seeds() -> None:
     found = hunt(RAFT, range(1000, 1020))
     assert found.seed is None, f"seed {found.seed}: {found.violation}; see orch sim -world raft -seed {found.seed}"
 
 
 @pytest.mark.extended
-def test_groups_survive_seeds_of_this_commit() -> None:
+def test_raft_invariants_hold_for_seeds_of_this_commit() -> None:
     found = hunt(RAFT, seeds_of_this_commit(), limit_s=30)
     assert found.seed is None, f"seed {found.seed}: {found.violation}; see orch sim -world raft -seed {found.seed}"
 
 
 @pytest.mark.parametrize("slow", [{"latency_ms": 4_000}, {"sync_ms": 2_500}], ids=str)
-def test_groups_whose_answers_take_longer_than_servers_wait_find_a_leader(slow: dict[str, int]) -> None:
+def test_a_leader_is_elected_when_latency_exceeds_the_election_timeout(slow: dict[str, int]) -> None:
     calm = {"loss": 0.0, "duplicate": 0.0, "late": 0.0, "max_append_bytes": 2**20, "max_inflight": 20}
     for seed in range(5):
         RAFT.run(
@@ -55,6 +55,6 @@ def test_same_seed_gives_the_same_trace_in_another_process() -> None:
     assert traces == {World(draw_options(seed)).run().trace}
 
 
-def test_faults_really_happen() -> None:
+def test_every_kind_of_fault_is_injected() -> None:
     seen = {name for seed in range(40) for name, number in World(draw_options(seed)).run().probes.items() if number}
     assert seen >= {*FAULTS, *CHANGES, "lost", "install_snapshot", "timeout_now", "read_index", "pre_vote"}

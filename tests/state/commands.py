@@ -1,4 +1,4 @@
-"""Commands as the rest of orch sends them, for tests: small worlds with short names."""
+"""Test builders for commands as the rest of orch sends them, over small states with short names."""
 
 from __future__ import annotations
 
@@ -164,7 +164,7 @@ FOUNDATION: tuple[Command, ...] = (
         ),
     ),
 )
-"""A small world in which random commands find something to change."""
+"""Commands that build a small initial state for random commands to modify."""
 
 
 def few(choices: st.SearchStrategy[Any], most: int = 2) -> st.SearchStrategy[Any]:
@@ -224,13 +224,13 @@ def deployment_commands() -> list[st.SearchStrategy[Command]]:
             healthy_allocation_ids=few(ALLOCS),
             timestamp=TIMES,
         ),
-        # Deployments that exist are collected only after their allocations: ids are never used again.
+        # Existing deployments are garbage-collected only after their allocations: IDs are never reused.
         st.just(commands.DeploymentDelete(deployments=("d3",))),
     ]
 
 
 def any_command() -> st.SearchStrategy[Command]:
-    """Any command about jobs, nodes and what runs there; some are refused."""
+    """Generate any command on jobs, nodes and allocations; the store rejects some of the commands."""
     changes = st.dictionaries(ALLOCS, st.just(DesiredTransition(migrate=True)), max_size=2)
     service = st.builds(
         ServiceRegistration,

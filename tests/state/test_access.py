@@ -1,4 +1,4 @@
-"""Roles, log-ins, one-time tokens, keys."""
+"""ACL roles, auth methods, one-time tokens and root keys."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def bootstrap(accessor_id: str, *, reset_index: int = 0) -> Command:
     return access.ACLTokenBootstrap(token=token, reset_index=reset_index)
 
 
-def test_cluster_is_bootstrapped_once_unless_the_index_is_known() -> None:
+def test_acl_bootstrap_works_once_unless_the_reset_index_is_given() -> None:
     with pytest.raises(UserError, match=r"ACL bootstrap already done \(reset index: 1\)"):
         after(bootstrap("a"), bootstrap("b"))
     view = after(bootstrap("a"), bootstrap("b", reset_index=1))
@@ -43,7 +43,7 @@ def test_cluster_is_bootstrapped_once_unless_the_index_is_known() -> None:
     assert view.acl_token_by_secret("secret of b") == view.acl_token("b")
 
 
-def test_role_needs_its_policies_and_a_name_of_its_own() -> None:
+def test_role_needs_existing_policies_and_a_unique_name() -> None:
     policy = ACLPolicyUpsert(policies=(ACLPolicy(name="read"),))
     role = ACLRole(id="1", name="ops", policies=({"Name": "read"},))
     with pytest.raises(Conflict, match="ACL policy read not found"):
@@ -55,7 +55,7 @@ def test_role_needs_its_policies_and_a_name_of_its_own() -> None:
         after(access.ACLRolesDelete(acl_role_ids=("1",)))
 
 
-def test_auth_method_takes_its_rules_along_when_it_is_deleted() -> None:
+def test_deleting_an_auth_method_deletes_its_binding_rules() -> None:
     made = (
         access.ACLAuthMethodsUpsert(auth_methods=(ACLAuthMethod(name="old", type="JWT", default=True),)),
         access.ACLAuthMethodsUpsert(auth_methods=(ACLAuthMethod(name="new", type="JWT", default=True),)),
@@ -68,7 +68,7 @@ def test_auth_method_takes_its_rules_along_when_it_is_deleted() -> None:
         after(access.ACLBindingRulesUpsert(acl_binding_rules=(ACLBindingRule(id="r", auth_method="gone"),)))
 
 
-def test_one_time_tokens_end_by_use_or_by_time() -> None:
+def test_one_time_tokens_are_removed_on_use_or_expiry() -> None:
     made = tuple(
         access.OneTimeTokenUpsert(token=OneTimeToken(accessor_id=str(place), expires_at=place)) for place in range(1, 5)
     )
@@ -76,7 +76,7 @@ def test_one_time_tokens_end_by_use_or_by_time() -> None:
     assert [token.accessor_id for token in view.one_time_tokens()] == ["3"]
 
 
-def test_new_active_root_key_replaces_the_old_one_which_cannot_be_deleted_before() -> None:
+def test_new_root_key_replaces_the_active_key_which_cannot_be_deleted_while_active() -> None:
     made = [access.RootKeyUpsert(root_key=RootKey(key_id=name, state="active")) for name in ("a", "b")]
     view = after(*made, access.RootKeyDelete(key_id="a"))
     assert [(key.key_id, key.state) for key in view.root_keys()] == [("b", "active")]
@@ -84,7 +84,7 @@ def test_new_active_root_key_replaces_the_old_one_which_cannot_be_deleted_before
         after(*made, access.RootKeyDelete(key_id="b"))
 
 
-def test_autopilot_settings_are_changed_only_by_who_knows_them() -> None:
+def test_autopilot_config_update_honors_check_and_set() -> None:
     first = access.AutopilotConfigUpdate(config=AutopilotConfig(min_quorum=3), cas=True)
     assert after(first).autopilot_config() == AutopilotConfig(min_quorum=3, create_index=1, modify_index=1)
     with pytest.raises(Conflict):

@@ -1,4 +1,4 @@
-"""The state as bytes: taken while commands go on, and refused when it is not whole."""
+"""State serialization: snapshots are taken while commands are applied, and incomplete snapshots are rejected."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ NODES = st.integers(0, 7)
     later=st.lists(st.tuples(NODES, st.booleans()), max_size=30),
     piece=st.integers(1, 4),
 )
-def test_held_rows_stay_as_they_were(first: list[tuple[int, bool]], later: list[tuple[int, bool]], piece: int) -> None:
+def test_held_rows_are_unaffected_by_later_writes(
+    first: list[tuple[int, bool]], later: list[tuple[int, bool]], piece: int
+) -> None:
     tables = Tables()
     for version, (node, comes) in enumerate(first):
         change_node(node, comes, version, into=tables)
@@ -42,7 +44,7 @@ def test_held_rows_stay_as_they_were(first: list[tuple[int, bool]], later: list[
     tables.nodes.check()
 
 
-def test_held_rows_outlive_the_tidying_up_after_many_deletions() -> None:
+def test_held_rows_survive_compaction_after_many_deletions() -> None:
     tables = Tables()
     for node in range(2 * FEW + 2):
         change_node(node, True, 1, into=tables)
@@ -69,13 +71,13 @@ def test_state_is_the_same_after_saving_and_loading() -> None:
     assert restored.index == store.index
 
 
-def test_allocations_share_their_resources_after_loading() -> None:
+def test_allocations_share_one_job_id_string_after_loading() -> None:
     view = load(dump(founded())()).snapshot()
     jobs = {id(alloc.job_id) for alloc in view.allocs()}
     assert len(jobs) == 1
 
 
-def test_jobs_are_encoded_few_at_a_time_as_others_wait_meanwhile() -> None:
+def test_jobs_are_encoded_in_small_batches() -> None:
     store = StateStore()
     for number in range(3 * DOCUMENT_PIECE):
         store.apply(store.index + 1, JobRegister(job=make_job(f"job-{number}")))
@@ -97,6 +99,6 @@ def test_jobs_are_encoded_few_at_a_time_as_others_wait_meanwhile() -> None:
         ),
     }.values(),
 )
-def test_what_is_no_snapshot_is_refused_with_a_sentence(parts: list[bytes], complaint: str) -> None:
+def test_an_invalid_snapshot_is_rejected_with_a_clear_error(parts: list[bytes], complaint: str) -> None:
     with pytest.raises(StorageError, match=complaint):
         load(parts)

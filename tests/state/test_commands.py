@@ -1,4 +1,4 @@
-"""Every command of the log can be carried out, and reads back from its bytes."""
+"""Every log command has a handler and round-trips through its encoding."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from orch.state.store import HANDLERS, StateStore
 from tests.state.commands import FOUNDATION, make_eval
 
 
-def test_each_command_has_one_number_and_one_function() -> None:
+def test_each_command_has_one_code_and_one_handler() -> None:
     assert set(CODES.values()) == {*HANDLERS, Together}
     assert len(set(CODES.values())) == len(CODES)
     assert all(0 <= number < 256 for number in CODES)
@@ -31,17 +31,17 @@ def test_each_table_is_archived() -> None:
 
 
 @pytest.mark.parametrize("command", FOUNDATION, ids=lambda command: type(command).__name__)
-def test_command_reads_back_from_the_log(command: Command) -> None:
+def test_command_encoding_round_trips(command: Command) -> None:
     assert decode_command(encode_command(command)) == command
 
 
-def test_command_of_a_newer_version_is_refused_with_a_sentence() -> None:
+def test_command_of_a_newer_version_is_rejected_with_a_clear_error() -> None:
     data = bytes((1, 255)) + encode_command(FOUNDATION[0])[2:]
     with pytest.raises(StorageError, match="a command of kind 255"):
         decode_command(data)
 
 
-def test_commands_of_one_request_are_carried_out_together_or_not_at_all() -> None:
+def test_commands_of_one_request_are_applied_atomically() -> None:
     store = StateStore()
     for index, command in enumerate(FOUNDATION, 1):
         store.apply(index, command)
@@ -55,8 +55,8 @@ def test_commands_of_one_request_are_carried_out_together_or_not_at_all() -> Non
     assert rejected.value.events == () and store.snapshot().node("n2") is not None
 
 
-def test_what_a_node_lived_through_stays_the_same_object_while_nothing_is_added() -> None:
-    """Its JSON is kept for as long as that."""
+def test_node_events_stay_the_same_object_while_no_event_is_added() -> None:
+    """The JSON of the events stays cached as long as the object is the same."""
     store = StateStore()
     for index, command in enumerate(FOUNDATION, 1):
         store.apply(index, command)

@@ -14,7 +14,7 @@ from tests.state.test_store import founded
 
 
 def store_with_volume(*, healthy: bool = True) -> StateStore:
-    """A world in which the plugin `ebs` runs on node n1, with the volume `data`."""
+    """A state in which the plugin `ebs` runs on node n1, with the volume `data`."""
     store = founded()
     info = CSIInfo(plugin_id="ebs", healthy=healthy)
     apply(store, NodeRegister(node=make_node("n1", csi_node_plugins={"ebs": info})))
@@ -32,7 +32,7 @@ def claim(alloc_id: str, mode: str = "write", *, state: str = "taken") -> Comman
     return CSIVolumeClaim(volume_id="data", namespace="default", claim=found)
 
 
-def test_volume_can_be_used_while_its_plugin_is_healthy_somewhere() -> None:
+def test_volume_is_schedulable_while_its_plugin_is_healthy_on_some_node() -> None:
     store = store_with_volume()
     assert [volume.schedulable for volume in store.snapshot().csi_volumes()] == [True]
     apply(store, NodeDeregister(node_id="n1"))
@@ -42,7 +42,7 @@ def test_volume_can_be_used_while_its_plugin_is_healthy_somewhere() -> None:
         apply(store_with_volume(healthy=False), claim("alloc0"))
 
 
-def test_only_writer_must_let_go_before_the_next_one_comes() -> None:
+def test_single_writer_claim_must_be_released_before_the_next_claim() -> None:
     store = store_with_volume()
     apply(store, claim("alloc0"))
     apply(store, claim("alloc0"))
@@ -70,7 +70,7 @@ def test_registering_again_keeps_the_claims_and_the_identity() -> None:
         apply(store, CSIVolumeRegister(volumes=(CSIVolume(namespace="default", id="data", plugin_id="nfs"),)))
 
 
-def test_what_is_not_there_or_still_needed_is_said_so() -> None:
+def test_unknown_objects_and_deleting_a_plugin_in_use_are_errors() -> None:
     store = store_with_volume()
     with pytest.raises(NotFound, match='allocation "ghost" does not exist'):
         apply(store, claim("ghost"))

@@ -1,4 +1,4 @@
-"""Whatever commands come in whatever order, the state stays in one piece and is the same on every server."""
+"""For any sequence of commands, the state stays consistent and is the same on every server."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from orch.state.archive import digest, dump, load
 from orch.state.store import StateStore
 from tests.state.commands import FOUNDATION, any_command
 
-# A failing sequence is short enough to be read as it is; making it smaller takes minutes.
+# A failing sequence is short enough to read as it is; shrinking it takes minutes.
 QUICK = settings(
     max_examples=50,
     deadline=None,
@@ -52,7 +52,7 @@ def test_any_commands_keep_the_invariants(sequence: list[Command]) -> None:
 
 @QUICK
 @given(st.lists(st.tuples(any_command(), st.sampled_from("abcdef")), min_size=5, max_size=30))
-def test_whatever_is_asked_for_again_is_done_once(sequence: list[tuple[Command, str]]) -> None:
+def test_a_repeated_request_is_applied_once(sequence: list[tuple[Command, str]]) -> None:
     store, careful = StateStore(), StateStore()
     for index, command in enumerate(FOUNDATION, 1):
         store.apply(index, command)
@@ -65,7 +65,7 @@ def test_whatever_is_asked_for_again_is_done_once(sequence: list[tuple[Command, 
             store.apply(index, replace(command, receipt=record))
             done.setdefault(request, record.answer)
         if is_new:
-            with contextlib.suppress(UserError):  # what is refused may change something nevertheless
+            with contextlib.suppress(UserError):  # a rejected command may still change the state
                 careful.apply(index, command)
     known = {row.request_id: row.answer for row in store.snapshot().rows("receipts").values()}
     assert known == done
@@ -75,7 +75,7 @@ def test_whatever_is_asked_for_again_is_done_once(sequence: list[tuple[Command, 
     assert digest(load(dump(store)())) == digest(store)
 
 
-def test_receipts_are_forgotten_in_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_old_idempotency_records_are_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tables, "IDEMPOTENCY_SLOTS", 10)
     store = StateStore()
     for index in range(1, 100):
@@ -111,7 +111,7 @@ run()
 """
 
 
-def test_state_does_not_depend_on_the_seed_of_hashes() -> None:
+def test_state_does_not_depend_on_the_hash_seed() -> None:
     responses = set()
     for hash_seed in ("1", "2"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

@@ -1,4 +1,4 @@
-"""A saved state takes the place of another one: whole, on every server alike, and never with an older index."""
+"""A restored snapshot replaces the whole state, identically on every server, and never lowers the index."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def saved(store: StateStore) -> bytes:
 
 
 def upload(data: bytes, *, into: StateStore, size: int = 100) -> int:
-    """Bring the file in; returns the number of its parts."""
+    """Upload the file in parts; return the number of parts."""
     parts = [data[start : start + size] for start in range(0, len(data), size)]
     for number, part in enumerate(parts):
         into.apply(into.index + 1, RestorePartUpload(upload_id="u", number=number, data=part))
@@ -37,7 +37,7 @@ def names(store: StateStore) -> set[str]:
 
 
 @pytest.mark.parametrize("saved_at", [3, 5000], ids=["older than the log", "of a cluster that is further"])
-def test_a_restored_state_replaces_all_and_its_index_grows(saved_at: int) -> None:
+def test_a_restore_replaces_the_whole_state_and_increases_the_index(saved_at: int) -> None:
     store = with_namespace("now", index=50)
     parts = upload(saved(with_namespace("then", index=saved_at)), into=store)
     log_index = store.index + 1

@@ -1,4 +1,4 @@
-"""Searching a large state, which changes while it is searched; what is found is in the vectors."""
+"""Searching a large state that changes during the search; the test vectors cover the search results."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from orch.state.store import StateStore
 from tests.state.commands import make_node
 
 
-def test_the_first_of_many_are_found_while_others_come_and_go() -> None:
+def test_prefix_search_finds_the_first_matches_while_the_state_changes() -> None:
     store = StateStore()
     ids = [str(UUID(md5(str(number).encode(), usedforsecurity=False).hexdigest())) for number in range(2 * STEP + 10)]
     for index, node_id in enumerate(ids, 1):

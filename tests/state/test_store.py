@@ -1,4 +1,4 @@
-"""What users of the store rely on: events, refusals, snapshots, indexes to wait on, steps for schedulers."""
+"""The store's guarantees: events, rejections, snapshots, indexes for blocking queries, and deltas for schedulers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def founded() -> StateStore:
     return store
 
 
-def test_snapshot_says_so_when_it_is_read_too_late() -> None:
+def test_reading_an_outdated_snapshot_fails() -> None:
     store = founded()
     old, kept = store.snapshot(), store.copy().snapshot()
     store.apply(store.index + 1, commands.NodeDeregister(node_id="n1"))
@@ -39,7 +39,7 @@ def test_snapshot_says_so_when_it_is_read_too_late() -> None:
     assert store.snapshot().node("n1") is None
 
 
-def test_recounting_keeps_groups_that_the_job_lost_while_they_have_allocations() -> None:
+def test_reconciling_summaries_keeps_removed_groups_that_still_have_allocations() -> None:
     store = founded()
     other = {"Name": "db", "Count": 1, "Tasks": [{"Name": "main", "Driver": "exec"}]}
     store.apply(store.index + 1, commands.JobRegister(job=make_job("a", TaskGroups=[other])))
@@ -50,7 +50,7 @@ def test_recounting_keeps_groups_that_the_job_lost_while_they_have_allocations()
     assert summary.summary["db"].queued == 1
 
 
-def test_a_plan_that_is_older_than_a_verdict_does_not_take_it_back() -> None:
+def test_a_stale_plan_does_not_overwrite_deployment_health() -> None:
     store = founded()
     planned = store.snapshot().alloc("alloc0")
     assert planned is not None
@@ -65,7 +65,7 @@ def test_a_plan_that_is_older_than_a_verdict_does_not_take_it_back() -> None:
     assert written is not None and written.deployment_status is None, "another deployment asks anew"
 
 
-def test_refused_command_changes_nothing_and_uses_up_its_index() -> None:
+def test_rejected_command_changes_nothing_and_uses_up_its_index() -> None:
     store = founded()
     _, marks, rows = store.export()
     plan = commands.ApplyPlanResults(
@@ -80,7 +80,7 @@ def test_refused_command_changes_nothing_and_uses_up_its_index() -> None:
         store.apply(store.index, plan)
 
 
-def test_bug_in_a_command_changes_nothing_and_stops_nobody() -> None:
+def test_bug_in_a_command_changes_nothing_and_later_commands_apply() -> None:
     store = founded()
     _, marks, rows = store.export()
     broken = commands.EvalUpdate(evals=(make_eval("new"), None))  # type: ignore[arg-type]  # what a bug may send
@@ -91,7 +91,7 @@ def test_bug_in_a_command_changes_nothing_and_stops_nobody() -> None:
     store.apply(store.index + 1, commands.NodeDeregister(node_id="n1"))
 
 
-def test_refused_purge_still_tells_of_its_evaluation() -> None:
+def test_rejected_purge_still_emits_its_evaluation_event() -> None:
     store = StateStore()
     command = commands.JobDeregister(namespace="default", job_id="ghost", purge=True, eval=make_eval("e", "ghost"))
     with pytest.raises(NotFound) as rejection:
@@ -100,7 +100,7 @@ def test_refused_purge_still_tells_of_its_evaluation() -> None:
     assert store.snapshot().eval("e") is not None
 
 
-def test_events_tell_what_each_row_was_and_is() -> None:
+def test_events_carry_the_previous_and_the_new_row() -> None:
     store = founded()
     report = Allocation(id="alloc0", node_id="n1", client_status="running")
     events = store.apply(store.snapshot().index + 1, commands.AllocClientUpdate(alloc=(report,)))
@@ -116,7 +116,7 @@ def test_deletions_that_streams_do_not_show_are_marked_internal() -> None:
     assert gone == {"eval0": (True, True), "alloc0": (True, True)}
 
 
-def test_waiting_for_one_node_is_not_woken_by_another() -> None:
+def test_an_allocation_update_advances_only_its_own_nodes_index() -> None:
     store = founded()
     before = store.index
     report = Allocation(id="alloc0", node_id="n1", client_status="running")
@@ -127,7 +127,7 @@ def test_waiting_for_one_node_is_not_woken_by_another() -> None:
     assert view.table_index("allocs") == view.table_index() == before + 1
 
 
-def test_version_that_allocations_carry_outlives_its_history() -> None:
+def test_job_version_used_by_allocations_outlives_the_version_history() -> None:
     store = founded()
     for priority in range(TRACKED_VERSIONS + 2):
         store.apply(store.index + 1, commands.JobRegister(job=make_job("a", Priority=priority + 1)))
@@ -142,7 +142,7 @@ def test_version_that_allocations_carry_outlives_its_history() -> None:
     assert store.snapshot().kept_versions("default", "a") == ()
 
 
-def test_scheduler_knows_the_version_of_the_newest_deployment_though_nothing_runs_it() -> None:
+def test_scheduler_gets_the_newest_deployments_job_version_even_without_allocations() -> None:
     store = founded()
     rolled_out = Deployment(id="d", namespace="default", job_id="a", job_version=1, status="running")
     for command in (
@@ -155,7 +155,7 @@ def test_scheduler_knows_the_version_of_the_newest_deployment_though_nothing_run
     assert [version.version for version in bundle.versions] == [1, 0]
 
 
-def test_scheduler_gets_only_what_changed_since_it_looked() -> None:
+def test_scheduler_gets_only_the_changes_since_its_index() -> None:
     store = founded()
     seen = store.index
     store.apply(seen + 1, commands.NodeRegister(node=make_node("n4")))
@@ -173,8 +173,8 @@ def test_scheduler_gets_only_what_changed_since_it_looked() -> None:
     )
 
 
-def test_schedulers_follow_a_cluster_that_is_old() -> None:
-    """The checksum grows with the index of the log, and once no longer fitted into a message."""
+def test_view_deltas_work_at_very_large_indexes() -> None:
+    """The checksum grows with the log index, and must still be encodable when it exceeds 64 bits."""
     store = founded()
     view = ClusterView()
     view.apply(store.view_delta(0))
@@ -187,7 +187,7 @@ def test_schedulers_follow_a_cluster_that_is_old() -> None:
     assert loaded.checksum == view.checksum > 1 << 64
 
 
-def test_checksum_and_facts_of_a_view_stay_right_over_small_steps() -> None:
+def test_view_checksum_and_job_facts_stay_correct_across_deltas() -> None:
     store = founded()
     view = ClusterView()
     view.apply(store.view_delta(0))
@@ -207,7 +207,7 @@ def test_checksum_and_facts_of_a_view_stay_right_over_small_steps() -> None:
     assert facts == {("a", 0), ("a", 1), ("b", 0)}
 
 
-def test_a_view_is_loaded_in_parts_while_commands_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_view_is_loaded_in_parts_while_commands_are_applied(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("orch.state.store.IN_VIEWS", dict.fromkeys(IN_VIEWS, 1))
     store, view = founded(), ClusterView()
     for number, part in enumerate(store.view_parts()):
@@ -222,7 +222,7 @@ def test_a_view_is_loaded_in_parts_while_commands_go_on(monkeypatch: pytest.Monk
     assert view.rows.keys() == whole.rows.keys() >= {"new0", "new1", "new2"}
 
 
-def test_node_that_only_reported_is_not_sent_to_schedulers() -> None:
+def test_an_allocation_update_does_not_resend_its_node_to_schedulers() -> None:
     store = founded()
     known = store.index
     report = Allocation(id="alloc0", node_id="n1", client_status="running")
@@ -230,13 +230,13 @@ def test_node_that_only_reported_is_not_sent_to_schedulers() -> None:
     assert store.view_delta(known).nodes == ()
 
 
-def test_scheduler_that_is_too_far_behind_gets_everything() -> None:
+def test_scheduler_that_is_too_far_behind_gets_a_full_view() -> None:
     store = founded().copy()
     assert store.view_delta(store.index - 1).full
     assert not store.view_delta(store.index).full
 
 
-def test_change_log_forgets_the_oldest_changes_and_knows_it() -> None:
+def test_change_log_evicts_the_oldest_changes_and_reports_its_coverage() -> None:
     tables, log = Tables(), ChangeLog(since=0, limit=2)
     for index, node_id in enumerate(("n1", "n2", "n3", "n4"), 1):
         tables.begin(index)
@@ -264,8 +264,8 @@ def test_a_purged_job_is_listed_as_deleted() -> None:
     assert store.view_delta(seen).jobs_deleted == (("default", "brief"),)
 
 
-def test_health_that_comes_and_goes_is_never_counted_below_nothing() -> None:
-    """A recovery is not counted (R-174), so a second fall has nothing to take back."""
+def test_flapping_health_never_makes_the_healthy_count_negative() -> None:
+    """A recovery is not counted (R-174), so a second failure must not decrement the healthy count."""
     store = founded()
     for healthy in (False, True, False):
         report = replace(make_alloc("alloc0", "a"), deployment_status=AllocDeploymentStatus(healthy=healthy))
@@ -276,7 +276,7 @@ def test_health_that_comes_and_goes_is_never_counted_below_nothing() -> None:
     assert (found.task_groups["api"].healthy_allocs, found.task_groups["api"].unhealthy_allocs) == (0, 1)
 
 
-def test_variable_is_written_only_by_who_knows_it_and_holds_its_lock() -> None:
+def test_variable_writes_honor_check_and_set_and_locks() -> None:
     store = StateStore()
     first = StoredVariable(namespace="default", path="p", data=b"1")
     store.apply(1, commands.VarApplyState(op="cas", var=first))

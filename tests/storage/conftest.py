@@ -1,4 +1,4 @@
-"""Folders for these tests lie in memory where the host has such a place: they are about bytes, not about disks."""
+"""These tests use an in-memory file system where available: they check file contents, not disk behavior."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ IN_MEMORY = Path("/dev/shm")
 
 @pytest.fixture
 def tmp_path(tmp_path: Path) -> Iterator[Path]:
-    """An empty folder that is gone after the test."""
+    """An empty directory that is removed after the test."""
     if not os.access(IN_MEMORY, os.W_OK):
         yield tmp_path
         return

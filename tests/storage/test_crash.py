@@ -1,4 +1,4 @@
-"""A process that is killed while it writes loses nothing that it said was saved."""
+"""A process that is killed while writing loses no acknowledged entry."""
 
 from __future__ import annotations
 

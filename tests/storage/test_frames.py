@@ -1,4 +1,4 @@
-"""Whatever happens to a file of frames, what reads back was written, and only the end may be missing."""
+"""After any damage to a file of frames, every frame read back is as written, and only the tail may be missing."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ PAYLOADS = st.lists(
 
 
 def written(payloads: list[bytes]) -> tuple[bytearray, list[int]]:
-    """The file, and where each frame ends."""
+    """Return the file's bytes and the end offset of each frame."""
     frames = [frame(payload) for payload in payloads]
     ends = list(accumulate(map(len, frames), initial=START))[1:]
     return bytearray(b"".join([b"x" * START, *frames])), ends
 
 
 @given(PAYLOADS, st.booleans())
-def test_cut_at_every_offset_of_the_last_frames_leaves_the_whole_ones(payloads: list[bytes], zeroed: bool) -> None:
+def test_truncation_at_any_offset_keeps_the_complete_frames(payloads: list[bytes], zeroed: bool) -> None:
     data, ends = written(payloads)
     for cut in range(max(START, len(data) - 200), len(data)):
         whole = [payload for payload, end in zip(payloads, ends, strict=True) if end <= cut]
@@ -35,7 +35,7 @@ def test_cut_at_every_offset_of_the_last_frames_leaves_the_whole_ones(payloads: 
 
 
 @given(PAYLOADS, st.data(), st.integers(0, 2 * SECTOR))
-def test_any_flipped_bit_is_noticed(payloads: list[bytes], draw: st.DataObject, room: int) -> None:
+def test_any_flipped_bit_is_detected(payloads: list[bytes], draw: st.DataObject, room: int) -> None:
     data, _ = written(payloads)
     data += bytes(room)
     data[draw.draw(st.integers(START, len(data) - room - 1), "byte")] ^= 1 << draw.draw(st.integers(0, 7), "bit")
@@ -44,7 +44,7 @@ def test_any_flipped_bit_is_noticed(payloads: list[bytes], draw: st.DataObject, 
 
 
 @given(PAYLOADS, st.data())
-def test_overwritten_bytes_never_read_back_as_something_else(payloads: list[bytes], draw: st.DataObject) -> None:
+def test_overwritten_bytes_never_read_back_as_different_payloads(payloads: list[bytes], draw: st.DataObject) -> None:
     data, _ = written(payloads)
     place = draw.draw(st.integers(START, len(data) - 1), "place")
     wrong = draw.draw(st.binary(min_size=1, max_size=SECTOR), "wrong")[: len(data) - place]

@@ -1,4 +1,4 @@
-"""What is sealed opens only with its key and in its place."""
+"""Encrypted data can be decrypted only with the same key and for the same path."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def number(text: str) -> int:
     return int.from_bytes(urlsafe_b64decode(text + "=="), "big")
 
 
-def test_what_is_sealed_opens_with_its_key_in_its_place() -> None:
+def test_decryption_needs_the_same_key_and_path() -> None:
     first, other = Keyring(), Keyring()
     key, second = first.make("k1", now=1), first.make("k2", now=2)
     encrypted = first.seal(key, "default/app", b"secret")
@@ -36,7 +36,7 @@ def test_what_is_sealed_opens_with_its_key_in_its_place() -> None:
             other.unseal(*wrong)
 
 
-def test_a_master_key_keeps_root_keys_from_whoever_has_the_log() -> None:
+def test_a_master_key_protects_the_root_keys_in_the_log() -> None:
     key = Keyring(MASTER).make("k1", now=1)
     assert MASTER.hex() not in str(key)
     encrypted = Keyring(MASTER).seal(key, "a", b"x")
@@ -47,7 +47,7 @@ def test_a_master_key_keeps_root_keys_from_whoever_has_the_log() -> None:
         Keyring(bytes(32)).unseal(key, "a", encrypted)
 
 
-def test_others_can_check_a_token() -> None:
+def test_a_token_can_be_verified_with_the_public_key() -> None:
     keyring = Keyring()
     key = keyring.make("k1", now=1)
     token = keyring.sign(key, {"sub": "global:default:web"})
@@ -59,7 +59,7 @@ def test_others_can_check_a_token() -> None:
     public.verify(signature, token.rpartition(".")[0].encode(), padding.PKCS1v15(), SHA256())
 
 
-def test_a_bad_keyring_file_is_refused(tmp_path: Path) -> None:
+def test_an_invalid_keyring_file_is_rejected(tmp_path: Path) -> None:
     assert read_master("") == b""
     file = tmp_path / "key"
     with pytest.raises(UserError, match="cannot be read: No such file"):

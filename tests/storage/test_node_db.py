@@ -1,4 +1,4 @@
-"""What a node remembers, and what becomes of it when the file is damaged."""
+"""The node database: persistence, and recovery from a damaged file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from orch.model.errors import StorageError
 from orch.storage.node_db import NodeDatabase
 
 
-def test_rows_are_there_again_after_a_restart(tmp_path: Path) -> None:
+def test_rows_survive_a_restart(tmp_path: Path) -> None:
     first = NodeDatabase(tmp_path / "node.db")
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda number: first.put(Write("task", str(number), TaskState(restarts=number))), range(50)))
@@ -30,7 +30,7 @@ def test_rows_are_there_again_after_a_restart(tmp_path: Path) -> None:
     assert (tmp_path / "node.db").stat().st_mode & 0o777 == 0o600
 
 
-def test_of_rows_that_are_written_together_the_newest_stays(tmp_path: Path) -> None:
+def test_the_last_of_several_batched_writes_wins(tmp_path: Path) -> None:
     database = NodeDatabase(tmp_path / "node.db")
     written = [database.put_later(Write("task", "a", TaskState(restarts=number))) for number in range(200)]
     for one in written:
@@ -40,7 +40,7 @@ def test_of_rows_that_are_written_together_the_newest_stays(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("damage", [b"", b"\x63newer", b"\x01\xc1broken"])
-def test_a_row_that_cannot_be_read_is_put_aside_and_the_others_stay(tmp_path: Path, damage: bytes) -> None:
+def test_a_corrupt_row_is_skipped_and_the_other_rows_are_kept(tmp_path: Path, damage: bytes) -> None:
     path = tmp_path / "node.db"
     first = NodeDatabase(path)
     first.put(Write("task", "good", TaskState(restarts=1)), Write("task", "bad", TaskState(restarts=2)))
@@ -55,7 +55,7 @@ def test_a_row_that_cannot_be_read_is_put_aside_and_the_others_stay(tmp_path: Pa
 
 
 @pytest.mark.parametrize("content", [b"nothing that sqlite knows" * 100, b"SQLite format 3\0" + bytes(5000)])
-def test_a_file_that_cannot_be_read_is_kept_under_another_name(tmp_path: Path, content: bytes) -> None:
+def test_a_corrupt_database_file_is_renamed_and_kept(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "node.db"
     path.write_bytes(content)
     database = NodeDatabase(path)
@@ -66,7 +66,7 @@ def test_a_file_that_cannot_be_read_is_kept_under_another_name(tmp_path: Path, c
     database.close()
 
 
-def test_a_disk_that_takes_nothing_is_an_error_for_each_who_waits(tmp_path: Path) -> None:
+def test_a_failed_write_raises_and_later_writes_succeed(tmp_path: Path) -> None:
     database = NodeDatabase(tmp_path / "node.db")
     database._connection.execute("PRAGMA query_only = ON")
     with pytest.raises(StorageError, match="cannot write"):

@@ -1,4 +1,4 @@
-"""Snapshot files: whole or refused."""
+"""Snapshot files are either complete or rejected."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ META = SnapshotMeta(70, 3, ConfState(voters=(1, 2, 3)))
 PARTS = [b"", b"a", bytes(range(256)) * 9000, b"end"]
 
 
-def test_parts_come_back_as_they_were_given(tmp_path: Path) -> None:
+def test_snapshot_parts_round_trip(tmp_path: Path) -> None:
     store = SnapshotStore(tmp_path)
     store.save(META, PARTS)
     assert list(SnapshotStore(tmp_path).load(70)) == PARTS
     assert store.meta(70) == META
 
 
-def test_only_the_newest_stay(tmp_path: Path) -> None:
+def test_pruning_keeps_only_the_newest_snapshots(tmp_path: Path) -> None:
     store = SnapshotStore(tmp_path)
     for index in (5, 100, 20):
         store.save(SnapshotMeta(index, 1), PARTS)
@@ -30,7 +30,7 @@ def test_only_the_newest_stay(tmp_path: Path) -> None:
     assert store.indexes() == (20, 100)
 
 
-def test_any_flipped_bit_and_any_cut_is_refused(tmp_path: Path) -> None:
+def test_any_flipped_bit_or_truncation_is_rejected(tmp_path: Path) -> None:
     store = SnapshotStore(tmp_path)
     store.save(META, [b"some state", b"and more"])
     path = next(tmp_path.glob("*.snapshot"))
@@ -52,7 +52,7 @@ def test_snapshot_sent_to_another_server_is_the_same(tmp_path: Path) -> None:
     assert list(theirs.load(70)) == PARTS
 
 
-def test_snapshot_that_arrives_in_part_leaves_nothing(tmp_path: Path) -> None:
+def test_a_partially_received_snapshot_leaves_no_file(tmp_path: Path) -> None:
     ours, theirs = SnapshotStore(tmp_path / "ours"), SnapshotStore(tmp_path / "theirs")
     ours.save(META, PARTS)
     with pytest.raises(StorageError, match="damaged"):
@@ -61,7 +61,7 @@ def test_snapshot_that_arrives_in_part_leaves_nothing(tmp_path: Path) -> None:
     assert not list((tmp_path / "theirs").iterdir())
 
 
-def test_failure_while_the_parts_are_made_leaves_no_snapshot(tmp_path: Path) -> None:
+def test_a_failure_while_saving_leaves_no_snapshot(tmp_path: Path) -> None:
     def parts() -> Iterator[bytes]:
         yield b"one"
         raise OSError(28, "No space left on device")

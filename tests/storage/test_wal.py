@@ -1,4 +1,4 @@
-"""The log on disk: what was synced is there, what was not is gone, and damage is told."""
+"""The write-ahead log: synced entries survive, unsynced entries do not, and corruption is reported."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from orch.storage.segments import MAGIC, SPARE, segment_path
 from orch.storage.wal import WriteAheadLog
 
 SMALL = 16 << 10
-"""Segment size of these tests: a few syncs fill it."""
+"""The segment size for these tests; a few syncs fill a segment."""
 
 
 def entries(first: int, count: int, term: int = 1, size: int = 40) -> tuple[Entry, ...]:
@@ -35,12 +35,12 @@ def fill(directory: Path, syncs: int, *, per_sync: int = 2, size: int = 40) -> N
             log.sync()
 
 
-def test_a_new_log_remembers_nothing(tmp_path: Path) -> None:
+def test_a_new_log_is_empty(tmp_path: Path) -> None:
     with open_log(tmp_path / "new") as log:
         assert log.recovered == (HardState(), SnapshotMeta(), (), ())
 
 
-def test_what_was_synced_is_there_after_reopening_and_the_rest_is_not(tmp_path: Path) -> None:
+def test_only_synced_entries_survive_reopening(tmp_path: Path) -> None:
     with open_log(tmp_path) as log:
         log.append(HardState(3, 2, 1), entries(1, 3))
         log.sync()
@@ -60,7 +60,7 @@ def test_new_entries_replace_those_from_their_index_on(tmp_path: Path) -> None:
         assert log.recovered.entries == entries(1, 2) + entries(3, 1, term=2)
 
 
-def test_log_goes_on_over_many_segments_and_forgets_those_before_a_snapshot(tmp_path: Path) -> None:
+def test_log_spans_many_segments_and_compaction_deletes_those_before_a_snapshot(tmp_path: Path) -> None:
     fill(tmp_path, 100, size=500)
     assert len(list(tmp_path.glob("*.log"))) > 5
     with open_log(tmp_path) as log:
@@ -89,7 +89,7 @@ def test_snapshot_at_the_end_of_a_deleted_segment_keeps_the_entries_after_it(tmp
             assert log.recovered.entries == entries(index + 1, 120 - index, size=500)
 
 
-def test_snapshot_from_the_leader_replaces_a_log_that_disagrees(tmp_path: Path) -> None:
+def test_snapshot_from_the_leader_replaces_a_conflicting_log(tmp_path: Path) -> None:
     fill(tmp_path, 5)
     with open_log(tmp_path) as log:
         log.mark_snapshot(SnapshotMeta(8, 7))
@@ -100,7 +100,7 @@ def test_snapshot_from_the_leader_replaces_a_log_that_disagrees(tmp_path: Path) 
         assert log.recovered.entries == entries(9, 1, term=7)
 
 
-def test_a_sync_larger_than_a_segment_gets_one_of_its_own(tmp_path: Path) -> None:
+def test_a_sync_larger_than_a_segment_gets_its_own_segment(tmp_path: Path) -> None:
     with open_log(tmp_path) as log:
         log.append(None, entries(1, 1))
         log.sync()
@@ -117,7 +117,7 @@ def _written(path: Path) -> int:
 
 
 @pytest.mark.parametrize("zeroed", [False, True], ids=["truncated", "zeros instead"])
-def test_cut_at_any_byte_loses_only_what_was_not_whole(tmp_path: Path, zeroed: bool) -> None:
+def test_truncation_at_any_byte_loses_only_the_incomplete_write(tmp_path: Path, zeroed: bool) -> None:
     fill(tmp_path, 1)
     path = segment_path(tmp_path, 1)
     first = _written(path)
@@ -140,7 +140,7 @@ def test_cut_at_any_byte_loses_only_what_was_not_whole(tmp_path: Path, zeroed: b
 
 
 @pytest.mark.parametrize("size", [0, 700])
-def test_flipped_bit_in_what_was_synced_is_refused_with_its_place(tmp_path: Path, size: int) -> None:
+def test_flipped_bit_in_synced_data_is_rejected_with_its_offset(tmp_path: Path, size: int) -> None:
     fill(tmp_path, 3, size=size)
     path = segment_path(tmp_path, 1)
     whole = path.read_bytes()
@@ -153,7 +153,7 @@ def test_flipped_bit_in_what_was_synced_is_refused_with_its_place(tmp_path: Path
             open_log(tmp_path)
 
 
-def test_a_lost_sector_in_the_last_write_counts_as_unfinished(tmp_path: Path) -> None:
+def test_a_lost_sector_in_the_last_write_counts_as_a_torn_write(tmp_path: Path) -> None:
     fill(tmp_path, 1)
     path = segment_path(tmp_path, 1)
     with open_log(tmp_path) as log:
@@ -177,7 +177,7 @@ def test_missing_segment_is_named(tmp_path: Path) -> None:
     ("start", "complaint"),
     [(b"orch log 2\n", "was written by another version"), (b"holiday.jpg", "does not start like")],
 )
-def test_file_that_is_no_log_of_this_version_is_refused(tmp_path: Path, start: bytes, complaint: str) -> None:
+def test_file_of_another_format_or_version_is_rejected(tmp_path: Path, start: bytes, complaint: str) -> None:
     fill(tmp_path, 1)
     path = segment_path(tmp_path, 1)
     path.write_bytes(start + path.read_bytes()[len(start) :])
@@ -185,7 +185,7 @@ def test_file_that_is_no_log_of_this_version_is_refused(tmp_path: Path, start: b
         open_log(tmp_path)
 
 
-def test_second_process_is_told_who_has_the_folder(tmp_path: Path) -> None:
+def test_second_process_gets_the_pid_that_locks_the_directory(tmp_path: Path) -> None:
     with open_log(tmp_path):
         program = (
             f"from pathlib import Path; from orch.storage.wal import WriteAheadLog as W; W(Path({str(tmp_path)!r}))"
@@ -194,7 +194,7 @@ def test_second_process_is_told_who_has_the_folder(tmp_path: Path) -> None:
     assert f"is in use by process {os.getpid()}: stop that process" in result.stderr
 
 
-def test_failed_sync_is_final(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_fsync_fails_all_later_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with open_log(tmp_path) as log:
         log.append(None, entries(1, 1))
         with monkeypatch.context() as patch:
@@ -211,7 +211,9 @@ def _fail_once(_: int) -> None:
     raise OSError(5, "Input/output error")
 
 
-def test_full_disk_is_seen_one_segment_ahead_and_can_be_mended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_is_detected_one_segment_ahead_and_is_recoverable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def no_space(*_: int) -> None:
         raise OSError(28, "No space left on device")
 
@@ -231,7 +233,7 @@ def test_full_disk_is_seen_one_segment_ahead_and_can_be_mended(tmp_path: Path, m
         assert log.recovered.entries == entries(1, 40, size=500)
 
 
-def test_a_disk_with_little_room_takes_smaller_segments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_nearly_full_disk_gets_smaller_segments(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     allocate, capacity = disk.preallocate, 0
 
     def allocate_little(file: int, size: int) -> None:
@@ -258,7 +260,7 @@ def test_a_disk_with_little_room_takes_smaller_segments(tmp_path: Path, monkeypa
         assert log.recovered.entries == entries(1, 200, size=100)
 
 
-def test_what_is_appended_while_another_thread_syncs_is_neither_lost_nor_doubled(tmp_path: Path) -> None:
+def test_appends_during_a_concurrent_sync_are_neither_lost_nor_duplicated(tmp_path: Path) -> None:
     with open_log(tmp_path) as log, ThreadPoolExecutor(1) as other:
         syncs = []
         for index in range(1, 400):

@@ -1,4 +1,4 @@
-"""The group survives as many losses as it can, and nobody votes who should not."""
+"""Autopilot maximizes the cluster's fault tolerance and promotes only eligible servers to voters."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("voters", "learners", "dead", "lost", "wanted"), CASES.values(), ids=CASES)
-def test_dead_voters_give_their_votes_back_only_where_it_helps(
+def test_dead_voters_are_demoted_or_removed_only_if_fault_tolerance_improves(
     voters: tuple[int, ...],
     learners: tuple[int, ...],
     dead: tuple[int, ...],
@@ -63,7 +63,7 @@ def test_dead_voters_give_their_votes_back_only_where_it_helps(
     assert change == (None if wanted is None else Change(*wanted))
 
 
-def test_a_new_server_votes_once_it_is_stable_and_a_reader_never() -> None:
+def test_a_new_server_is_promoted_once_stable_and_a_read_replica_never() -> None:
     autopilot = Autopilot()
     conf = ConfState(voters=(1,), learners=(2, 3))
     stable = CONFIG.server_stabilization_time
@@ -76,7 +76,7 @@ def test_a_new_server_votes_once_it_is_stable_and_a_reader_never() -> None:
     assert autopilot.next_change(conf, CONFIG, now=2 * stable + 1) == Change(PROMOTE, 3)
 
 
-def test_a_server_without_a_vote_is_removed_after_days_and_only_if_wanted() -> None:
+def test_a_dead_non_voter_is_removed_after_days_and_only_with_cleanup_enabled() -> None:
     autopilot = Autopilot()
     conf = ConfState(voters=(1,), learners=(2,))
     look(autopilot, 2, now=0)
@@ -87,7 +87,7 @@ def test_a_server_without_a_vote_is_removed_after_days_and_only_if_wanted() -> N
     assert autopilot.next_change(conf, keep, now=REMOVED_AFTER) is None
 
 
-def test_health_asks_for_contact_term_and_log() -> None:
+def test_health_depends_on_last_contact_term_and_trailing_logs() -> None:
     well = HealthSample(id=1, last_term=3, last_index=100)
     limit = CONFIG.last_contact_threshold
     cases = {

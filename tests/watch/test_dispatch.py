@@ -43,7 +43,7 @@ def test_child_carries_payload_and_merged_meta(cluster: Cluster) -> None:
     assert command.eval.job_id == child.id
 
 
-def test_same_token_twice_is_one_child_even_when_both_were_under_way(cluster: Cluster) -> None:
+def test_concurrent_dispatches_with_one_idempotency_token_create_one_child(cluster: Cluster) -> None:
     first = launch(cluster, idempotency_token="once")
     second = launch(cluster, idempotency_token="once")
     assert isinstance(first, JobRegister)
@@ -66,11 +66,11 @@ def test_same_token_twice_is_one_child_even_when_both_were_under_way(cluster: Cl
     ],
     ids=lambda value: value[:20] if isinstance(value, str) else "",
 )
-def test_request_that_does_not_fit_is_refused(cluster: Cluster, request_: dict[str, object], message: str) -> None:
+def test_invalid_dispatch_request_is_rejected(cluster: Cluster, request_: dict[str, object], message: str) -> None:
     with pytest.raises(UserError, match=message):
         launch(cluster, **request_)
 
 
-def test_plain_job_cannot_be_dispatched(cluster: Cluster) -> None:
+def test_non_parameterized_job_cannot_be_dispatched(cluster: Cluster) -> None:
     with pytest.raises(UserError, match='"web" has no parameterized block'):
         dispatch(cluster.store.snapshot(), "default", "web", now=1, ids=cluster.next_id)

@@ -1,4 +1,4 @@
-"""What a job can spare for a drain is decided when it is written."""
+"""The drainer decides how many allocations may migrate when it writes the migration marks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def job_of(count: int) -> Job:
 
 
 def moved(*, wanted_meanwhile: int) -> int:
-    """How many allocations are told to move when the job grows after the drainer has looked at it."""
+    """Count the allocations marked for migration if the job's count changes after the drainer's first pass."""
     cluster = Cluster(make_node("n1"))
     cluster.apply(JobRegister(job=job_of(1), namespace="default"))
     healthy = AllocDeploymentStatus(healthy=True)
@@ -31,6 +31,6 @@ def moved(*, wanted_meanwhile: int) -> int:
     return sum(len(command.allocs) for command in written if isinstance(command, AllocUpdateDesiredTransition))
 
 
-def test_an_allocation_moves_only_if_its_job_can_still_spare_it_when_that_is_written() -> None:
+def test_the_drainer_rechecks_max_parallel_when_it_marks_an_allocation_for_migration() -> None:
     assert moved(wanted_meanwhile=1) == 1
     assert moved(wanted_meanwhile=3) == 0

@@ -1,4 +1,4 @@
-"""The leader dies with each write of a story, before or after it: the next one brings the story to the same end."""
+"""The leader dies before or after each write of a scenario, and the next leader must reach the same outcome."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def live(world: SmallWorld, job_id: str = "web") -> list[Any]:
 
 
 def never_fewer_than(number: int) -> Callable[[SmallWorld], None]:
-    """Once all ran, at least so many must run at every moment."""
+    """Return a check that, once all allocations have run, at least `number` are running at all times."""
     state = {"ran": False}
 
     def check(world: SmallWorld) -> None:
@@ -44,7 +44,7 @@ def never_fewer_than(number: int) -> Callable[[SmallWorld], None]:
 
 
 def rolls_out(world: SmallWorld) -> None:
-    """A new version replaces the old one by one, after a canary."""
+    """A rolling update replaces allocations one by one, after a canary."""
     world.ask("job.register", Job=job("web", 3))
     world.run(30 * SECOND)
     world.seen = never_fewer_than(2)
@@ -55,7 +55,7 @@ def rolls_out(world: SmallWorld) -> None:
 
 
 def reverts(world: SmallWorld) -> None:
-    """A version that never starts is taken back."""
+    """A version that never starts is auto-reverted."""
     world.ask("job.register", Job=job("web", 3))
     world.run(30 * SECOND)
     world.seen = never_fewer_than(2)
@@ -68,7 +68,7 @@ def reverts(world: SmallWorld) -> None:
 
 
 def drains(world: SmallWorld) -> None:
-    """A node is emptied, one allocation after the other, before its deadline."""
+    """A node is drained, one allocation at a time, before its deadline."""
     world.ask("job.register", Job=job("web", 4))
     world.run(30 * SECOND)
     node = Counter(alloc.node_id for alloc in live(world)).most_common(1)[0][0]
@@ -81,18 +81,18 @@ def drains(world: SmallWorld) -> None:
 
 
 def loses_a_node(world: SmallWorld) -> None:
-    """A node falls silent; what ran there runs elsewhere."""
+    """A node misses its heartbeats, and its allocations are replaced on other nodes."""
     world.ask("job.register", Job=job("web", 4))
     world.run(30 * SECOND)
     node = Counter(alloc.node_id for alloc in live(world)).most_common(1)[0][0]
     world.silent.add(node)
-    world.run(12 * MINUTE)  # a new leader waits for five minutes before it misses anybody
+    world.run(12 * MINUTE)  # a new leader allows five minutes for the first heartbeat
     assert world.store.snapshot().node(node).status == "down"
     assert len(live(world)) == 4 and node not in {alloc.node_id for alloc in live(world)}
 
 
 def launches(world: SmallWorld) -> None:
-    """A periodic job is launched once at each of its times."""
+    """A periodic job is launched once at each scheduled time."""
     periodic = {"Enabled": True, "Spec": "* * * * *", "SpecType": "cron", "TimeZone": "UTC"}
     document = job("tick", 1, config={"run_for": "1s"}, Periodic=periodic)
     del document["TaskGroups"][0]["Update"], document["TaskGroups"][0]["Migrate"]
@@ -106,7 +106,7 @@ STORIES: Final = (rolls_out, reverts, drains, loses_a_node, launches)
 
 
 def check_deaths(story: Callable[[SmallWorld], None], *, parity: int) -> None:
-    """Let the leader die with every write: before every second one, after the others."""
+    """Run the scenario once per write, killing the leader alternately before and after that write."""
     calm = SmallWorld(4)
     story(calm)
     assert calm.writes > 10
@@ -122,17 +122,17 @@ def check_deaths(story: Callable[[SmallWorld], None], *, parity: int) -> None:
 
 
 @pytest.mark.parametrize("story", STORIES, ids=[story.__name__ for story in STORIES])
-def test_a_leader_dies_with_each_write(story: Callable[[SmallWorld], None]) -> None:
+def test_a_scenario_survives_leader_death_at_each_write(story: Callable[[SmallWorld], None]) -> None:
     check_deaths(story, parity=0)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES, ids=[story.__name__ for story in STORIES])
-def test_a_leader_dies_the_other_way_round(story: Callable[[SmallWorld], None]) -> None:
+def test_a_scenario_survives_leader_death_on_the_other_side_of_each_write(story: Callable[[SmallWorld], None]) -> None:
     check_deaths(story, parity=1)
 
 
-def test_a_leader_that_forgets_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_leader_that_does_not_restore_its_watchers_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Harness, "restore", lambda self, snapshot, now: self.heartbeats.restore(snapshot, now=now))
     with pytest.raises(AssertionError, match="the leader died"):
         check_deaths(rolls_out, parity=0)

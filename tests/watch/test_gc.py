@@ -1,4 +1,4 @@
-"""Garbage collection: what somebody still needs stays."""
+"""Garbage collection keeps objects that are still needed."""
 
 from __future__ import annotations
 
@@ -62,17 +62,19 @@ def tracked(age: int) -> RescheduleTracker:
         "first attempt to come", "within the interval", "attempts over",
     ],
 )  # fmt: skip
-def test_allocation_goes_when_nobody_needs_its_history(alloc: Allocation, job: Job | None, may_go: bool) -> None:
+def test_allocation_is_collected_when_its_history_is_no_longer_needed(
+    alloc: Allocation, job: Job | None, may_go: bool
+) -> None:
     assert is_old_alloc(alloc, job, cutoff=NOW - HOUR, now=NOW) is may_go
 
 
 @pytest.mark.parametrize(("status", "may_go"), [(ROLLING, False), (SUCCESSFUL, True)])
-def test_deployment_goes_when_it_has_ended(status: str, may_go: bool) -> None:
+def test_deployment_is_collected_when_it_is_terminal(status: str, may_go: bool) -> None:
     deployment = Deployment(id="d", status=status, modify_time=NOW - DAY)
     assert is_old_deployment(Cluster().store.snapshot(), deployment, cutoff=NOW - HOUR) is may_go
 
 
-def test_stopped_job_goes_with_all_that_belongs_to_it() -> None:
+def test_stopped_job_is_collected_with_its_evaluations() -> None:
     cluster = Cluster()
     cluster.apply(JobRegister(job=make_job("done", SubmitTime=1), namespace="default"))
     cluster.apply(JobDeregister(namespace="default", job_id="done", eval=make_eval("f", "done", status="complete")))
@@ -106,7 +108,7 @@ def test_finished_sysbatch_work_is_kept_while_its_job_can_run_again(
     assert (EvalDelete(allocs=("a",)) in commands) is is_collected
 
 
-def test_only_tokens_that_expired_long_ago_go() -> None:
+def test_only_tokens_that_expired_long_ago_are_collected() -> None:
     cluster = Cluster()
     times = {"forever": 0, "to come": NOW + HOUR, "just now": NOW - 1, "long ago": NOW - DAY}
     tokens = tuple(ACLToken(accessor_id=name, secret_id=name, expiration_time=time) for name, time in times.items())
@@ -115,7 +117,7 @@ def test_only_tokens_that_expired_long_ago_go() -> None:
     assert command == ACLTokenDelete(accessor_ids=("long ago",))
 
 
-def test_round_goes_in_slices_and_ends() -> None:
+def test_a_collection_runs_in_batches_and_finishes() -> None:
     cluster = Cluster()
     done = [make_eval(f"x{number}", f"gone{number}", status="complete") for number in range(5000)]
     cluster.apply(EvalUpdate(evals=tuple(done)))
@@ -134,8 +136,8 @@ def test_round_goes_in_slices_and_ends() -> None:
     assert [item.id for item in cluster.store.snapshot().evals()] == ["e"]
 
 
-def test_slice_has_few_allocations_and_waits_until_the_last_one_is_deleted() -> None:
-    """A single evaluation may have placed thousands; others' writes would wait for all of them."""
+def test_a_batch_has_limited_allocations_and_waits_for_the_previous_batch() -> None:
+    """One evaluation may have placed thousands of allocations; deleting them all at once would delay other writes."""
     cluster = Cluster()
     cluster.apply(EvalUpdate(evals=tuple(make_eval(f"x{number}", status="complete") for number in range(6))))
     ended = [make_alloc(f"a{number}", "n", eval_id=f"x{number // 1000}") for number in range(6000)]

@@ -1,4 +1,4 @@
-"""Silent nodes are told once, in time, and never when they speak."""
+"""A missed heartbeat is reported once, on time, and never for a node that keeps sending heartbeats."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from orch.watch.heartbeats import MAX_EXPIRED_AT_ONCE, HeartbeatPolicy, Heartbea
 from tests.broker.cluster import Cluster, make_node
 
 
-def test_new_leader_waits_long_before_it_calls_a_node_silent() -> None:
+def test_new_leader_waits_the_failover_ttl_before_heartbeats_expire() -> None:
     cluster = Cluster(make_node("n1"), make_node("gone", status=DOWN))
     beats = Heartbeats(rng=Random(1))
     beats.restore(cluster.store.snapshot(), now=0)
@@ -22,7 +22,7 @@ def test_new_leader_waits_long_before_it_calls_a_node_silent() -> None:
     assert beats.silent(now=900 * SECOND) == ()
 
 
-def test_a_whole_site_that_falls_silent_comes_in_portions() -> None:
+def test_missed_heartbeats_of_many_nodes_are_reported_in_batches() -> None:
     beats = Heartbeats(rng=Random(1))
     for number in range(1000):
         beats.hear(f"n{number}", now=0)
@@ -34,7 +34,7 @@ def test_a_whole_site_that_falls_silent_comes_in_portions() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 40)), max_size=40))
-def test_node_is_silent_exactly_when_its_time_and_the_grace_have_passed(beats: list[tuple[int, int]]) -> None:
+def test_node_misses_its_heartbeat_exactly_when_its_ttl_and_grace_have_passed(beats: list[tuple[int, int]]) -> None:
     heartbeats = Heartbeats(rng=Random(1), policy=HeartbeatPolicy(per_second=0))
     deadlines: dict[str, int] = {}
     now = 0
@@ -47,7 +47,7 @@ def test_node_is_silent_exactly_when_its_time_and_the_grace_have_passed(beats: l
         deadlines[f"n{node}"] = now + heartbeats.hear(f"n{node}", now=now) + 10 * SECOND
 
 
-def test_time_in_which_the_leader_stood_still_is_nobodys_silence() -> None:
+def test_a_leader_pause_does_not_count_as_missed_heartbeats() -> None:
     beats = Heartbeats(rng=Random(1))
     beats.look(now=0)
     beats.hear("n1", now=0)

@@ -1,4 +1,4 @@
-"""A command that never reaches the state is decided again by the same leader."""
+"""The same leader reissues a command that never reaches the state."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from tests.broker.cluster import Cluster, make_alloc, make_job, make_node
 
 
 def decided_within(watcher: Drainer | DeploymentWatcher, cluster: Cluster, duration: int) -> list[type[Command]]:
-    """What the watcher wants within a time in which nothing that it wants is written."""
+    """Return the types of the commands that the watcher issues within `duration` if none is applied."""
     wanted: list[type[Command]] = []
     while (due := watcher.next_wake()) is not None and due <= duration:
         wanted += [type(command) for command in watcher.tick(cluster.store.snapshot(), now=due)]
     return wanted
 
 
-def test_drainer_marks_again_what_the_state_does_not_show_as_marked() -> None:
+def test_drainer_retries_migration_marks_that_never_reach_the_state() -> None:
     cluster = Cluster(make_node("n1"))
     group = {"Name": "g", "Count": 1, "Migrate": {"MaxParallel": 1}, "Tasks": [{"Name": "t"}]}
     cluster.apply(JobRegister(job=make_job(TaskGroups=[group]), namespace="default"))
@@ -39,7 +39,7 @@ def test_drainer_marks_again_what_the_state_does_not_show_as_marked() -> None:
     assert decided_within(drainer, cluster, MINUTE // 2).count(AllocUpdateDesiredTransition) == 3
 
 
-def test_deployment_watcher_fails_again_what_the_state_shows_as_running() -> None:
+def test_deployment_watcher_retries_a_failure_that_never_reaches_the_state() -> None:
     cluster = Cluster(make_node("n1"))
     deployment = Deployment(
         id="d", namespace="default", job_id="web", status="running", task_groups={"g": GroupDeployment(desired_total=1)}
@@ -51,7 +51,7 @@ def test_deployment_watcher_fails_again_what_the_state_shows_as_running() -> Non
     assert decided_within(watcher, cluster, MINUTE // 2) == [DeploymentStatusUpdateRequest] * 4
 
 
-def test_a_failure_that_its_deployment_kept_from_being_replaced_is_looked_at_when_that_is_over() -> None:
+def test_a_failed_allocation_held_back_by_its_deployment_is_evaluated_when_the_deployment_ends() -> None:
     cluster = Cluster(make_node("n1"))
     deployment = Deployment(id="d", namespace="default", job_id="web", status="successful", task_groups={})
     was_healthy = AllocDeploymentStatus(healthy=True)
@@ -65,7 +65,7 @@ def test_a_failure_that_its_deployment_kept_from_being_replaced_is_looked_at_whe
     assert decided_within(watcher, cluster, MINUTE) == [], "once is enough"
 
 
-def test_a_report_that_arrives_after_a_newer_one_does_not_bring_an_allocation_back() -> None:
+def test_an_out_of_order_update_does_not_revive_a_terminal_allocation() -> None:
     cluster = Cluster(make_node("n1"))
     cluster.place(make_alloc("a", "n1", client_status=COMPLETE))
     late = (make_alloc("a", "n1", client_status=RUNNING),)

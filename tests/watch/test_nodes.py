@@ -1,4 +1,4 @@
-"""What follows when nodes change, and what a new leader makes up for."""
+"""The effects of node status changes, and the work that a new leader catches up on."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def busy_cluster() -> Cluster:
     return cluster
 
 
-def test_leader_that_dies_between_a_nodes_end_and_its_evaluations_leaves_them_to_the_next() -> None:
+def test_new_leader_creates_node_down_evaluations_that_the_old_leader_did_not_write() -> None:
     cluster = busy_cluster()
     cluster.apply(JobRegister(job=make_job("agent", Type="system"), namespace="default"))
     change, owed = nodes.miss_heartbeats(cluster.store.snapshot(), ["n1"], now=1, ids=cluster.next_id)
@@ -36,7 +36,7 @@ def test_leader_that_dies_between_a_nodes_end_and_its_evaluations_leaves_them_to
     assert {item.job_id for item in made_up.evals} >= {item.job_id for item in owed.evals}
 
 
-def test_quiet_cluster_owes_nothing_after_an_election() -> None:
+def test_idle_cluster_needs_no_commands_after_an_election() -> None:
     assert nodes.after_election(busy_cluster().store.snapshot(), now=2, ids=lambda: "id") == ()
 
 
@@ -56,7 +56,7 @@ def test_node_that_was_disconnected_must_report_before_it_is_ready() -> None:
     assert node.status == READY
 
 
-def test_changed_drain_keeps_its_start_and_counts_its_deadline_anew() -> None:
+def test_updated_drain_keeps_its_start_time_and_restarts_its_deadline() -> None:
     cluster = busy_cluster()
     for now in (HOUR, 2 * HOUR):
         drain = DrainStrategy(deadline=HOUR)
@@ -66,19 +66,19 @@ def test_changed_drain_keeps_its_start_and_counts_its_deadline_anew() -> None:
     assert node.drain_strategy == DrainStrategy(deadline=HOUR, started_at=HOUR, force_deadline=3 * HOUR)
 
 
-def test_heartbeat_of_an_unknown_node_is_refused_by_name() -> None:
+def test_heartbeat_of_an_unknown_node_is_rejected() -> None:
     with pytest.raises(NotFound, match="node not found"):
         nodes.update_status(Cluster().store.snapshot(), "nobody", READY, now=1, ids=lambda: "id")
 
 
-def test_report_of_allocations_that_are_not_the_nodes_own_is_dropped() -> None:
+def test_updates_for_allocations_of_other_nodes_are_dropped() -> None:
     cluster = busy_cluster()
     cluster.apply(nodes.register(cluster.store.snapshot(), make_node("n2"), now=1, ids=cluster.next_id)[0])
     report = (make_alloc("a", "n1"), make_alloc("unknown", "n2"))
     assert clients.update_allocs(cluster.store.snapshot(), "n2", report, now=1, ids=cluster.next_id) == ()
 
 
-def test_health_in_a_deployment_that_was_left_says_nothing_about_the_next_one() -> None:
+def test_health_reported_for_a_previous_deployment_is_ignored() -> None:
     cluster = busy_cluster()
     result = make_alloc("a", "n1", deployment_id="old", deployment_status=AllocDeploymentStatus(healthy=False))
     (late,) = clients.update_allocs(cluster.store.snapshot(), "n1", (result,), now=1, ids=cluster.next_id)
@@ -88,14 +88,14 @@ def test_health_in_a_deployment_that_was_left_says_nothing_about_the_next_one() 
     assert told.alloc[0].deployment_status == result.deployment_status
 
 
-def test_node_that_counts_as_gone_may_not_report() -> None:
+def test_allocation_updates_from_a_down_node_are_rejected() -> None:
     cluster = busy_cluster()
     cluster.apply(NodeUpdateStatus(node_id="n1", status=DOWN))
     with pytest.raises(Conflict, match="is down, so its allocation updates are rejected"):
         clients.update_allocs(cluster.store.snapshot(), "n1", (), now=1, ids=cluster.next_id)
 
 
-def test_job_on_many_nodes_that_fall_silent_together_is_looked_at_once() -> None:
+def test_job_gets_one_evaluation_when_many_nodes_miss_heartbeats_together() -> None:
     cluster = Cluster(*(make_node(f"n{number}") for number in range(5)))
     cluster.apply(JobRegister(job=make_job("agent", Type="system"), namespace="default"))
     silent = [node.id for node in cluster.store.snapshot().nodes()]
@@ -105,7 +105,7 @@ def test_job_on_many_nodes_that_fall_silent_together_is_looked_at_once() -> None
     assert [item.job_id for item in owed.evals] == ["agent"]
 
 
-def test_end_of_a_node_concerns_jobs_that_run_there_in_a_version_long_forgotten() -> None:
+def test_down_node_creates_evaluations_for_job_versions_no_longer_in_the_history() -> None:
     cluster = busy_cluster()
     for priority in range(60, 68):
         cluster.apply(JobRegister(job=make_job(Priority=priority), namespace="default"))
@@ -115,7 +115,7 @@ def test_end_of_a_node_concerns_jobs_that_run_there_in_a_version_long_forgotten(
     assert [item.job_id for item in owed.evals] == ["web"]
 
 
-def test_allocation_that_came_back_is_waited_for_anew() -> None:
+def test_reconnected_allocation_gets_a_new_lost_after_period() -> None:
     away = (AllocState(value=UNKNOWN, time=HOUR),)
     cluster = Cluster(make_node("n1"))
     group = {"Name": "g", "Count": 1, "Tasks": [{"Name": "t"}], "Disconnect": {"LostAfter": HOUR}}

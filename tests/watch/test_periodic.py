@@ -1,4 +1,4 @@
-"""Periodic launches: each due time once, whoever leads, and missed ones made up for by one."""
+"""Periodic jobs launch once per scheduled time across leader changes; missed launches cause one catch-up launch."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NOON = 1_767_268_800 * SECOND
 
 
 class Harness(Cluster):
-    """A cluster with one hourly job, whose leader launches what is due."""
+    """A cluster with one hourly job and a periodic launcher."""
 
     def __init__(self, **periodic: object) -> None:
         super().__init__()
@@ -47,13 +47,13 @@ class Harness(Cluster):
         return [(int(child.id.rpartition("-")[2]) * SECOND - NOON) // HOUR for child in children]
 
 
-def test_every_due_time_is_launched_once() -> None:
+def test_every_scheduled_time_is_launched_once() -> None:
     harness = Harness()
     harness.pass_time(3 * HOUR)
     assert harness.launches == [1, 2, 3]
 
 
-def test_leader_that_dies_before_writing_a_launch_leaves_it_to_the_next() -> None:
+def test_next_leader_performs_a_launch_that_the_old_leader_did_not_write() -> None:
     harness = Harness()
     harness.now = NOON + HOUR
     assert len(harness.launcher.tick(harness.store.snapshot(), now=harness.now)) == 1
@@ -62,7 +62,7 @@ def test_leader_that_dies_before_writing_a_launch_leaves_it_to_the_next() -> Non
     assert harness.launches == [1]
 
 
-def test_leader_that_dies_after_writing_a_launch_does_not_cause_a_second() -> None:
+def test_next_leader_does_not_repeat_a_written_launch() -> None:
     harness = Harness()
     harness.now = NOON + HOUR
     harness.write()
@@ -71,7 +71,7 @@ def test_leader_that_dies_after_writing_a_launch_does_not_cause_a_second() -> No
     assert harness.launches == [1]
 
 
-def test_times_missed_without_a_leader_are_made_up_for_by_one_launch() -> None:
+def test_launches_missed_without_a_leader_cause_one_catch_up_launch() -> None:
     harness = Harness()
     harness.now += 5 * HOUR
     harness.elect()

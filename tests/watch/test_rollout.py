@@ -1,4 +1,4 @@
-"""By when a deployment has to get on."""
+"""Progress deadlines, promotion and auto-revert of deployments."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def healthy(name: str, ended_at: int = 0) -> Allocation:
         ),
     ],
 )
-def test_groups_that_are_behind_have_a_deadline(
+def test_only_groups_that_still_need_progress_have_a_progress_deadline(
     group: dict[str, object], allocs: list[Allocation], due: int | None
 ) -> None:
     state = GroupDeployment(require_progress_by=DEADLINE, progress_deadline=TIMEOUT, **group)  # type: ignore[arg-type]
@@ -66,12 +66,12 @@ def test_groups_that_are_behind_have_a_deadline(
     assert deadlines(deployment, allocs) == ({} if due is None else {"g": due})
 
 
-def test_nothing_presses_a_paused_deployment() -> None:
+def test_a_paused_deployment_has_no_progress_deadline() -> None:
     state = GroupDeployment(require_progress_by=DEADLINE, desired_total=1)
     assert not deadlines(Deployment(id="d", task_groups={"g": state}, status=PAUSED), [])
 
 
-def test_canaries_are_promoted_although_one_before_them_was_healthy_and_ended() -> None:
+def test_canaries_are_promoted_although_an_earlier_healthy_canary_is_terminal() -> None:
     state = GroupDeployment(desired_canaries=2, placed_canaries=("a", "b", "c"), auto_promote=True)
     deployment = Deployment(id="d", task_groups={"g": state}, status="running")
     ended, second, third = healthy("a", ended_at=90), healthy("b"), healthy("c")
@@ -79,7 +79,7 @@ def test_canaries_are_promoted_although_one_before_them_was_healthy_and_ended() 
     assert may_promote(deployment, [ended, second, third])
 
 
-def test_a_version_that_comes_back_leaves_its_name_to_the_old_one() -> None:
+def test_auto_revert_leaves_the_version_tag_on_the_old_version() -> None:
     cluster = Cluster()
     cluster.apply(
         JobStability(namespace="default", job_id="web", stable=True),
@@ -95,8 +95,8 @@ def test_a_version_that_comes_back_leaves_its_name_to_the_old_one() -> None:
     ]  # fmt: skip
 
 
-def test_new_leader_looks_at_many_deployments_in_several_goes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A million allocations would hold up the leader for seconds, just when everybody waits for it."""
+def test_new_leader_checks_many_deployments_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Checking a million allocations at once would block a new leader for seconds, while clients are waiting."""
     monkeypatch.setattr(deployments, "MAX_ALLOCS", 1)
     cluster = Cluster(make_node("n1"))
     for number in range(3):

@@ -1,4 +1,4 @@
-"""Locks end when their holder falls silent, and not before."""
+"""Variable locks expire when their holder stops renewing them, and not before."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOCK = VariableLock(id="l1", ttl=10 * SECOND, lock_delay=5 * SECOND)
 
 
 class Harness(Cluster):
-    """A cluster whose leader looks after one lock, taken at time 0."""
+    """A cluster whose leader tracks one lock, acquired at time 0."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -27,14 +27,14 @@ class Harness(Cluster):
         self.keeper.observe(self.apply(VarApplyState(op=op, var=variable)), now=now)
 
     def tick(self, now: int) -> bool:
-        """Whether the lock is free after this time."""
+        """Advance to the given time; return whether the lock is free."""
         for command in self.keeper.tick(self.store.snapshot(), now=now):
             self.keeper.observe(self.apply(command), now=now)
         found = self.store.snapshot().variable("default", "leader")
         return found is not None and found.lock is None
 
 
-def test_a_silent_holder_loses_its_lock_after_its_time_and_a_delay() -> None:
+def test_an_unrenewed_lock_is_released_after_its_ttl_and_lock_delay() -> None:
     harness = Harness()
     assert harness.keeper.next_wake() == 15 * SECOND
     assert not harness.tick(15 * SECOND - 1)
@@ -42,7 +42,7 @@ def test_a_silent_holder_loses_its_lock_after_its_time_and_a_delay() -> None:
     assert harness.keeper.next_wake() is None
 
 
-def test_a_lock_that_is_renewed_goes_on_and_a_late_renewal_is_refused() -> None:
+def test_renewal_extends_a_lock_and_a_late_renewal_is_rejected() -> None:
     harness = Harness()
     harness.keeper.renew("default", "leader", "l1", now=9 * SECOND)
     assert not harness.tick(23 * SECOND)
@@ -52,14 +52,14 @@ def test_a_lock_that_is_renewed_goes_on_and_a_late_renewal_is_refused() -> None:
     assert harness.tick(24 * SECOND)
 
 
-def test_a_new_leader_gives_every_lock_a_fresh_time() -> None:
+def test_a_new_leader_restarts_the_ttl_of_every_lock() -> None:
     harness = Harness()
     harness.keeper = LockKeeper()
     harness.keeper.restore(harness.store.snapshot(), now=100 * SECOND)
     assert harness.keeper.next_wake() == 115 * SECOND
 
 
-def test_a_lock_that_is_given_back_is_forgotten() -> None:
+def test_a_released_lock_is_no_longer_tracked() -> None:
     harness = Harness()
     harness.write("lock-release", LOCK, now=SECOND)
     assert harness.keeper.next_wake() is None

@@ -1,4 +1,4 @@
-"""Which step is due to take a CSI volume back, and that following them always ends with a free volume."""
+"""The steps that release a CSI volume claim; following the steps always frees the volume."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def due(store: StateStore) -> list[tuple[str, What]]:
 
 
 def execute(store: StateStore) -> None:
-    """All that is due now, as if each call had succeeded."""
+    """Apply all steps that are due, as if each plugin call had succeeded."""
     for step in list(steps(store.snapshot(), volume_of(store))):
         apply(store, step.done(now=1))
 
@@ -47,17 +47,17 @@ def test_volume_of_a_running_allocation_is_left_alone() -> None:
     apply(store, taken("alloc0"))
     assert due(store) == []
     apply(store, ended("alloc0", "unknown"))
-    assert due(store) == []  # it may still write
+    assert due(store) == []  # the disconnected allocation may still write
 
 
-def test_node_gives_it_back_before_a_controller_detaches_it() -> None:
+def test_node_unpublishes_a_volume_before_the_controller_detaches_it() -> None:
     store = store_with_volume()
     apply(store, taken("alloc0"))
     apply(store, ended("alloc0"))
     assert due(store) == [("alloc0", "take down")]
     execute(store)
     assert due(store) == [("alloc0", "detach")]
-    assert volume_of(store).write_allocs  # nobody else may have it yet
+    assert volume_of(store).write_allocs  # the claim still blocks other writers
     execute(store)
     assert due(store) == []
     assert not volume_of(store).write_allocs
@@ -74,7 +74,7 @@ CASES: dict[str, tuple[dict[str, Any], list[Command], What]] = {
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_what_is_due_first(case: str) -> None:
+def test_the_first_release_step_depends_on_the_node_and_the_attachment(case: str) -> None:
     fields, changes, what = CASES[case]
     store = store_with_volume()
     apply(store, taken("alloc0", **fields))
@@ -87,7 +87,7 @@ def test_what_is_due_first(case: str) -> None:
     assert not volume_of(store).write_allocs and not volume_of(store).past_claims
 
 
-def test_volume_stays_attached_while_a_neighbour_uses_it() -> None:
+def test_volume_stays_attached_while_another_allocation_on_the_node_uses_it() -> None:
     store = store_with_volume()
     apply(store, taken("alloc0"))
     apply(store, taken("alloc1"))
