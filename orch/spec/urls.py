@@ -55,12 +55,12 @@ class Url(NamedTuple):
 
 
 def parse(text: str) -> Url:
-    """Split a URL into its parts. Raises: ValueError with Go's error message."""
+    """Split a URL into its parts. Raises: ValueError."""
     if any(char < " " or char == "\x7f" for char in text):
-        raise ValueError("net/url: invalid control character in URL")
+        raise ValueError("the URL contains a control character")
     rest, _, fragment = text.partition("#")
     if rest.startswith(":"):
-        raise ValueError("missing protocol scheme")
+        raise ValueError("the URL has no scheme, such as https, before its colon")
     match = _SCHEME.fullmatch(rest)
     scheme, rest = (match[1].lower(), match[2]) if match else ("", rest)
     bare_query = rest.endswith("?") and rest.count("?") == 1
@@ -69,27 +69,27 @@ def parse(text: str) -> Url:
         if scheme:
             return Url(scheme, rest, query=query, fragment=fragment, bare_query=bare_query)
         if ":" in rest.partition("/")[0]:
-            raise ValueError("first path segment in URL cannot contain colon")
+            raise ValueError("the part of the URL before the first colon is not a valid scheme")
     authority = ""
     if rest.startswith("//") and (scheme or not rest.startswith("///")):
         authority, slash, rest = rest[2:].partition("/")
         rest = slash + rest
         _check_authority(authority)
     if bad := _BAD_ESCAPE.search(rest):
-        raise ValueError(f'invalid URL escape "{rest[bad.start() : bad.start() + 3]}"')
+        raise ValueError(f'"{rest[bad.start() : bad.start() + 3]}" is not an escape; write %25 for a percent sign')
     return Url(scheme, "", authority, rest, query, fragment, bare_query)
 
 
 def _check_authority(authority: str) -> None:
     host = authority.rpartition("@")[2]
     if bad := re.search(r'[\s<>"\\^`{|}]', host):
-        raise ValueError(f'invalid character "{bad[0]}" in host name')
+        raise ValueError(f'a host name cannot contain "{bad[0]}"')
     port = host.rpartition("]")[2] if host.startswith("[") else host
     name, colon, digits = port.partition(":")
     if host.startswith("[") and ("]" not in host or name):
-        raise ValueError("missing ']' in host" if "]" not in host else f'invalid port "{port}" after host')
+        raise ValueError("the IPv6 address has no ]" if "]" not in host else f'expected :PORT after ], not "{port}"')
     if colon and not (digits.isascii() and (digits.isdecimal() or not digits)):
-        raise ValueError(f'invalid port ":{digits}" after host')
+        raise ValueError(f'the port "{digits}" is not a number')
 
 
 def _escaped(path: str) -> str:

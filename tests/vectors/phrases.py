@@ -20,7 +20,7 @@ _PHRASES: Final = tuple((re.compile(entry["recorded"]), entry["orch"]) for entry
 def in_own_words(recorded: Any) -> Any:
     """A recording with orch's phrases."""
     if isinstance(recorded, dict):
-        return {key: in_own_words(value) for key, value in recorded.items()}
+        return {in_own_words(key): in_own_words(value) for key, value in recorded.items()}
     if isinstance(recorded, list):
         return [in_own_words(value) for value in recorded]
     return _reworded(recorded) if isinstance(recorded, str) and " " in recorded else recorded

@@ -118,7 +118,7 @@ def _save(
                 size = size or -1
             if output.tell() != size:
                 meter.add(-output.tell())
-                raise Transient(f"unexpected EOF in an object of {size} bytes")
+                raise Transient(f"the download of an object of {size} bytes ended early")
         return True
 
     return with_retries(attempt)

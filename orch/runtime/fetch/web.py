@@ -150,7 +150,7 @@ class Web:
             raise _failure(error) from None
         if total is not None and output.tell() != total:
             announced = f" of {total}" if total > 0 else ""
-            raise Transient(f"unexpected EOF after {output.tell()}{announced} bytes")
+            raise Transient(f"the download ended after {output.tell()}{announced} bytes")
 
     def _open(
         self, method: str, url: str, headers: Mapping[str, str], body: str | None = None, probe: float | None = None

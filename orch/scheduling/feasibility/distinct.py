@@ -92,6 +92,5 @@ def _property_rule(overlay: Overlay, constraint: Constraint, group: str | None) 
     uses = PropertySet(overlay, constraint.left_target, group=group)
     text = constraint.right_target
     if text and re.fullmatch("[0-9]{1,19}", text) is None:
-        problem = f'failed to convert RTarget "{text}" to uint64: strconv.ParseUint: parsing "{text}": invalid syntax'
-        return DistinctProperty(uses, 0, problem)
+        return DistinctProperty(uses, 0, f'the value of distinct_property must be a whole number, not "{text}"')
     return DistinctProperty(uses, int(text) if text else 1)

@@ -83,7 +83,7 @@ def test_a_slow_down_response_is_retried_and_a_truncated_object_fails(store: Sit
     store.respond = lambda request: Reply(503) if len(store.requests) == 1 else bucket(request)
     assert download(tmp_path / "a", f"s3::{store.url}/b/set/a?{KEYS}") == {"local/a": b"a"}
     store.respond = lambda request: Reply(body=b"x" * 1000, headers={"Content-Length": "1000000"})
-    with pytest.raises(FetchFailed, match="unexpected EOF"):
+    with pytest.raises(FetchFailed, match="ended early"):
         download(tmp_path / "b", f"s3::{store.url}/b/cut?{KEYS}")
     store.respond = lambda request: Reply(403, b"<Error><Code>SignatureDoesNotMatch</Code></Error>")
     with pytest.raises(FetchFailed, match=r"403 \(SignatureDoesNotMatch\)"):

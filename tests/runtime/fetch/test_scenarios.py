@@ -54,7 +54,7 @@ def failure(run: Run, *blocks: str) -> str:
 @scenarios.add
 def a_truncated_download_fails(run: Run) -> None:
     web = site(run, lambda request: Reply(body=b"x" * 1000, headers={"Content-Length": "100000"}))
-    assert "unexpected EOF after 1000 of 100000 bytes" in failure(run, artifact(f"{web.url}/model.bin"))
+    assert "the download ended after 1000 of 100000 bytes" in failure(run, artifact(f"{web.url}/model.bin"))
     assert run.get(f"client/fs/ls/{run.alloc()['ID']}?path=main/local") == []
 
 
