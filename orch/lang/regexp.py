@@ -19,17 +19,21 @@ MAX_WORK: Final = 2_000_000_000
 MAX_SECONDS: Final = 2.0
 """CPU time for finding all matches. Each search is linear, but a pattern can make every search read to the end."""
 
-_GO_ERRORS: Final = {
-    "missing )": "missing closing )",
-    "missing ]": "missing closing ]",
-    "no argument for repetition operator": "missing argument to repetition operator",
-    "bad repetition operator": "invalid nested repetition operator",
-    "invalid repetition size": "invalid repeat count",
-    "trailing \\": "trailing backslash at end of expression",
-    "invalid perl operator": "invalid or unsupported Perl syntax",
-    "invalid named capture group": "invalid named capture",
-    "pattern too large - compile failed": "expression too large",
+_PROBLEMS: Final = {
+    "missing )": "the pattern `{}` has a ( without a ); write \\( to match a parenthesis",
+    "unexpected )": "the pattern `{}` has a ) without a (; write \\) to match a parenthesis",
+    "missing ]": "the character class `{}` has no ]; write \\[ to match a bracket",
+    "no argument for repetition operator": "`{}` in the pattern has nothing to repeat; write .* to match any text",
+    "bad repetition operator": "`{}` in the pattern repeats a repetition; put the first repetition in parentheses",
+    "invalid repetition size": "the counts in `{}` must be in ascending order and allow at most 1000 repetitions",
+    "invalid character class range": "`{}` in the pattern is neither an ascending range nor a known character class",
+    "invalid escape sequence": "the escape sequence `{}` is not supported in a pattern",
+    "trailing \\": "the pattern ends with a backslash; write \\\\ to match a backslash",
+    "invalid perl operator": "`{}` in the pattern is not supported; RE2 has no lookahead or lookbehind",
+    "invalid named capture group": "`{}` in the pattern does not start a named group such as (?P<name>...)",
+    "pattern too large - compile failed": "the pattern is too large; use fewer or smaller repetitions",
 }
+"""By RE2's reason. `{}` is the part of the pattern that RE2 names."""
 _ESCAPE: Final = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.", re.DOTALL)
 _REFERENCE: Final = re.compile(r"\$(?:(\$)|\{(\w+)\}|(\w+))", re.ASCII)
 
@@ -53,16 +57,17 @@ class Pattern:
         import re2
 
         if len(pattern) > MAX_LENGTH:
-            raise BadPattern(f"error parsing regexp: expression is longer than {MAX_LENGTH} characters")
+            raise BadPattern(f"the pattern is longer than {MAX_LENGTH} characters")
         if "\\C" in _ESCAPE.findall(pattern):  # RE2 would match half of a character
-            raise BadPattern("error parsing regexp: invalid escape sequence: `\\C`")
+            raise BadPattern(_PROBLEMS["invalid escape sequence"].format("\\C"))
         options = re2.Options()
         options.log_errors = False
         try:
             self._compiled = re2.compile(_encode(pattern), options)
         except re2.error as error:
             reason, _, part = error.args[0].decode(errors="replace").partition(": ")
-            raise BadPattern(f"error parsing regexp: {_GO_ERRORS.get(reason, reason)}: `{part}`") from None
+            problem = _PROBLEMS.get(reason, f"RE2 rejects the pattern: {reason}")
+            raise BadPattern(problem.replace("{}", part)) from None
 
     def search(self, text: str) -> bool:
         """Whether the pattern matches anywhere in the text."""

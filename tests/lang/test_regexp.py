@@ -16,21 +16,22 @@ from orch.spec.validate.syntax import check_regexp, check_version
 @pytest.mark.parametrize(
     ("pattern", "message"),
     [
-        ("(a", "missing closing ): `(a`"),
-        ("a)", "unexpected ): `a)`"),
-        ("[a", "missing closing ]: `[a`"),
-        ("*a", "missing argument to repetition operator: `*`"),
-        ("a**", "invalid nested repetition operator: `**`"),
-        ("a{1001}", "invalid repeat count: `{1001}`"),
-        ("[b-a]", "invalid character class range: `b-a`"),
-        ("a\\", "trailing backslash at end of expression: ``"),
-        (r"(l)\1", "invalid escape sequence: `\\1`"),
-        (r"\C", "invalid escape sequence: `\\C`"),
-        ("(?=a)", "invalid or unsupported Perl syntax: `(?=`"),
+        ("(a", r"the pattern `(a` has a ( without a ); write \( to match a parenthesis"),
+        ("a)", r"the pattern `a)` has a ) without a (; write \) to match a parenthesis"),
+        ("[a", r"the character class `[a` has no ]; write \[ to match a bracket"),
+        ("*a", "`*` in the pattern has nothing to repeat; write .* to match any text"),
+        ("a**", "`**` in the pattern repeats a repetition; put the first repetition in parentheses"),
+        ("a{1001}", "the counts in `{1001}` must be in ascending order and allow at most 1000 repetitions"),
+        ("[b-a]", "`b-a` in the pattern is neither an ascending range nor a known character class"),
+        ("a\\", r"the pattern ends with a backslash; write \\ to match a backslash"),
+        (r"(l)\1", r"the escape sequence `\1` is not supported in a pattern"),
+        (r"\C", r"the escape sequence `\C` is not supported in a pattern"),
+        ("(?=a)", "`(?=` in the pattern is not supported; RE2 has no lookahead or lookbehind"),
+        ("(?P<a b>c)", "`(?P<a b>` in the pattern does not start a named group such as (?P<name>...)"),
     ],
 )
-def test_invalid_patterns_get_gos_message(pattern: str, message: str) -> None:
-    assert check_regexp(pattern) == f"error parsing regexp: {message}"
+def test_invalid_patterns_say_what_is_wrong(pattern: str, message: str) -> None:
+    assert check_regexp(pattern) == message
 
 
 @pytest.mark.parametrize(

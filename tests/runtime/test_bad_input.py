@@ -84,8 +84,8 @@ CASES: dict[str, tuple[dict[str, Any], str]] = {
     "docker: missing network": (docker(network_mode="no-such"), "network no-such not found"),
     "docker: missing port": (docker(ports=["http"]), 'has no port "http" (its ports: none)'),
     "docker: no user": ({**docker(), "User": "no-such-user"}, "unable to find user no-such-user"),
-    "template: no end": (template(EmbeddedTmpl="{{ if true }}"), "Template failed: syntax error: template: :1:"),
-    "template: unknown function": (template(EmbeddedTmpl="{{ no 1 }}"), 'function "no" not defined'),
+    "template: no end": (template(EmbeddedTmpl="{{ if true }}"), "Template failed: syntax error: line 1: the {{if}}"),
+    "template: unknown function": (template(EmbeddedTmpl="{{ no 1 }}"), 'no function named "no"'),
     "template: missing source": (template(SourcePath="local/none"), "cannot read local/none: no such file"),
     "template: source elsewhere": (
         template(SourcePath="/etc/passwd"),

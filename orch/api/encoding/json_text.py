@@ -1,4 +1,4 @@
-"""Reads JSON bodies as Go does: what it takes, and its words for what it does not take."""
+"""Decodes JSON request bodies. Accepts the same input as Go's decoder."""
 
 from __future__ import annotations
 
@@ -8,44 +8,44 @@ from typing import Any, Final
 
 import msgspec
 
-from orch.lang.json_errors import MAX_DEPTH, after_space, explain
+from orch.lang.json_errors import explain, position, reject_constant
 from orch.model.errors import BadRequest
 
-MAX_EXPLAINED: Final = 128 << 10
-"""Characters that are scanned to word a syntax error as Go does; a million take a second."""
 MAX_VALUES: Final = 1_000_000
-"""Values in one text: each takes a hundred bytes of memory and more, however short it is written."""
+"""Maximum values in one body. Each value takes at least a hundred bytes of memory, however short its JSON is."""
 PIECE: Final = 1 << 20
-"""Bytes that are searched in one go, while no other thread runs."""
+"""Bytes that are searched in one call, which holds the GIL."""
 SMALL_PIECE: Final = 32 << 10
-"""Bytes that are read in one go."""
+"""Bytes that are decoded in one call."""
 SAMPLE: Final = 4096
 TINY: Final = 8
 """Size up to which a value is decoded in one step, estimated from the first `SAMPLE` bytes."""
 MAX_LARGE_DEPTH: Final = 20
-"""Levels down to which there may be more than `SMALL_PIECE`."""
+"""Maximum nesting depth of a value that is larger than `SMALL_PIECE`."""
 _list: Final = msgspec.json.Decoder(list[msgspec.Raw])
 _object: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _HUGE: Final = re.compile(rb"\d{19}")
-_HALF_ESCAPED: Final = re.compile(rb"\\u[dD][89a-fA-F]")
-_HALF: Final = re.compile("[\ud800-\udfff]")
-"""Half of a pair of UTF-16, which is no character."""
+_ESCAPED_SURROGATE: Final = re.compile(rb"\\u[dD][89a-fA-F]")
+_SURROGATE: Final = re.compile("[\ud800-\udfff]")
+_MSGSPEC_ERROR: Final = re.compile(r"JSON is malformed: (.+) \(byte (\d+)\)")
+_INVALID: Final = "the request body is not valid JSON"
+_TOO_DEEP: Final = "the JSON in the request is nested too deeply"
 
 
-def read_json(data: bytes) -> Any:
-    """The first JSON value of a string; anything after it is ignored.
+def read_json(data: bytes, invalid: str = _INVALID) -> Any:
+    """The first JSON value of a string; anything after that value is ignored.
 
-    Raises: BadRequest, in Go's wording.
+    Raises: BadRequest. The message of a syntax error starts with `invalid`.
     """
     text = data.decode("utf-8", "replace")
     try:
-        value, _ = _decoder(data).raw_decode(text, after_space(text, 0))
-        if _HALF_ESCAPED.search(data):
-            value = _without_halves(value)
-    except (ValueError, RecursionError) as error:
-        told = explain(text[:MAX_EXPLAINED]) or f"exceeded max depth: at most {MAX_DEPTH} levels are read"
-        is_further_on = len(text) > MAX_EXPLAINED and told == "unexpected EOF"
-        raise BadRequest(_in_short(error) if is_further_on else told) from None
+        value, _ = _decoder(data).raw_decode(text, len(text) - len(text.lstrip(" \t\r\n")))
+        if _ESCAPED_SURROGATE.search(data):
+            value = _without_surrogates(value)
+    except ValueError as error:
+        raise BadRequest(f"{invalid}: {explain(text, error)}") from None
+    except RecursionError:
+        raise BadRequest(_TOO_DEEP) from None
     return value
 
 
@@ -55,15 +55,26 @@ def read_large_json(data: bytes) -> Any:
     Raises: BadRequest, also for too many values.
     """
     parts = (data[at : at + PIECE] for at in range(0, len(data), PIECE))
-    if sum(part.count(sign) for part in parts for sign in (b",", b"[", b"{")) > MAX_VALUES:
+    if sum(part.count(char) for part in parts for char in (b",", b"[", b"{")) > MAX_VALUES:
         raise BadRequest(f"the body of the request has more than {MAX_VALUES} values, which is the limit")
     try:
         return _in_pieces(msgspec.Raw(data), MAX_LARGE_DEPTH)
-    except (msgspec.DecodeError, RecursionError) as error:
-        told = explain(data[:MAX_EXPLAINED].decode("utf-8", "replace"))
-        raise BadRequest(
-            f"the request body is not valid JSON: {error}" if told in ("", "unexpected EOF") else told
-        ) from None
+    except msgspec.DecodeError as error:
+        raise BadRequest(f"{_INVALID}: {_explain_large(data, str(error))}") from None
+    except RecursionError:
+        raise BadRequest(_TOO_DEEP) from None
+
+
+def _explain_large(data: bytes, message: str) -> str:
+    """msgspec's message, with a line and column in place of its byte offset."""
+    if found := _MSGSPEC_ERROR.fullmatch(message):
+        data, message = data[: int(found[2])], found[1]
+    elif "truncated" in message:
+        message = "the input ends inside a value"
+    else:
+        return message
+    before = data.decode("utf-8", "replace")
+    return f"{position(before, len(before))}: {message}"
 
 
 def _in_pieces(text: msgspec.Raw, levels: int) -> Any:
@@ -80,40 +91,30 @@ def _in_pieces(text: msgspec.Raw, levels: int) -> Any:
     if not levels:
         raise BadRequest(f"objects nested {MAX_LARGE_DEPTH} deep may hold at most {SMALL_PIECE >> 10} KiB")
     if start == b"[":
-        return [_in_pieces(one, levels - 1) for one in _list.decode(text)]
-    return {key: _in_pieces(one, levels - 1) for key, one in _object.decode(text).items()}
+        return [_in_pieces(item, levels - 1) for item in _list.decode(text)]
+    return {key: _in_pieces(item, levels - 1) for key, item in _object.decode(text).items()}
 
 
-def _without_halves(value: Any) -> Any:
-    """The value with U+FFFD in place of invalid characters in its strings, as in Go."""
+def _without_surrogates(value: Any) -> Any:
+    """The value with U+FFFD in place of lone surrogates in its strings, as in Go."""
     if isinstance(value, str):
-        return _HALF.sub("\ufffd", value)
+        return _SURROGATE.sub("\ufffd", value)
     if isinstance(value, list):
-        return [_without_halves(one) for one in value]
+        return [_without_surrogates(item) for item in value]
     if isinstance(value, dict):
-        return {_without_halves(key): _without_halves(one) for key, one in value.items()}
+        return {_without_surrogates(key): _without_surrogates(item) for key, item in value.items()}
     return value
-
-
-def _in_short(error: Exception) -> str:
-    if isinstance(error, RecursionError):
-        return f"exceeded max depth: at most {MAX_DEPTH} levels are read"
-    return f"the request body is not valid JSON: {error}"
 
 
 def _decoder(data: bytes) -> json.JSONDecoder:
     return _EXACT if _HUGE.search(data) is None else _FORGIVING
 
 
-def _whole(text: str) -> int | float:
+def _integer(text: str) -> int | float:
     """Integers beyond 64 bits become floats, as they do for other readers of the document."""
     value = int(text) if len(text) < 25 else 2**64
     return value if -(2**63) <= value < 2**64 else float(text)
 
 
-def _reject(word: str) -> Any:
-    raise ValueError(word)
-
-
-_EXACT: Final = json.JSONDecoder(parse_constant=_reject)
-_FORGIVING: Final = json.JSONDecoder(parse_constant=_reject, parse_int=_whole)
+_EXACT: Final = json.JSONDecoder(parse_constant=reject_constant)
+_FORGIVING: Final = json.JSONDecoder(parse_constant=reject_constant, parse_int=_integer)

@@ -43,9 +43,9 @@ def _command(text: str) -> list[str]:
     if not text:
         return []
     try:
-        command = read_json(text.encode())
+        command = read_json(text.encode(), "the parameter command is not JSON")
     except BadRequest as error:
-        raise OrchError(f"the parameter command is not JSON: {error}") from error
+        raise OrchError(str(error)) from error
     if not isinstance(command, list) or not all(isinstance(part, str) for part in command):
         raise OrchError("the parameter command must be a JSON list of strings")
     return command

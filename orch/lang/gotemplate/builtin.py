@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sized
 from itertools import pairwise
 from typing import Any, Final, NoReturn
 from urllib.parse import quote_plus
 
-from orch.lang.gotemplate.nodes import TemplateError
-from orch.lang.gotemplate.printing import join_text, printf, sprint, to_text
+from orch.lang.gotemplate.errors import ArgumentError, counted, describe, describe_type
+from orch.lang.gotemplate.nodes import PublicError, TemplateError
+from orch.lang.gotemplate.printing import join_text, printf, sprint
 from orch.lang.gotemplate.quoting import to_bytes
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import (
@@ -30,50 +31,48 @@ from orch.lang.gotemplate.values import (
 _HTML: Final = str.maketrans(
     {"\0": "\ufffd", '"': "&#34;", "'": "&#39;", "&": "&amp;", "<": "&lt;", ">": "&gt;"},
 )
+_COLLECTION: Final = "a list, a map or a string"
 _SCRIPT: Final = {"\\": "\\\\", "'": "\\'", '"': '\\"', "<": "\\u003C", ">": "\\u003E", "&": "\\u0026", "=": "\\u003D"}
 
 
-def _place(index: Any, size: int) -> int:
-    if index is None:
-        raise TemplateError("cannot index slice/array with nil")
+def _offset(index: Any, data: Sized, *, allow_end: bool) -> int:
+    """Check an index into a list or into the bytes of a string."""
     if basic(index) not in ("int", "uint"):
-        raise TemplateError(f"cannot index slice/array with type {type_name(index)}")
-    if not 0 <= index <= size:
-        raise TemplateError(f"index out of range: {int(index)}")
+        raise ArgumentError("an integer as an index", index)
+    if not 0 <= index < len(data) + allow_end:
+        size = (
+            f"a string of {counted(len(data), 'byte')}"
+            if isinstance(data, bytes)
+            else f"a list of {counted(len(data), 'item')}"
+        )
+        raise TemplateError(f"{int(index)} is out of range for {size}", "the index is out of range")
     return int(index)
 
 
 def index(item: Any, *keys: Any) -> Any:
     """`index x 1 "a"`: index into nested lists and maps."""
     if item is None:
-        raise TemplateError("index of untyped nil")
+        raise ArgumentError(_COLLECTION, item)
     for key in keys:
         if item is None or (type_name(item).startswith("*") and is_nil(item)):
-            raise TemplateError("index of nil pointer")
+            raise ArgumentError(_COLLECTION, item)
         if isinstance(item, Mapping):
             item = _entry(item, key)
         elif isinstance(item, str | list | tuple) and not isinstance(item, Channel):
             data = to_bytes(item) if isinstance(item, str) else item
-            place = _place(key, len(data))
-            if place == len(data):
-                name = "string" if isinstance(item, str) else "slice"
-                raise TemplateError(f"reflect: {name} index out of range")
-            item = Uint8(data[place]) if isinstance(item, str) else data[place]
+            offset = _offset(key, data, allow_end=False)
+            item = Uint8(data[offset]) if isinstance(item, str) else data[offset]
         else:
-            raise TemplateError(f"can't index item of type {type_name(item)}")
+            raise ArgumentError(_COLLECTION, item)
     return item
 
 
 def _entry(table: Mapping[Any, Any], key: Any) -> Any:
     name = type_name(table).lstrip("*")
     expected = name[4 : name.index("]")] if name.startswith("map[") else "string"
-    if key is None and expected != ANY:
-        raise TemplateError(f"value is nil; should be of type {expected}")
-    if expected not in (ANY, type_name(key)) and not {basic(key), kind_of_type(expected).rstrip("0123456789")} <= {
-        "int",
-        "uint",
-    }:
-        raise TemplateError(f"value has type {type_name(key)}; should be {expected}")
+    are_integers = {basic(key), kind_of_type(expected).rstrip("0123456789")} <= {"int", "uint"}
+    if expected not in (ANY, type_name(key)) and not are_integers:
+        raise ArgumentError(f"{describe_type(expected)} as a key of this map", key)
     found = key in table if not isinstance(key, list | dict) else False
     return table[key] if found else lacking(table)
 
@@ -99,20 +98,18 @@ def zero(name: str) -> Any:
 
 def cut(item: Any, *places: Any) -> Any:
     """`slice x 1 3`."""
-    if item is None:
-        raise TemplateError("slice of untyped nil")
     if len(places) > 3:
-        raise TemplateError(f"too many slice indexes: {len(places)}")
+        raise PublicError(f"a list takes at most 3 indexes, but got {len(places)}")
     if isinstance(item, str) and len(places) == 3:
-        raise TemplateError("cannot 3-index slice a string")
+        raise PublicError("a string takes at most 2 indexes, but got 3")
     if not isinstance(item, str | list | tuple) or isinstance(item, Channel):
-        raise TemplateError(f"can't slice item of type {type_name(item)}")
+        raise ArgumentError("a list or a string", item)
     data = to_bytes(item) if isinstance(item, str) else item
-    found = [_place(one, len(data)) for one in places]
+    found = [_offset(index, data, allow_end=True) for index in places]
     bounds = [*found, *[0, len(data), len(data)][len(found) :]]
     for low, high in pairwise(bounds):
         if low > high:
-            raise TemplateError(f"invalid slice index: {low} > {high}")
+            raise TemplateError(f"the indexes must be in ascending order, but {low} is greater than {high}")
     part = data[bounds[0] : bounds[1]]
     if isinstance(part, bytes):
         return part.decode("utf-8", "surrogateescape")
@@ -121,21 +118,19 @@ def cut(item: Any, *places: Any) -> Any:
 
 def length(item: Any) -> int:
     """`len x`."""
-    if item is None or (isinstance(item, Struct) and item.is_nil):
-        raise TemplateError("len of nil pointer")
     if isinstance(item, str):
         return text_length(item)
     if isinstance(item, Channel):
         return 0
     if not isinstance(item, Mapping | list | tuple):
-        raise TemplateError(f"len of type {type_name(item)}")
+        raise ArgumentError(_COLLECTION, item)
     return len(item)
 
 
 def equal(first: Any, *others: Any) -> bool:
     """`eq a b c`: whether the first equals any of the others."""
     if not others:
-        raise TemplateError("missing argument for comparison")
+        raise PublicError("a comparison needs at least two values")
     return any(_same(first, other) for other in others)
 
 
@@ -143,30 +138,33 @@ def _same(left: Any, right: Any) -> bool:
     kinds = basic(left), basic(right)
     if kinds[0] != kinds[1] and set(kinds) != {"int", "uint"}:
         if left is not None and right is not None:
-            raise TemplateError(f"incompatible types for comparison: {type_name(left)} and {type_name(right)}")
+            raise _incomparable(left, right)
         return False
     if kinds[0]:
         return bool(left == right)
     if left is not None and right is not None and kind(left) != kind(right):
-        raise TemplateError(
-            f"non-comparable types {printf('%s', left)}: {type_name(left)}, {type_name(right)}: {to_text(right)}"
-        )
+        raise _incomparable(left, right)
     if is_nil(left) or is_nil(right):
         return is_nil(left) == is_nil(right)
     if kind(right) in ("slice", "map"):
-        raise TemplateError(f"non-comparable type {printf('%s', right)}: {type_name(right)}")
+        raise PublicError("cannot compare lists or maps; use sprig_deepEqual")
     return left is right
+
+
+def _incomparable(left: Any, right: Any) -> TemplateError:
+    hint = "; convert one value to the type of the other" if basic(left) and basic(right) else ""
+    return PublicError(f"cannot compare {describe(left)} with {describe(right)}{hint}")
 
 
 def less(left: Any, right: Any) -> bool:
     """`lt`."""
     kinds = basic(left), basic(right)
     if not all(kinds):
-        raise TemplateError("invalid type for comparison")
+        raise ArgumentError("numbers or strings", right if kinds[0] else left)
     if kinds[0] != kinds[1] and set(kinds) != {"int", "uint"}:
-        raise TemplateError(f"incompatible types for comparison: {type_name(left)} and {type_name(right)}")
+        raise _incomparable(left, right)
     if kinds[0] == "bool":
-        raise TemplateError("invalid type for comparison")
+        raise ArgumentError("numbers or strings", left)
     return to_bytes(left) < to_bytes(right) if kinds[0] == "string" else bool(left < right)
 
 
@@ -194,9 +192,7 @@ def _shown(value: Any) -> Any:
 
 
 def _call(function: Any, *_: Any) -> NoReturn:
-    if function is None:
-        raise TemplateError("call of nil")
-    raise TemplateError(f"non-function of type {type_name(function)}")
+    raise ArgumentError("a function", function)
 
 
 BUILT_IN: Final[Mapping[str, Function]] = {

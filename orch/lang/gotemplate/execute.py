@@ -9,8 +9,9 @@ from typing import Any, Final, NoReturn, final
 
 from orch.lang.gotemplate import nodes as n
 from orch.lang.gotemplate.builtin import BUILT_IN, lacking
+from orch.lang.gotemplate.errors import ArgumentError, counted, describe, describe_type, type_mismatch
 from orch.lang.gotemplate.printing import pairs_of, to_text
-from orch.lang.gotemplate.quoting import quote, to_bytes
+from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import EXECUTE_TEMPLATE, Function, Functions, go
 from orch.lang.gotemplate.values import (
     ANY,
@@ -29,6 +30,7 @@ from orch.lang.gotemplate.values import (
     numbers,
     type_name,
 )
+from orch.lang.json_errors import position
 
 MAX_DEPTH: Final = 200
 MAX_BLOCKS: Final = 5_000_000
@@ -74,7 +76,7 @@ def execute(
     try:
         run.template("", data)
     except RecursionError:
-        raise n.TemplateError("the template is nested too deeply") from None
+        raise n.PublicError("the template is nested too deeply") from None
     return "".join(run.output)
 
 
@@ -110,11 +112,9 @@ class _Run:
     def _execute_template(self, name: str, *data: Any) -> str:
         """`executeTemplate "name" .`: a template's output as a string."""
         if len(data) > 1:
-            raise n.TemplateError(
-                f"executeTemplate: wrong number of arguments, expected 1 or 2, but got {len(data) + 1}"
-            )
+            raise n.PublicError(f"expected a name and at most one value, but got {len(data) + 1} arguments")
         if name not in self._template.defined:
-            raise n.TemplateError(f'template: no template {quote(name)} associated with template ""')
+            raise n.TemplateError(f"there is no template named {quote(name)}")
         self._check_depth()
         before, self.output = self.output, []
         try:
@@ -123,16 +123,15 @@ class _Run:
         finally:
             self.output = before
 
-    def _fail(self, message: str) -> NoReturn:
-        before = self._template.source[: self._node.at]
-        line = before.count("\n") + 1
-        column = len(to_bytes(before[before.rfind("\n") + 1 :]))
-        place = f"template: :{line}:{column}: executing {quote(self._name)} at <{n.show(self._node)}>"
-        raise _Placed(f"{place}: {message}")
+    def _fail(self, message: str, redacted: str | None = None) -> NoReturn:
+        """Fail at the current node. A message that quotes data needs a `redacted` form."""
+        inside = f" in template {quote(self._name)}" if self._name else ""
+        place = f"{position(self._template.source, self._node.at)}{inside}, at <{n.show(self._node)}>"
+        raise _Placed(f"{place}: {message}", f"{place}: {redacted or message}")
 
     def _check_depth(self) -> None:
         if self._depth > MAX_DEPTH:
-            self._fail(f"exceeded maximum template depth ({MAX_DEPTH})")
+            self._fail(f"templates call each other more than {MAX_DEPTH} levels deep: check for infinite recursion")
 
     # --- statements ----------------------------------------------------------------------------------------
 
@@ -151,10 +150,10 @@ class _Run:
                     value = self._pipeline(pipeline, dot)
                     if not pipeline.variables:
                         self._node = node
-                        self._print(value, node)
+                        self._print(value)
                 case n.Include(name, pipeline):
                     if name not in self._template.defined:
-                        self._fail(f"template {quote(name)} not defined")
+                        self._fail(f"there is no template named {quote(name)}")
                     self._check_depth()
                     self.template(name, self._pipeline(pipeline, dot) if pipeline else None)
                 case n.Branch():
@@ -162,9 +161,9 @@ class _Run:
                     self._branch(node, dot)
                     del self._variables[known:]
 
-    def _print(self, value: Any, node: n.Action) -> None:
+    def _print(self, value: Any) -> None:
         if kind(value) in ("chan", "func"):
-            self._fail(f"can't print {n.show(node)} of type {type_name(value)}")
+            self._fail(f"{describe(value)} cannot be printed; iterate over it with range")
         if value is None:
             self._write("<no value>")
         elif type_name(value).startswith("*") and not is_nil(value) and getattr(value, "text", None) is None:
@@ -175,7 +174,7 @@ class _Run:
     def _write(self, text: str) -> None:
         self._size += len(text)
         if self._size > MAX_TEXT:
-            raise n.TemplateError(f"the template renders more than {MAX_TEXT} characters")
+            raise n.PublicError(f"the template renders more than {MAX_TEXT} characters")
         self.output.append(text)
 
     def _branch(self, node: n.Branch, dot: Any) -> None:
@@ -222,17 +221,12 @@ class _Run:
             return items
         if basic(value) in ("int", "uint"):
             if names > 1:
-                self._fail(f"can't use {int(value)} to iterate over more than one variable")
-            return [(None, type(value)(number)) for number in self._guarded(numbers, int(value))]
-        self._fail(f"range can't iterate over {to_text(value)}")
-
-    def _guarded(self, run: Any, *arguments: Any) -> Any:
-        try:
-            return run(*arguments)
-        except _Placed:
-            raise
-        except n.TemplateError as error:
-            self._fail(str(error))
+                self._fail("range over an integer sets one variable, not two")
+            try:
+                return [(None, type(value)(number)) for number in numbers(int(value))]
+            except n.TemplateError as error:
+                self._fail(str(error))
+        self._fail(f"range needs a list, a map or an integer, but got {describe(value)}")
 
     # --- values --------------------------------------------------------------------------------------------
 
@@ -241,13 +235,13 @@ class _Run:
             if self._variables[at][0] == name:
                 self._variables[at] = (name, value)
                 return
-        self._fail(f"undefined variable: {name}")
+        self._fail(f"the variable {name} is not declared; declare it with :=")
 
     def _find(self, name: str) -> Any:
         for known, value in reversed(self._variables):
             if known == name:
                 return value
-        self._fail(f"undefined variable: {name}")
+        self._fail(f"the variable {name} is not declared; declare it with :=")
 
     def _pipeline(self, pipeline: n.Pipeline, dot: Any) -> Any:
         self._node = pipeline
@@ -274,12 +268,12 @@ class _Run:
             self._node = first
         self._no_arguments(command.operands, last)
         if isinstance(first, n.Nil):
-            self._fail("nil is not a command")
+            self._fail("nil can only be an argument of a function")
         return self._operand(first, dot)
 
     def _no_arguments(self, operands: Sequence[n.Operand], last: tuple[Any, ...]) -> None:
         if len(operands) > 1 or last:
-            self._fail(f"can't give argument to non-function {n.show(operands[0])}")
+            self._fail(f"{n.show(operands[0])} is not a function, so it takes no arguments")
 
     def _operand(self, operand: n.Operand, dot: Any) -> Any:
         """A value whose type does not matter."""
@@ -306,7 +300,7 @@ class _Run:
         if text[0] != "'" and not is_hex and set(".eEpP") & set(text):
             return number.real
         if number.whole is None:
-            self._fail(f"{text} overflows int")
+            self._fail(f"{text} is too large for a signed 64-bit integer")
         return number.whole
 
     # --- fields --------------------------------------------------------------------------------------------
@@ -326,48 +320,40 @@ class _Run:
                     return value
             case n.Chain(base):
                 if isinstance(base, n.Nil):
-                    self._fail(f"indirection through explicit nil in {n.show(node)}")
+                    self._fail("nil has no fields")
                 value = self._operand(base, dot)
-        around: Any = None
         for name in node.fields[:-1]:
-            value, around = self._field(value, around, name, node, (), (), dot), value
-        return self._field(value, around, node.fields[-1], node, rest, last, dot)
+            value = self._field(value, name, node, (), (), dot)
+        return self._field(value, node.fields[-1], node, rest, last, dot)
 
     def _field(
-        self,
-        value: Any,
-        around: Any,
-        name: str,
-        node: n.Operand,
-        rest: Sequence[n.Operand],
-        last: tuple[Any, ...],
-        dot: Any,
+        self, value: Any, name: str, node: n.Operand, rest: Sequence[n.Operand], last: tuple[Any, ...], dot: Any
     ) -> Any:
-        """A field or method of `value`, which itself is a field of `around`."""
+        """A field or method of `value`."""
         if value is None:
             if self._strict:
-                self._fail(f"nil data; no entry for key {quote(name)}")
+                self._fail(f"cannot read the key {quote(name)} of nil")
             return None
         type = type_name(value)
         method = getattr(value, "methods", {}).get(name)
         if method is not None:
             if is_nil(value) and not type.startswith("*template."):
-                self._fail(f"error calling {name}: {name} called using nil {type} pointer")
+                self._fail(f"cannot call the method {name} of nil")
             bound = Function(method.parameters[1:], method.rest, method.result, partial(method.run, value))
             return self._call(bound, name, node, rest, last, dot)
         if value is _NIL or (type.startswith("*") and is_nil(value)):
-            self._fail(f"nil pointer evaluating {type}.{name}")
+            self._fail(f"cannot read the field {name} of nil; test the value first with `if` or `with`")
         if isinstance(value, Struct) and name in value.fields:
             if rest or last:
-                self._fail(f"{name} has arguments but cannot be invoked as function")
+                self._fail(f"{name} is a field, so it takes no arguments")
             return value.fields[name]
         if isinstance(value, Mapping) and type.lstrip("*").startswith(("map[string]", f"map[{ANY}]", "dep")):
             if rest or last:
-                self._fail(f"{name} is not a method but has arguments")
+                self._fail(f"{name} is a map key, so it takes no arguments")
             if name not in value and self._strict:
-                self._fail(f"map has no entry for key {quote(name)}")
+                self._fail(f"the map has no key {quote(name)}")
             return _held(value, value[name] if name in value else lacking(value))
-        self._fail(f"can't evaluate field {name} in type {ANY if _element(around) == ANY else type}")
+        self._fail(f"{describe(value)} has no field {name}")
 
     # --- calls ---------------------------------------------------------------------------------------------
 
@@ -380,12 +366,15 @@ class _Run:
         last: tuple[Any, ...],
         dot: Any,
     ) -> Any:
-        self._check_count(function, name, len(operands), len(last))
+        self._check_count(function, name, len(operands) + len(last))
         if name in ("and", "or") and function is BUILT_IN[name]:
             return self._either(name == "or", operands, last, dot)
-        arguments = [self._argument(one, function.type_at(at), dot) for at, one in enumerate(operands)]
+        arguments = [
+            self._argument(operand, function.type_at(at), dot, f"argument {at + 1} of {name}")
+            for at, operand in enumerate(operands)
+        ]
         if last:
-            arguments.append(self._fit(last[0], function.type_at(len(operands))))
+            arguments.append(self._fit(last[0], function.type_at(len(operands)), f"the value piped into {name}"))
         if name in _ON_TEXT:
             arguments = [_as_text(one) for one in arguments]
         if time.thread_time() > self._ends_at:
@@ -396,17 +385,17 @@ class _Run:
             raise
         except (n.TemplateError, TypeError, ValueError, KeyError, ArithmeticError, AttributeError) as error:
             self._node = node
-            self._fail(f"error calling {name}: {error}")
+            subject = name if isinstance(error, ArgumentError) else f"{name}:"
+            redacted = error.redacted if isinstance(error, n.TemplateError) else n.REDACTED
+            self._fail(f"{subject} {error}", f"{subject} {redacted}")
         self._weigh(result)
         return result
 
-    def _check_count(self, function: Function, name: str, given: int, last: int) -> None:
+    def _check_count(self, function: Function, name: str, given: int) -> None:
         wanted = len(function.parameters)
-        if function.rest:
-            if given + last < wanted:
-                self._fail(f"wrong number of args for {name}: want at least {wanted} got {given}")
-        elif given + last != wanted:
-            self._fail(f"wrong number of args for {name}: want {wanted} got {given + last}")
+        if given < wanted or (given > wanted and not function.rest):
+            least = "at least " if function.rest else ""
+            self._fail(f"{name} takes {least}{counted(wanted, 'argument')}, but got {given}")
 
     def _weigh(self, result: Any) -> None:
         """Raises: TemplateError when function results exceed the memory limit."""
@@ -421,24 +410,25 @@ class _Run:
         """`and` and `or`, which short-circuit."""
         value: Any = None
         for operand in operands:
-            value = self._argument(operand, ANY, dot)
+            value = self._argument(operand, ANY, dot, "an operand")
             if is_true(value) is stops_at:
                 return value
         return last[0] if last else value
 
-    def _argument(self, operand: n.Operand, type: str, dot: Any) -> Any:
-        """An argument, converted to the parameter's type. A number literal converts to several types."""
+    def _argument(self, operand: n.Operand, type: str, dot: Any, label: str) -> Any:
+        """An argument, converted to the parameter's type. `label` names the argument in errors."""
         if isinstance(operand, n.Nil):
             self._node = operand
             if kind_of_type(type) not in ("interface", "map", "slice", "ptr", "chan", "func"):
-                self._fail(f"cannot assign nil to {type}")
+                self._fail(type_mismatch(type, None, label))
             return None
         if type == ANY or not isinstance(operand, n.Bool | n.String | n.Number):
-            return self._fit(self._operand(operand, dot), type)
+            return self._fit(self._operand(operand, dot), type, label)
         self._node = operand
-        return self._literal(operand, type)
+        return self._literal(operand, type, label)
 
-    def _literal(self, node: n.Bool | n.String | n.Number, type: str) -> Any:
+    def _literal(self, node: n.Bool | n.String | n.Number, type: str, label: str) -> Any:
+        """A number literal converts to several types."""
         expected = kind_of_type(type).rstrip("0123456789")
         match node, expected:
             case (n.Bool(value), "bool") | (n.String(value), "string"):
@@ -449,27 +439,22 @@ class _Run:
                 return Uint64(unsigned)
             case n.Number(real=float() as real), "float":
                 return real
-        words = {"int": "integer", "uint": "unsigned integer"}
-        if expected in ("bool", "string", "int", "uint", "float"):
-            self._fail(f"expected {words.get(expected, expected)}; found {n.show(node)}")
-        self._fail(f"can't handle {n.show(node)} for arg of type {type}")
+        self._fail(f"{label} must be {describe_type(type)}, but is {n.show(node)}")
 
-    def _fit(self, value: Any, type: str) -> Any:
+    def _fit(self, value: Any, type: str, label: str) -> Any:
         """A value as an argument of that type."""
         if type == ANY:
             return None if value is _NIL else value
         if type == "string":
             value = _as_text(value)
         found = type_name(value)
-        if value is None:
-            if kind_of_type(type) in ("map", "slice", "ptr", "chan", "func"):
-                return None
-            self._fail(f"invalid value; expected {type}")
+        if value is None and kind_of_type(type) in ("map", "slice", "ptr", "chan", "func"):
+            return None
         if found == type or (isinstance(value, Table) and found == f"*{type}"):
             return value
         if type == "[]string" and found == "dependency.ServiceTags":
             return value
-        self._fail(f"wrong type for value; expected {type}; got {found}")
+        self._fail(type_mismatch(type, value, label))
 
 
 def _element(value: Any) -> str:

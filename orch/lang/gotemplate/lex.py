@@ -14,9 +14,13 @@ _NUMBER: Final = re.compile(
     r"|0[bB][01_]*(?:\.[01_]*)?|[0-9_]*(?:\.[0-9_]*)?(?:[eE][+-]?[0-9_]*)?)i?"
 )
 _QUOTES: Final = {
-    '"': (re.compile(r'"(?:[^"\\\n]|\\[^\n])*"', re.DOTALL), "string", "unterminated quoted string"),
-    "`": (re.compile(r"`[^`]*`"), "string", "unterminated raw quoted string"),
-    "'": (re.compile(r"'(?:[^'\\\n]|\\[^\n])*'", re.DOTALL), "char", "unterminated character constant"),
+    '"': (re.compile(r'"(?:[^"\\\n]|\\[^\n])*"', re.DOTALL), "string", "the string has no closing quote on its line"),
+    "`": (re.compile(r"`[^`]*`"), "string", "the raw string has no closing backtick"),
+    "'": (
+        re.compile(r"'(?:[^'\\\n]|\\[^\n])*'", re.DOTALL),
+        "char",
+        "the character has no closing quote; put strings in double quotes",
+    ),
 }
 _KEYWORDS: Final = frozenset(
     {"block", "break", "continue", "define", "else", "end", "if", "nil", "range", "template", "with"}
@@ -35,9 +39,7 @@ class Token(NamedTuple):
         """The token as shown in errors."""
         if self.kind in ("end", "error"):
             return self.value
-        if self.kind in ("keyword", "dot"):
-            return f"<{self.value}>"
-        return quote(self.value) if len(self.value.encode(errors="replace")) <= 10 else f"{quote(self.value[:10])}..."
+        return quote(self.value) if len(self.value) <= 20 else f"{quote(self.value[:20])}..."
 
 
 def tokens(source: str, left: str, right: str) -> Iterator[Token]:
@@ -48,7 +50,7 @@ def tokens(source: str, left: str, right: str) -> Iterator[Token]:
         if start < 0:
             if at < len(source):
                 yield Token("text", source[at:], at)
-            yield Token("end", "EOF", len(source))
+            yield Token("end", "end of the template", len(source))
             return
         inside = start + len(left)
         trims = source[inside : inside + 1] == "-" and source[inside + 1 : inside + 2] in tuple(SPACE)
@@ -72,13 +74,13 @@ def _after_comment(source: str, at: int, right: str) -> int | str:
     """The offset after a comment and its delimiter, or the error."""
     end = source.find("*/", at + 2)
     if end < 0:
-        return "unclosed comment"
+        return "the comment has no closing */"
     end += 2
     if source.startswith(right, end):
         return end + len(right)
     if source[end : end + 1] in tuple(SPACE) and source.startswith(f"-{right}", end + 1):
         return _past_space(source, end + 2 + len(right))
-    return "comment ends before closing delimiter"
+    return f"a comment must end with */{right}"
 
 
 def _past_space(source: str, at: int) -> int:
@@ -94,7 +96,7 @@ def _action(source: str, at: int, right: str) -> Generator[Token, None, int]:
         trims = source[at : at + 1] in tuple(SPACE) and source.startswith(f"-{right}", at + 1)
         if trims or source.startswith(right, at):
             if depth:
-                yield Token("error", "unclosed left paren", at)
+                yield Token("error", "a ( has no matching )", at)
                 return -1
             at += 2 * trims
             yield Token("right", right, at)
@@ -103,7 +105,7 @@ def _action(source: str, at: int, right: str) -> Generator[Token, None, int]:
         token = _token(source, at, right)
         depth += {"(": 1, ")": -1}.get(token.value, 0) if token.kind == "mark" else 0
         if depth < 0:
-            token = Token("error", "unexpected right paren", at)
+            token = Token("error", "a ) has no matching (", at)
         yield token
         if token.kind == "error":
             return -1
@@ -113,7 +115,7 @@ def _action(source: str, at: int, right: str) -> Generator[Token, None, int]:
 def _token(source: str, at: int, right: str) -> Token:
     char = source[at : at + 1]
     if not char:
-        return Token("error", "unclosed action", at)
+        return Token("error", f"the action has no closing {right}", at)
     if char in SPACE:
         end = _past_space(source, at)
         if source.startswith(f"-{right}", end):
@@ -131,10 +133,10 @@ def _token(source: str, at: int, right: str) -> Token:
     if _is_letter(char):
         return _name(source, at, at, right)
     if char == ":":
-        return Token("mark", ":=", at) if after == "=" else Token("error", "expected :=", at)
+        return Token("mark", ":=", at) if after == "=" else Token("error", "a colon must be part of :=", at)
     if " " <= char <= "~":
         return Token("mark", char, at)
-    return Token("error", f"unrecognized character in action: {_code(char)}", at)
+    return Token("error", f"{_code(char)} is not allowed in an action", at)
 
 
 def _name(source: str, at: int, end: int, right: str) -> Token:
@@ -143,7 +145,8 @@ def _name(source: str, at: int, end: int, right: str) -> Token:
         end += 1
     word, after = source[at:end], source[end : end + 1]
     if after and after not in f"{SPACE}.,|:)(" and not source.startswith(right, end):
-        return Token("error", f"bad character {_code(after)}", at)
+        hint = "; read such a key with index" if word[0] == "." and after == "-" else ""
+        return Token("error", f"{_code(after)} cannot follow {word}{hint}", at)
     if word[0] == "$":
         return Token("variable", word, at)
     if word[0] == ".":
@@ -157,9 +160,9 @@ def _number(source: str, at: int) -> Token:
     text = found[0] if found else ""
     after = source[at + len(text) : at + len(text) + 1]
     if after in ("+", "-") and (found := _NUMBER.match(source, at + len(text))):
-        return Token("error", f"bad number syntax: {quote(text + found[0])}", at)
+        return Token("error", f"{quote(text + found[0])} is not a number; use add or subtract to calculate", at)
     if after and _is_letter(after):
-        return Token("error", f"bad number syntax: {quote(text + after)}", at)
+        return Token("error", f"{quote(text + after)} is not a number", at)
     return Token("number", text, at)
 
 
@@ -168,5 +171,5 @@ def _is_letter(char: str) -> bool:
 
 
 def _code(char: str) -> str:
-    """`U+0023 '#'`."""
-    return f"U+{ord(char):04X} '{char}'" if char.isprintable() else f"U+{ord(char):04X}"
+    """A character in quotes, with its code point unless it is ASCII: lookalikes are hard to tell apart."""
+    return quote(char) if char.isascii() else f"{quote(char)} (U+{ord(char):04X})"

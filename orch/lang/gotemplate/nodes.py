@@ -4,10 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Final
+
+REDACTED: Final = "[redacted]"
 
 
 class TemplateError(ValueError):
-    """A parse or execution error. The message is Go's where Go has an equivalent."""
+    """A parse or execution error.
+
+    `redacted` is the message without any data, for a template that has read a secret. By default nothing is left.
+    """
+
+    def __init__(self, message: str, redacted: str = REDACTED) -> None:
+        super().__init__(message)
+        self.redacted = redacted
+
+
+class PublicError(TemplateError):
+    """An error whose message quotes no data, and so needs no redaction."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, message)
 
 
 @dataclass(frozen=True, slots=True)

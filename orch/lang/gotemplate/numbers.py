@@ -58,7 +58,7 @@ def number_node(text: str, at: int) -> Number:
     if text[0] == "'":
         char = unquote(text)
         if len(char) != 1:
-            raise ValueError(f"malformed character constant: {text}")
+            raise ValueError(f"{text} is not a single character; put strings in double quotes")
         code = ord(char) - 0xDC00 if 0xDC80 <= ord(char) <= 0xDCFF else ord(char)
         return Number(text, code, code, float(code), at)
     whole = integer(text)
@@ -69,9 +69,9 @@ def number_node(text: str, at: int) -> Number:
             return Number(text, signed, unsigned, float(whole), at)
     value = real(text)
     if value is None:
-        raise ValueError(f"illegal number syntax: {quote(text)}")
+        raise ValueError(f"{quote(text)} is not a valid number")
     if not any(mark in text for mark in ".eEpP"):
-        raise ValueError(f"integer overflow: {quote(text)}")
+        raise ValueError(f"{text} is not a valid 64-bit integer")
     is_whole = value.is_integer()
     signed = int(value) if is_whole and abs(value) < 2**63 else None
     unsigned = int(value) if is_whole and 0 <= value < 2**64 else None

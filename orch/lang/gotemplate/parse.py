@@ -20,7 +20,7 @@ def parse(source: str, functions: Functions, *, left: str = "", right: str = "")
     try:
         return _Parser(source, functions, left or "{{", right or "}}").parse()
     except RecursionError:
-        raise n.TemplateError("the template is nested too deeply") from None
+        raise n.PublicError("the template is nested too deeply") from None
 
 
 @final
@@ -49,7 +49,7 @@ class _Parser:
                 self._ahead.append(opening)
             node = self._statement()
             if isinstance(node, Token):
-                self._fail(f"unexpected {{{{{node.value}}}}}")
+                self._fail(f"{{{{{node.value}}}}} has no matching if, with or range")
             found.append(node)
         self._define("", tuple(found))
         return n.Template(self._source, self._defined)
@@ -60,15 +60,15 @@ class _Parser:
         return self._source.count("\n", 0, at) + 1
 
     def _fail(self, message: str) -> NoReturn:
-        raise n.TemplateError(f"template: :{self._line(self._newest.at)}: {message}")
+        raise n.PublicError(f"line {self._line(self._newest.at)}: {message}")
 
     def _unexpected(self, token: Token, context: str) -> NoReturn:
         if token.kind != "error":
-            self._fail(f"unexpected {token} in {context}")
+            self._fail(f"{token} is not allowed here in {_place(context)}")
         began = self._line(self._action) if self._action >= 0 else 0
         if not began or began == self._line(token.at):
             self._fail(str(token))
-        self._fail(f"{token}{'' if str(token).endswith(' action') else ' in action'} started at :{began}")
+        self._fail(f"{token} (the action starts on line {began})")
 
     def _next(self) -> Token:
         if self._ahead:
@@ -96,15 +96,15 @@ class _Parser:
 
     # --- statements ----------------------------------------------------------------------------------------
 
-    def _body(self) -> tuple[tuple[n.Node, ...], Token]:
-        """Nodes up to `end` or `else`, which is returned with them."""
+    def _body(self, keyword: str, at: int) -> tuple[tuple[n.Node, ...], Token]:
+        """Nodes up to `end` or `else`, which is returned with them. The block's `keyword` is at the offset `at`."""
         found: list[n.Node] = []
         while self._past_space().kind != "end":
             node = self._statement()
             if isinstance(node, Token):
                 return tuple(found), node
             found.append(node)
-        self._fail("unexpected EOF")
+        self._fail(f"the {{{{{keyword}}}}} on line {self._line(at)} has no {{{{end}}}}")
 
     def _statement(self) -> n.Node | Token:
         """Text or an action; the word itself for `end` and `else`."""
@@ -113,14 +113,14 @@ class _Parser:
         if token.kind == "text":
             return n.Text(token.value, token.at)
         if token.kind != "left":
-            self._unexpected(token, "input")
+            self._unexpected(token, "the template")
         self._action = token.at
         word = self._past_space()
         if word.kind == "keyword" and word.value not in ("nil", "define"):
             self._next()
             node = self._keyword(word)
         else:
-            node = n.Action(self._pipeline("command"), word.at)
+            node = n.Action(self._pipeline("an action"), word.at)
         self._action = -1
         return node
 
@@ -129,16 +129,16 @@ class _Parser:
             case "if" | "with" | "range":
                 return self._branch(word.value)
             case "template":
-                name = self._name("template clause")
+                name = self._name("template")
                 has_data = self._past_space().kind != "right"
-                pipeline = self._pipeline("template clause") if has_data else None
+                pipeline = self._pipeline("template") if has_data else None
                 if not has_data:
                     self._next()
                 return n.Include(unquote(name.value), pipeline, name.at)
             case "block":
-                name = self._name("block clause")
-                pipeline = self._pipeline("block clause")
-                self._scoped_body(unquote(name.value), "block clause")
+                name = self._name("block")
+                pipeline = self._pipeline("block")
+                self._scoped_body(name, "block")
                 return n.Include(unquote(name.value), pipeline, name.at)
             case "end":
                 self._take("right", "end")
@@ -148,9 +148,9 @@ class _Parser:
                     self._take("right", "else")
                 return word
             case _:
-                self._take("right", f"{{{{{word.value}}}}}")
+                self._take("right", word.value)
                 if not self._loops:
-                    self._fail(f"{{{{{word.value}}}}} outside {{{{range}}}}")
+                    self._fail(f"{{{{{word.value}}}}} is only allowed inside {{{{range}}}}")
                 return n.Jump(word.value, word.at)
 
     def _name(self, context: str) -> Token:
@@ -163,33 +163,33 @@ class _Parser:
         return token
 
     def _definition(self) -> None:
-        name = self._name("define clause")
-        self._take("right", "define clause")
-        self._scoped_body(unquote(name.value), "define clause")
+        name = self._name("define")
+        self._take("right", "define")
+        self._scoped_body(name, "define")
 
-    def _scoped_body(self, name: str, context: str) -> None:
+    def _scoped_body(self, name: Token, keyword: str) -> None:
         """The body of a definition, which cannot see outer variables or loops."""
         outside = self._variables, self._loops
         self._variables, self._loops = ["$"], 0
-        body, end = self._body()
+        body, end = self._body(keyword, name.at)
         if end.value != "end":
-            self._fail(f"unexpected {{{{{end.value}}}}} in {context}")
+            self._fail(f"{_place(keyword)} cannot have an {{{{else}}}}")
         self._variables, self._loops = outside
-        self._define(name, body)
+        self._define(unquote(name.value), body)
 
     def _define(self, name: str, body: tuple[n.Node, ...]) -> None:
         """A non-empty definition replaces an empty definition; two non-empty definitions are an error."""
         if not _is_empty(self._defined.get(name, ())):
             if _is_empty(body):
                 return
-            self._fail(f"template: multiple definition of template {quote(name)}")
+            self._fail(f"the template {quote(name)} is defined twice")
         self._defined[name] = body
 
     def _branch(self, kind: str) -> n.Branch:
         known = len(self._variables)
         pipeline = self._pipeline(kind)
         self._loops += kind == "range"
-        body, end = self._body()
+        body, end = self._body(kind, pipeline.at)
         self._loops -= kind == "range"
         otherwise: tuple[n.Node, ...] = ()
         if end.value == "else":
@@ -197,9 +197,9 @@ class _Parser:
                 self._next()
                 otherwise = (self._branch(kind),)
             else:
-                otherwise, end = self._body()
+                otherwise, end = self._body(kind, pipeline.at)
                 if end.value != "end":
-                    self._fail(f"expected end; found {{{{{end.value}}}}}")
+                    self._fail(f"{_place(kind)} can have only one {{{{else}}}}")
         del self._variables[known:]
         return n.Branch(kind, pipeline, body, otherwise, pipeline.at)
 
@@ -218,10 +218,10 @@ class _Parser:
                 self._unexpected(self._next(), context)
             commands.append(self._command())
         if not commands:
-            self._fail(f"missing value for {context}")
+            self._fail(f"{_place(context)} needs a value")
         for number, command in enumerate(commands[1:], 2):
             if isinstance(command.operands[0], n.Bool | n.Dot | n.Nil | n.Number | n.String):
-                self._fail(f"non executable command in pipeline stage {number}")
+                self._fail(f"stage {number} of the pipeline must be a function, but is {n.show(command.operands[0])}")
         return n.Pipeline(tuple(commands), tuple(names), assigns, at)
 
     def _declaration(self, context: str) -> tuple[list[str], bool]:
@@ -240,9 +240,9 @@ class _Parser:
                 names.append(variable.value)
                 self._variables.append(variable.value)
                 if context != "range" or len(names) > 1:
-                    self._fail(f"too many declarations in {context}")
+                    self._fail("only range can declare two variables, and no action can declare more")
                 if self._past_space().kind not in ("variable", "right") and self._peek().value != ")":
-                    self._fail("range can only initialize variables")
+                    self._fail("expected a second variable after the comma, as in range $i, $item := ...")
                 continue
             if behind.kind == "space":
                 self._ahead.append(behind)
@@ -264,10 +264,10 @@ class _Parser:
             if token.kind == "right" or (token.kind == "mark" and token.value == ")"):
                 self._ahead.append(token)
             elif token.kind != "mark" or token.value != "|":
-                self._unexpected(token, "operand")
+                self._unexpected(token, "an action")
             break
         if not operands:
-            self._fail("empty command")
+            self._fail("a stage of the pipeline is empty")
         return n.Command(tuple(operands), at)
 
     def _operand(self) -> n.Operand | None:
@@ -283,7 +283,7 @@ class _Parser:
             case n.Variable(name, names):
                 return n.Variable(name, (*names, *fields), at)
             case n.Bool() | n.String() | n.Number() | n.Nil() | n.Dot():
-                self._fail(f"unexpected . after term {quote(n.show(node))}")
+                self._fail(f"a field cannot follow {n.show(node)}")
         return n.Chain(node, tuple(fields), at)
 
     def _term(self) -> n.Operand | None:
@@ -291,16 +291,17 @@ class _Parser:
         kind, value, at = token
         if kind == "name":
             if value not in self._known:
-                self._fail(f"function {quote(value)} not defined")
+                hint = f'; did you mean "sprig_{value}"?' if f"sprig_{value}" in self._known else ""
+                self._fail(f"there is no function named {quote(value)}{hint}")
             return n.Call(value, at)
         if kind == "variable":
             if value not in self._variables:
-                self._fail(f"undefined variable {quote(value)}")
+                self._fail(f"the variable {value} is not declared; declare it with :=")
             return n.Variable(value, (), at)
         if kind == "field":
             return n.Field((value[1:],), at)
         if kind == "mark" and value == "(":
-            return self._pipeline("parenthesized pipeline", ")")
+            return self._pipeline("a pair of parentheses", ")")
         if value == "nil" and kind == "keyword":
             return n.Nil(at)
         if kind in _LITERALS:
@@ -322,6 +323,11 @@ class _Parser:
                     return number_node(value, at)
         except ValueError as error:
             self._fail(str(error))
+
+
+def _place(context: str) -> str:
+    """A context for an error message: a keyword as `{{if}}`, and a phrase unchanged."""
+    return context if " " in context else f"{{{{{context}}}}}"
 
 
 def _is_empty(body: tuple[n.Node, ...]) -> bool:

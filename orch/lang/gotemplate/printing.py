@@ -324,7 +324,7 @@ def _one(match: re.Match[str], arguments: _Arguments) -> str:
             precision = None
     arguments.jump(match["at"])
     if max(width or 0, precision or 0) > MAX_NUMBERS:
-        raise TemplateError(f"printf: a width above {MAX_NUMBERS} is too large")
+        raise TemplateError(f"a width above {MAX_NUMBERS} is too large")
     if verb is None:
         return f"{problems}%!(NOVERB)"
     if verb == "%":

@@ -62,13 +62,13 @@ def _meant(code: str, mark: str) -> bytes:
         value = int(code[1:], 16) if code[0] in "xuU" else int(code, 8)
         if code[0] in "uU":
             if value > 0x10FFFF or 0xD800 <= value < 0xE000:
-                raise ValueError("invalid syntax")
+                raise ValueError(f"\\{code} is not a Unicode character")
             return chr(value).encode()
         if value > 255:
-            raise ValueError("invalid syntax")
+            raise ValueError(f"\\{code} is larger than a byte")
         return bytes([value])
     if code == mark:
         return mark.encode()
     if code not in _CHARS or not code:
-        raise ValueError("invalid syntax")
+        raise ValueError(f"\\{code} is not an escape sequence; write \\\\ for a backslash, or use backticks")
     return _CHARS[code].encode()

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
-from orch.lang.gotemplate.nodes import TemplateError
+from orch.lang.gotemplate.errors import invalid
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import Struct
 
@@ -44,10 +44,10 @@ def parse_version(text: str) -> Version:
     """Missing numbers are 0. Raises: TemplateError."""
     found = _VERSION.fullmatch(text)
     if found is None:
-        raise TemplateError("Invalid Semantic Version")
+        raise invalid(text, 'is not a version such as "1.2.3"')
     major, minor, patch, prerelease, metadata = found.groups()
     if any(part.isdigit() and len(part) > 1 and part[0] == "0" for part in (prerelease or "").split(".")):
-        raise TemplateError("version segment starts with 0")
+        raise invalid(text, "is not a valid version: a number in its pre-release part has a leading zero")
     return Version(int(major), int(minor or 0), int(patch or 0), prerelease or "", metadata or "", text)
 
 
@@ -155,7 +155,7 @@ def _parse(text: str) -> list[tuple[str, _Constraint]]:
             at += 1
         elif not text[at - 1].isspace():
             break
-    raise TemplateError(f"improper constraint: {text}")
+    raise invalid(text, 'is not a version constraint such as ">= 1.2, < 2"')
 
 
 def satisfies(constraint: str, version: str) -> bool:

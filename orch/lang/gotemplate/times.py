@@ -9,6 +9,7 @@ from fractions import Fraction
 from functools import partial
 from typing import Final, NamedTuple
 
+from orch.lang.gotemplate.errors import invalid
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import Function, go
@@ -141,22 +142,24 @@ def parse_moment(layout: str, text: str) -> Struct:
     found: dict[str, str] = {}
     at = place = 0
 
-    def refuse(piece: str, problem: str = "") -> TemplateError:
-        reason = problem or f" cannot parse {quote(text[at:])} as {quote(piece)}"
-        return TemplateError(f"parsing time {quote(text)}{'' if problem else f' as {quote(layout)}'}:{reason}")
+    def reject(problem: str) -> TemplateError:
+        return TemplateError(f"{quote(text)} is not a time in the layout {quote(layout)}: {problem}")
+
+    def expected(piece: str) -> TemplateError:
+        return reject(f"expected {quote(piece)}, but found {quote(text[at:]) if text[at:] else 'the end'}")
 
     for match in _PIECE.finditer(layout):
         between, piece = layout[place : match.start()], match[0]
         if not text.startswith(between, at):
-            raise refuse(between)
+            raise expected(between)
         at, place = at + len(between), match.end()
         name, pattern = _reading(piece)
         value = re.compile(pattern, re.ASCII).match(text, at)
         if value is None:
-            raise refuse(piece)
+            raise expected(piece)
         low, high = _RANGES.get(name, (0, 10**9))
         if name in _RANGES and not low <= int(value[0]) <= high:
-            raise refuse(piece, f" {name.removeprefix('half ')} out of range")
+            raise reject(f"the {name.removeprefix('half ')} must be from {low} to {high}")
         found[name] = value[0].strip()
         at = value.end()
         if name == "second" and not layout.startswith((".", ","), place) and (part := re.match(r"[.,]\d+", text[at:])):
@@ -164,12 +167,12 @@ def parse_moment(layout: str, text: str) -> Struct:
     if text[at:] != layout[place:]:
         if text.startswith(layout[place:], at):
             at += len(layout[place:])
-            raise refuse("", f" extra text: {quote(text[at:])}")
-        raise refuse(layout[place:])
+            raise reject(f"{quote(text[at:])} is left over")
+        raise expected(layout[place:])
     try:
         return _made(found)
     except (ValueError, OverflowError):
-        raise refuse("", " day out of range") from None
+        raise reject("there is no such date") from None
 
 
 def _reading(piece: str) -> tuple[str, str]:
@@ -225,12 +228,13 @@ def parse_duration(text: str) -> int:
     at, total = 0, Fraction(0)
     while at < len(rest) and (found := _DURATION.match(rest, at)):
         if found[2] not in _UNITS:
-            reason = f"unknown unit {quote(found[2])}" if found[2] else "missing unit"
-            raise TemplateError(f"time: {reason} in duration {quote(text)}")
+            raise invalid(text, "is not a duration: each number needs one of the units ns, us, ms, s, m and h")
         total += Fraction(found[1].rstrip(".")) * _UNITS[found[2]]
         at = found.end()
-    if not rest or at < len(rest) or total >= 2**63:
-        raise TemplateError(f"time: invalid duration {quote(text)}")
+    if not rest or at < len(rest):
+        raise invalid(text, 'is not a duration such as "90s" or "1h30m"')
+    if total >= 2**63:
+        raise invalid(text, "is longer than the longest duration, about 292 years")
     return sign * int(total)
 
 
@@ -272,7 +276,7 @@ def later(moment: Struct, nanoseconds: int) -> Struct:
     try:
         moved = moment.data.at.replace(microsecond=fine // 1000) + timedelta(seconds=seconds)
     except OverflowError:
-        raise TemplateError("the time is beyond the years that can be named") from None
+        raise TemplateError("the result is outside the years 1 to 9999") from None
     return moment_of(moved, fine)
 
 

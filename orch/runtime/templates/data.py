@@ -10,7 +10,7 @@ from typing import Any, Final, NoReturn, TypeVar, final
 from msgspec.structs import replace
 
 from orch.interfaces import Servers
-from orch.lang.gotemplate import Function, Functions, TemplateError, go
+from orch.lang.gotemplate import Function, Functions, PublicError, TemplateError, go
 from orch.lang.gotemplate.functions import FUNCTIONS
 from orch.lang.gotemplate.functions.scratch import new_scratch
 from orch.lang.gotemplate.quoting import quote
@@ -38,13 +38,6 @@ FOREIGN: Final = {
 _SERVICE: Final = re.compile(r"(?:([\w=:.-]+)\.)?([\w-]+)(?:@([\w.-]+))?", re.ASCII)
 _VARIABLE: Final = re.compile(r"/?([^@]*)(?:@([\w-]+|\*))?(?:\.([\w-]+))?", re.ASCII)
 _PUBLIC_NAME: Final = re.compile(r"(?:node|attr|meta)\.|NOMAD_(?!TOKEN|META)")
-_REASON: Final = re.compile(r"(error calling \w+:|range can't iterate over|can't use) (.*)", re.DOTALL)
-_WITHOUT_DATA: Final = re.compile(
-    r"(?:incompatible types for comparison: [\w.]+ and [\w.]+|invalid type for comparison|function is disabled"
-    r"|this node is not connected to (?:Consul|Vault)|required environment variable \w+ is empty|invalid syntax"
-    r"|unexpected end of JSON input|index of untyped nil|len of nil pointer|value out of range)\Z"
-)
-"""Endings of error messages that never quote data."""
 
 T = TypeVar("T")
 
@@ -109,18 +102,13 @@ class TemplateData:
             foreign |= ConsulFunctions(self._query_consul, self.missing.append).all()
         return {**FUNCTIONS, **SPRIG, **foreign, **denied, **own}
 
-    def redacted(self, text: str) -> str:
+    def redacted(self, error: TemplateError) -> str:
         """An error message that is safe for task events.
 
         A template can transform a secret before a function rejects it, so searching for known values is not enough.
         Once a secret has been read, every reason that might quote data is withheld.
         """
-        found = _REASON.search(text) if self._has_read_secrets else None
-        if found is None:
-            return text
-        safe = _WITHOUT_DATA.search(found[2])
-        reason = "[redacted]" if safe is None else safe[0] if safe.start() == 0 else f"[redacted]: {safe[0]}"
-        return f"{text[: found.start(2)]}{reason}"
+        return error.redacted if self._has_read_secrets else str(error)
 
     def read(self, key: str, fetch: Callable[[], T], essence: Callable[[T], Any] = lambda value: value) -> T:
         """Read a dependency."""
@@ -284,6 +272,6 @@ def hash_of(text: str) -> str:
 
 def _rejecting(reason: str) -> Function:
     def reject(*_: Any) -> NoReturn:
-        raise TemplateError(reason)
+        raise PublicError(reason)
 
     return go("...any -> any", reject)

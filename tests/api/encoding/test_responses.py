@@ -17,6 +17,7 @@ GONE: Final = "the variable does not exist, so it has no lock"
 NO_LOCK_ID: Final = "set Lock.ID in the body to the ID that acquiring the lock returned"
 TTL: Final = "set the lock's TTL to at least 10s and at most 24h"
 TEMPLATES: Final = 'a job template\'s path has one name after the prefix, such as "nomad/job-templates/web"'
+NOT_JSON: Final = "the request body is not valid JSON: line 1, column "
 LONG: Final = "x" * 257
 
 READS: Final = (
@@ -43,8 +44,8 @@ READS: Final = (
 
 WRITES: Final = (
     ("PUT", "jobs", "null", 400, 'the body has no job: send {"Job": {...}}'),
-    ("PUT", "jobs", "  ", 400, "EOF"),
-    ("PUT", "jobs", "\ufeff{}", 400, "invalid character 'ï' looking for beginning of value"),
+    ("PUT", "jobs", "  ", 400, f"{NOT_JSON}3: expected a value, but found the end of the input"),
+    ("PUT", "jobs", "\ufeff{}", 400, f'{NOT_JSON}1: expected a value, but found "\\ufeff"'),
     ("PUT", "jobs", '{"Job": 5}', 400, "Job must be an object, not 5"),
     ("PUT", "jobs", '{"Job": {"ID": ""}}', 500, "3 errors occurred:\n\t* the job has no ID\n\t* the job has no name\n\t* the job has no group\n\n"),  # noqa: E501
     ("PUT", "job/x/plan", '{"Job": "x"}', 400, "Job must be an object, not a string"),

@@ -58,20 +58,25 @@ def test_template_gives(name: str) -> None:
 
 
 ERRORS = {
-    "{{ nope": 'template: :1: function "nope" not defined',
-    "a\n{{ if }}x{{ end }}": "template: :2: missing value for if",
-    "{{ .name": "template: :1: unclosed action",
-    "{{ end }}": "template: :1: unexpected {{end}}",
-    "{{ if true }}x": "template: :1: unexpected EOF",
-    "{{ $y }}": 'template: :1: undefined variable "$y"',
-    "{{ break }}": "template: :1: {{break}} outside {{range}}",
-    "{{/* x": "template: :1: unclosed comment",
-    '{{ index .ports 5 }}': (
-        'template: :1:3: executing "" at <index .ports 5>: error calling index: index out of range: 5'
+    "{{ nope": 'line 1: there is no function named "nope"',
+    "{{ default 1 2 }}": 'line 1: there is no function named "default"; did you mean "sprig_default"?',
+    "a\n{{ if }}x{{ end }}": "line 2: {{if}} needs a value",
+    "{{ .name": "line 1: the action has no closing }}",
+    "{{ print\n`x }}": "line 2: the raw string has no closing backtick (the action starts on line 1)",
+    "{{ end }}": "line 1: {{end}} has no matching if, with or range",
+    "{{ range .ports }}\n{{ if . }}x{{ end }}\n": "line 3: the {{range}} on line 1 has no {{end}}",
+    "{{ $y }}": "line 1: the variable $y is not declared; declare it with :=",
+    "{{ break }}": "line 1: {{break}} is only allowed inside {{range}}",
+    "{{/* x": "line 1: the comment has no closing */",
+    "{{ .tags.a-b }}": 'line 1: "-" cannot follow .a; read such a key with index',
+    "{{ print \u201ca\u201d }}": 'line 1: "\u201c" (U+201C) is not allowed in an action',
+    r'{{ "\d" }}': r"line 1: \d is not an escape sequence; write \\ for a backslash, or use backticks",
+    "{{ index .ports 5 }}": "line 1, column 4, at <index .ports 5>: index: 5 is out of range for a list of 2 items",
+    '{{ template "none" }}': 'line 1, column 13, at <{{template "none"}}>: there is no template named "none"',
+    "a\n\u00e9{{ sprig_first .none }}": (
+        "line 2, column 5, at <sprig_first .none>: sprig_first needs a list, but got nil"
     ),
-    '{{ template "none" }}': (
-        'template: :1:12: executing "" at <{{template "none"}}>: template "none" not defined'
-    ),
+    '{{ block "b" 1 }}{{ .x }}{{ end }}': 'line 1, column 21 in template "b", at <.x>: an integer has no field x',
 }  # fmt: skip
 
 
@@ -80,6 +85,41 @@ def test_error_says_line_and_reason(source: str) -> None:
     with pytest.raises(TemplateError) as caught:
         render(source)
     assert str(caught.value) == ERRORS[source]
+
+
+REASONS = {
+    "toUpper .ports": "argument 1 of toUpper must be a string, but is a list",
+    ".none | toUpper": "the value piped into toUpper must be a string, but is nil",
+    'split ","': "split takes 2 arguments, but got 1",
+    'indent (add 1 1) "x"': (
+        "argument 1 of indent must be an integer (int), but is an integer (int64); convert the value with sprig_int"
+    ),
+    '.ports | join ","': (
+        "the value piped into join must be a list ([]string), but is a list ([]any); "
+        "convert the value with sprig_toStrings"
+    ),
+    'eq 80 "80"': "eq: cannot compare an integer with a string; convert one value to the type of the other",
+    "range .name }}{{ end": "range needs a list, a map or an integer, but got a string",
+    ".none.x": "cannot read the field x of nil; test the value first with `if` or `with`",
+    'parseBool "yes"': 'parseBool: "yes" is not a boolean; use true, false, 1 or 0',
+    "1 | divide 0": "divide: cannot divide by zero",
+    'in "abc" .none': "in needs a value to search for, but got nil",
+    'sprig_unset nil "a"': "sprig_unset needs a map, but got nil",
+    "parseJSON `[1,\n NaN]`": "parseJSON: the string is not valid JSON: line 2, column 2: NaN is not a JSON value",
+    'regexMatch "*.txt" "a"': "regexMatch: `*` in the pattern has nothing to repeat; write .* to match any text",
+}
+
+
+@pytest.mark.parametrize("action", REASONS)
+def test_typical_errors_say_what_is_wrong(action: str) -> None:
+    with pytest.raises(TemplateError) as caught:
+        render(f"{{{{ {action} }}}}")
+    assert str(caught.value).partition(">: ")[2] == REASONS[action]
+
+
+def test_an_error_that_a_function_returns_as_output_keeps_sprigs_text() -> None:
+    assert render('{{ sprig_b64dec "a!" }}') == "illegal base64 data at input byte 1"
+    assert render('{{ sprig_b32dec "A!" }}') == "illegal base32 data at input byte 1"
 
 
 GREEDY = {
@@ -93,10 +133,10 @@ GREEDY = {
     "itself": (
         '{{ define "a" }}{{ if 1 }}{{ if 1 }}{{ if 1 }}{{ template "a" }}{{ end }}{{ end }}{{ end }}{{ end }}'
         '{{ template "a" }}',
-        "nested too deeply|maximum template depth",
+        "nested too deeply|check for infinite recursion",
     ),
     "parentheses": ("{{ " + "(" * 3000 + "1" + ")" * 3000 + " }}", "nested too deeply"),
-    "bad yaml": ('{{ "a: [" | parseYAML }}', "error calling parseYAML: yaml: line 1: did not find expected"),
+    "bad yaml": ('{{ "a: [" | parseYAML }}', "parseYAML: the string is not valid YAML: line 2, column 1: "),
     "long replacement": (
         '{{ regexReplaceAll "a" (sprig_repeat 60000000 "a") "aaaaaaaaaa" }}',
         "more than 67108864 characters",
@@ -105,12 +145,12 @@ GREEDY = {
         '{{ $d := sprig_dict }}{{ $_ := sprig_set $d "a" $d }}{{ toJSON $d }}',
         "too large, or contains itself",
     ),
-    "bad pattern": ('{{ "x" | regexReplaceAll "(" "y" }}', "regexReplaceAll: error parsing regexp: missing closing"),
+    "bad pattern": ('{{ "x" | regexReplaceAll "(" "y" }}', "regexReplaceAll: the pattern .* without a "),
 }
 
 
 @pytest.mark.parametrize("name", GREEDY)
-def test_a_template_that_asks_for_too_much_is_refused(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_template_that_asks_for_too_much_is_rejected(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     if name == "blocks":  # reaching the real limit takes seconds
         monkeypatch.setattr(import_module("orch.lang.gotemplate.execute"), "MAX_BLOCKS", 50_000)
     source, reason = GREEDY[name]
@@ -134,19 +174,19 @@ def test_a_pattern_cannot_hold_up_the_node(name: str) -> None:
     assert render(source.replace("TEXT", f'"{"a" * 100}b"')) == want
 
 
-def test_patterns_find_texts_and_groups() -> None:
+def test_patterns_find_strings_and_groups() -> None:
     assert render('{{ sprig_regexFindAll "[0-9]+" "a1b22c333" 2 }}{{ sprig_regexFind "b." "abc" }}') == "[1 22]bc"
     assert render('{{ "ab" | regexReplaceAll "(?P<x>a)(b)" "${2}${x}$$1" }}') == "ba$1"
 
 
-def test_a_template_that_computes_too_long_is_given_up() -> None:
+def test_a_template_that_computes_too_long_is_stopped() -> None:
     source = "{{ range loop 9999 }}{{ add 1 . }}{{ end }}"
     with pytest.raises(TemplateError, match="computes for more than 0 s"):
         execute(parse(source, KNOWN), KNOWN, DATA, max_seconds=0)
 
 
 def test_missing_keys_are_errors_when_asked_for() -> None:
-    with pytest.raises(TemplateError, match='map has no entry for key "nothing"'):
+    with pytest.raises(TemplateError, match='the map has no key "nothing"'):
         render("{{ .nothing }}", strict=True)
 
 
@@ -155,5 +195,5 @@ def test_other_delimiters_leave_the_usual_ones_alone() -> None:
 
 
 def test_a_template_that_includes_itself_ends() -> None:
-    with pytest.raises(TemplateError, match="maximum template depth"):
+    with pytest.raises(TemplateError, match="check for infinite recursion"):
         render('{{ define "t" }}{{ template "t" . }}{{ end }}{{ template "t" . }}')

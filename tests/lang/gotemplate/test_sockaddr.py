@@ -45,7 +45,7 @@ def test_pipelines(pipeline: str, result: str) -> None:
     [
         ('include "colour" "x"', "unknown selector"),
         ('include "network" "x"', "network"),
-        ('math "x" "1"', "not defined"),
+        ('math "x" "1"', "no function named"),
     ],
 )
 def test_errors_name_the_problem(step: str, problem: str) -> None:

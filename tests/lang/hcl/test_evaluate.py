@@ -34,16 +34,14 @@ def test_a_text_may_be_followed_by_an_operator_on_the_next_line_inside_brackets(
 
 
 MALFORMED = {
-    "": "EOF",
-    "[1": "EOF",
-    '["a': "unexpected EOF",
-    "{b}": "invalid character 'b'",
-    '{"a": 1, b}': "invalid character 'b' looking for beginning of object key string",
-    "fals": "unexpected EOF",
-    "fair": "invalid character 'i' in literal false (expecting 'l')",
-    "'a'": r"invalid character '\'' looking for beginning of value",
-    "é": "invalid character 'Ã' looking for beginning of value",
-    "[] 1": "text follows the JSON value",
+    "": "column 1: expected a value, but found the end of the input",
+    "[1": "column 3: expected a comma or a closing bracket, but found the end of the input",
+    '["a': "column 2: the string has no closing quote",
+    '{"a": 1, b}': 'column 10: expected a key in double quotes, but found "b"',
+    "fair": 'column 1: expected a value, but found "f"',
+    "é": 'column 1: expected a value, but found "é"',
+    "[NaN]": "column 2: NaN is not a JSON value",
+    "[] 1": 'column 4: expected nothing after the value, but found "1"',
 }
 
 
@@ -51,7 +49,10 @@ MALFORMED = {
 def test_jsondecode_says_what_is_wrong(text: str) -> None:
     quoted = text.replace('"', '\\"')
     _, problems = value_and_problems(f'jsondecode("{quoted}")')
-    assert problems[0].detail == f'The function "jsondecode" failed: {MALFORMED[text]}.'
+    assert (
+        problems[0].detail
+        == f'The function "jsondecode" failed: the string is not valid JSON: line 1, {MALFORMED[text]}.'
+    )
 
 
 def test_only_the_chosen_branch_of_a_conditional_may_complain() -> None:

@@ -6,7 +6,6 @@ Each case of `recorded_data.json` is a template with its output, or with null an
 from __future__ import annotations
 
 import json
-import re
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from orch.lang.gotemplate import TemplateError, execute, parse
 from orch.model.service import ServiceRegistration
 from orch.runtime.templates.data import TemplateData
 from orch.runtime.templates.dependencies import Dependencies, Round
+from tests.lang.gotemplate.errors import expected_error
 from tests.runtime.templates.support import sources
 from tests.support.node import FakeServers
 
@@ -39,7 +39,7 @@ def render(source: str, root: Path) -> str:
     try:
         return execute(parse(source, functions), functions)
     except TemplateError as error:
-        raise TemplateError(data.redacted(str(error))) from None
+        raise TemplateError(data.redacted(error)) from None
 
 
 def answer(source: str, root: Path) -> list[str | None]:
@@ -51,14 +51,11 @@ def answer(source: str, root: Path) -> list[str | None]:
 
 def test_data_reads_as_in_consul_template(tmp_path: Path) -> None:
     cases = json.loads((Path(__file__).parent / "recorded_data.json").read_text("utf-8"))
-    cases = [case for case in cases if case[0] != ITEM_COMPARISON]
-    assert [_without_reason(answer(source, tmp_path)) for source, *_ in cases] == list(map(_without_reason, cases))
-
-
-def _without_reason(result: list[str | None]) -> list[str | None]:
-    """A function must fail where the recording fails, but says why in orch's words."""
-    reason = re.compile(r"(error calling (?:nomad\w+|mustEnv): ).+")
-    return [*result[:2], *(reason.sub(r"\1", text or "") for text in result[2:])]
+    reasons = Path(__file__).with_name("recorded_reasons.txt")
+    for index, (source, text, *error) in enumerate(cases):
+        if source != ITEM_COMPARISON:
+            errors = [expected_error(source, recorded, reasons, f"data-{index}") for recorded in error]
+            assert answer(source, tmp_path) == [source, text, *errors]
 
 
 def test_an_item_works_as_a_string(tmp_path: Path) -> None:
@@ -76,13 +73,33 @@ def test_an_item_works_as_a_string(tmp_path: Path) -> None:
      '.a | toUpper | printf "a: *%s" | parseYAML', "range .a | toUpper }}{{ end", ".a | toUpper | nomadService"],
 )  # fmt: skip
 def test_errors_do_not_show_secrets_even_after_a_transformation(tmp_path: Path, action: str) -> None:
-    with pytest.raises(TemplateError, match=r"template: :1:\d+: executing") as failed:
+    with pytest.raises(TemplateError, match=r"line 1, column \d+, at <") as failed:
         render(f'{{{{ with nomadVar "v" }}}}{{{{ {action} }}}}{{{{ end }}}}', tmp_path)
     assert "<y" not in str(failed.value).lower()
 
 
+@pytest.mark.parametrize(
+    ("action", "reason"),
+    [
+        (".a | parseInt", "parseInt: [redacted] is not an integer"),
+        (".a | parseJSON", "parseJSON: the string is not valid JSON"),
+        (".a | base64Decode", "base64Decode: the string is not valid base64"),
+        (".a | sprig_fail", "sprig_fail: [redacted]"),
+        ("index .a.Value 9", "index: the index is out of range"),
+        ("sprig_substr 9 1 .a", "sprig_substr: [redacted]"),
+        ('sockaddr (printf "%q | attr" .a.Value)', "sockaddr: [redacted]"),
+        ("add 1 .a.Value", "add needs numbers, but got a string"),
+        ('key "k"', "key: this node is not connected to Consul"),
+    ],
+)
+def test_redaction_keeps_the_part_of_a_reason_that_quotes_no_data(tmp_path: Path, action: str, reason: str) -> None:
+    with pytest.raises(TemplateError) as failed:
+        render(f'{{{{ with nomadVar "v" }}}}{{{{ {action} }}}}{{{{ end }}}}', tmp_path)
+    assert str(failed.value).partition(">: ")[2] == reason
+
+
 def test_errors_keep_their_reason_while_no_secret_was_read(tmp_path: Path) -> None:
-    with pytest.raises(TemplateError, match='parsing "x": invalid syntax'):
+    with pytest.raises(TemplateError, match='"x" is not an integer'):
         render('{{ "x" | parseInt }}', tmp_path)
 
 
@@ -93,5 +110,7 @@ def test_errors_keep_their_reason_while_no_secret_was_read(tmp_path: Path) -> No
 )  # fmt: skip
 def test_functions_cannot_reach_the_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
     monkeypatch.setenv("HOST_ONLY", "secret")
-    with pytest.raises(TemplateError, match=r"orch does not support this function|not defined|No such file|is empty"):
+    with pytest.raises(
+        TemplateError, match=r"orch does not support this function|no function named|No such file|is empty"
+    ):
         render(f"{{{{ {call} }}}}", tmp_path)

@@ -103,7 +103,7 @@ def perms_uid_and_gid(run: Run) -> None:
 @scenarios.add
 def error_on_missing_key(run: Run) -> None:
     run.variable({"other": "x"})
-    assert 'map has no entry for key "v"' in failure(run, template(VALUE, error_on_missing_key=True))
+    assert 'the map has no key "v"' in failure(run, template(VALUE, error_on_missing_key=True))
 
 
 @scenarios.add
@@ -199,7 +199,7 @@ def a_later_error_is_an_event_and_the_task_keeps_running(run: Run) -> None:
     data = '{{ with nomadVar "nomad/jobs/@JOB@" }}{{ (.v.Value | parseJSON).a }}{{ end }}'
     start(run, template(data), value='{"a": 1}')
     run.variable({"v": '{"a": 2,'})
-    run.until(lambda: "error calling parseJSON" in messages(run))
+    run.until(lambda: "parseJSON: the string is not valid JSON" in messages(run))
     run.variable({"v": '{"a": 3}'})
     assert run.lines(2) == ["1", "3"]
 

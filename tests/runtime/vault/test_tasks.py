@@ -379,9 +379,7 @@ def test_no_error_shows_a_secret(place: Place) -> None:
     data = '{{ with secret "secret/shown" }}{{ .Data.data.word | parseInt }}{{ end }}'
     alloc = place.run("shown", "true", template=data)
     wait_until(lambda: place.state(alloc).get("Failed"), "the task to fail", 30)
-    assert "error calling parseInt: [redacted]: invalid syntax" in place.events(alloc) and "hidden" not in place.events(
-        alloc
-    )
+    assert "parseInt: [redacted] is not an integer" in place.events(alloc) and "hidden" not in place.events(alloc)
 
 
 def test_a_template_can_create_a_token(place: Place) -> None:

@@ -6,13 +6,14 @@ import json
 import math
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
-from orch.lang.gotemplate.nodes import TemplateError
+from orch.lang.gotemplate.errors import describe, invalid
+from orch.lang.gotemplate.nodes import PublicError, TemplateError
 from orch.lang.gotemplate.numbers import shortest
 from orch.lang.gotemplate.printing import to_text
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.values import ANY, Struct, basic, check_parts, is_nil, kind, type_name
+from orch.lang.json_errors import explain, reject_constant
 
 _ESCAPES: Final = {
     '"': '\\"', "\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t",
@@ -20,13 +21,6 @@ _ESCAPES: Final = {
 }  # fmt: skip
 _HTML: Final = {"&": "\\u0026", "<": "\\u003c", ">": "\\u003e"}
 _SPECIAL: Final = re.compile('["\\\\\x00-\x1f\u2028\u2029\udc80-\udcff&<>]')
-_CONTEXTS: Final = (
-    ("Expecting property name", "looking for beginning of object key string"),
-    ("Expecting ':'", "after object key"),
-    ("Extra data", "after top-level value"),
-    ("Invalid \\escape", "in string escape code"),
-    ("Invalid control", "in string literal"),
-)
 
 
 def write_json(value: Any, *, indent: bool = False, html: bool = True) -> str:
@@ -66,7 +60,8 @@ def _compound(value: Any, line: str, html: bool) -> Iterator[str]:
             yield from _write(one, deeper, html)
         yield f"{line}]" if value else "[]"
     else:
-        raise TemplateError(f"json: unsupported type: {type_name(value)}")
+        described = "a map from parseYAML, whose keys can have any type" if isinstance(value, dict) else describe(value)
+        raise PublicError(f"JSON cannot represent {described}")
 
 
 def _sorted(value: dict[Any, Any]) -> list[tuple[str, Any]]:
@@ -96,47 +91,25 @@ def _text(text: str, html: bool) -> str:
 
 def _real(value: float) -> str:
     if not math.isfinite(value):
-        raise TemplateError(f"json: unsupported value: {shortest(value)}")
+        raise TemplateError(f"JSON cannot represent the number {shortest(value)}")
     return re.sub(r"e-0(\d)$", r"e-\1", shortest(value, low=-6, high=21))
 
 
 def read_json(text: str) -> Any:
     """A document; all its numbers are floats. Raises: TemplateError."""
     try:
-        return json.loads(text, parse_int=_number, parse_float=_number, parse_constant=_no_constant)
-    except json.JSONDecodeError as error:
-        raise TemplateError(_reason(error)) from None
+        return json.loads(text, parse_int=_number, parse_float=_number, parse_constant=reject_constant)
+    except TemplateError:
+        raise
+    except ValueError as error:
+        problem = "the string is not valid JSON"
+        raise TemplateError(f"{problem}: {explain(text, error)}", problem) from None
     except RecursionError:
-        raise TemplateError("exceeded max depth") from None
+        raise PublicError("the JSON is nested too deeply") from None
 
 
 def _number(digits: str) -> float:
     value = float(digits)
     if not math.isfinite(value):
-        raise TemplateError(f"json: cannot unmarshal number {digits} into Go value of type float64")
+        raise invalid(digits, "is outside the range of a 64-bit float")
     return value
-
-
-def _no_constant(word: str) -> NoReturn:
-    raise TemplateError(f"invalid character '{word[0]}' looking for beginning of value")
-
-
-def _reason(error: json.JSONDecodeError) -> str:
-    """The error in Go's wording, as far as Python's error allows."""
-    text, at = error.doc, error.pos
-    if at >= len(text) or "Unterminated" in error.msg:
-        return "unexpected end of JSON input"
-    where = next((words for start, words in _CONTEXTS if error.msg.startswith(start)), "looking for beginning of value")
-    if error.msg.startswith("Expecting ','"):
-        where = "after object key:value pair" if _is_in_object(text[:at]) else "after array element"
-    return f"invalid character {quote(text[at], chr(39))} {where}"
-
-
-def _is_in_object(before: str) -> bool:
-    marks: list[str] = []
-    for mark in re.findall(r'"(?:[^"\\]|\\.)*"|[\[\]{}]', before):
-        if mark in "[{":
-            marks.append(mark)
-        elif mark in "]}" and marks:
-            marks.pop()
-    return marks[-1:] == ["{"]

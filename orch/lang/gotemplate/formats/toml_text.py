@@ -8,7 +8,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from orch.lang.gotemplate.nodes import TemplateError
+from orch.lang.gotemplate.errors import ArgumentError, describe
+from orch.lang.gotemplate.nodes import PublicError
 from orch.lang.gotemplate.numbers import shortest
 from orch.lang.gotemplate.values import ANY, Struct, basic, check_parts, is_nil, kind, type_name
 
@@ -22,9 +23,9 @@ def write_toml(value: Any) -> str:
     if _is_table(value):
         return "".join(_table(value, ()))
     if value is None:
-        raise TemplateError("reflect: call of reflect.Value.Type on zero Value")
+        raise ArgumentError("a map", value)
     if _is_tables(value):
-        raise TemplateError("toml: top-level values must be Go maps or structs")
+        raise PublicError("a TOML document cannot be a list of maps; put the list under a key of a map")
     return _value(value)
 
 
@@ -50,7 +51,7 @@ def _items(table: Any) -> Mapping[str, Any]:
     if isinstance(table, Struct):
         return table.fields
     if type_name(table).startswith(f"map[{ANY}]"):
-        raise TemplateError("toml: cannot encode a map with non-string key type")
+        raise PublicError("TOML cannot represent a map from parseYAML, whose keys can have any type")
     items: Mapping[str, Any] = table
     return items
 
@@ -67,7 +68,7 @@ def _is_tables(value: Any) -> bool:
     if not isinstance(value, list | tuple) or not value:
         return False
     if any(item is None for item in value):
-        raise TemplateError("toml: cannot encode array with nil element")
+        raise PublicError("TOML cannot represent a list that contains nil")
     return all(_is_table(item) for item in value)
 
 
@@ -98,5 +99,5 @@ def _value(value: Any) -> str:
         pairs = _items(value)
         return "{" + ", ".join(f"{_key(key)} = {_value(pairs[key])}" for key in _order(value, pairs.keys())) + "}"
     if kind(value) != "slice":
-        raise TemplateError(f"toml: unexpected type: {type_name(value)}")
+        raise PublicError(f"TOML cannot represent {describe(value)}")
     return "[" + ", ".join(map(_value, value)) + "]"

@@ -8,7 +8,8 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from orch.lang.gotemplate.nodes import TemplateError
+from orch.lang.gotemplate.errors import describe
+from orch.lang.gotemplate.nodes import PublicError, TemplateError
 from orch.lang.gotemplate.numbers import integer, real, shortest
 from orch.lang.gotemplate.quoting import from_bytes, to_bytes
 from orch.lang.gotemplate.values import (
@@ -93,7 +94,7 @@ def _events(value: Any, yaml: Any) -> Iterator[Any]:
             yield from _events(value[key], yaml)
         yield yaml.MappingEndEvent()
     elif isinstance(value, Channel):
-        raise TemplateError(f"cannot marshal type: {value.type}")
+        raise PublicError(f"YAML cannot represent {describe(value)}")
     elif isinstance(value, list | tuple):
         yield yaml.SequenceStartEvent(None, None, True, flow_style=False)
         for one in value:
@@ -181,9 +182,9 @@ def read_yaml(text: str) -> Any:
         return reader.document()
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
-        line = mark.line + isinstance(error, yaml.scanner.ScannerError) if mark is not None and mark.line else 0
-        place = f"line {line}: " if line else ""
-        raise TemplateError(f"yaml: {place}{getattr(error, 'problem', None) or error}") from None
+        place = f"line {mark.line + 1}, column {mark.column + 1}: " if mark is not None else ""
+        problem = "the string is not valid YAML"
+        raise TemplateError(f"{problem}: {place}{getattr(error, 'problem', None) or error}", problem) from None
 
 
 class _Reader:
@@ -204,12 +205,12 @@ class _Reader:
     def _value(self, event: Any) -> Any:
         self._parts += 1
         if self._parts > MAX_NUMBERS:
-            raise TemplateError("yaml: document contains excessive aliasing")
+            raise PublicError(f"the YAML has more than {MAX_NUMBERS} values")
         if isinstance(event, self._yaml.AliasEvent):
             if event.anchor in self._open:
-                raise TemplateError(f"yaml: anchor '{event.anchor}' value contains itself")
+                raise TemplateError(f"the YAML alias *{event.anchor} is inside the value that it refers to")
             if event.anchor not in self._anchors:
-                raise TemplateError(f"yaml: unknown anchor '{event.anchor}' referenced")
+                raise TemplateError(f"the YAML alias *{event.anchor} has no anchor &{event.anchor} before it")
             return self._anchors[event.anchor]
         self._open.add(event.anchor or "")
         value = self._new(event)
@@ -237,10 +238,10 @@ class _Reader:
             if is_merge:
                 for one in reversed(value) if isinstance(value, list) else [value]:
                     if not isinstance(one, dict):
-                        raise TemplateError("yaml: map merge requires map or sequence of maps as the value")
+                        raise PublicError("the YAML merge key << needs a map or a list of maps")
                     merged.update(one)
             elif isinstance(key, dict | list):
-                raise TemplateError("yaml: invalid map key")
+                raise PublicError(f"a YAML key cannot be {describe(key)}")
             else:
                 found[key] = value
         for key, value in merged.items():
@@ -253,7 +254,7 @@ class _Reader:
             try:
                 return from_bytes(base64.b64decode(text, validate=True))
             except ValueError:
-                raise TemplateError("yaml: !!binary value contains invalid base64 data") from None
+                raise PublicError("a YAML value with the tag !!binary is not valid base64") from None
         if event.style in ("'", '"', "|", ">") and not tag:
             return text
         if tag in ("", "!", "bool", "int", "float", "null", "timestamp"):

@@ -6,28 +6,25 @@ import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from orch.lang.gotemplate.nodes import TemplateError
-from orch.lang.gotemplate.printing import printf
+from orch.lang.gotemplate.errors import ArgumentError
+from orch.lang.gotemplate.nodes import PublicError
 from orch.lang.gotemplate.signature import Function, go
-from orch.lang.gotemplate.values import basic, type_name, whole
+from orch.lang.gotemplate.values import basic, whole
 
 Number = int | float
 
 
-def _checked(name: str, value: Any, kinds: tuple[str, ...]) -> None:
+def _check_kind(value: Any, kinds: tuple[str, ...]) -> None:
     if basic(value) not in kinds:
-        shown = "<invalid reflect.Value>" if value is None else printf("%q", value)
-        raise TemplateError(f"{name} takes numbers, but {shown} is a {type_name(value)}")
+        raise ArgumentError("numbers" if "float" in kinds else "integers", value)
 
 
-def _operation(
-    name: str, run: Callable[[Number, Number], Number], kinds: tuple[str, ...] = ("int", "uint", "float")
-) -> Function:
+def _operation(run: Callable[[Number, Number], Number], kinds: tuple[str, ...] = ("int", "uint", "float")) -> Function:
     """`kinds`: the accepted operand kinds. Two unsigned operands give an unsigned result; any float gives a float."""
 
     def compute(b: Any, a: Any) -> Any:
-        _checked(name, a, kinds)
-        _checked(name, b, kinds)
+        _check_kind(a, kinds)
+        _check_kind(b, kinds)
         found = {basic(a), basic(b)}
         if "float" in found:
             return float(run(float(a), float(b)))
@@ -36,12 +33,12 @@ def _operation(
     return go("any, any -> any", compute)
 
 
-def _choice(name: str, is_better: Callable[[Number, Number], bool]) -> Function:
+def _choice(is_better: Callable[[Number, Number], bool]) -> Function:
     """One of the two operands, unconverted; the second if they are equal."""
 
     def choose(b: Any, a: Any) -> Any:
-        _checked(name, a, ("int", "uint", "float"))
-        _checked(name, b, ("int", "uint", "float"))
+        _check_kind(a, ("int", "uint", "float"))
+        _check_kind(b, ("int", "uint", "float"))
         found = a if is_better(a, b) else b
         return float(found) if basic(found) == "float" else whole(int(found), f"{basic(found)}64")
 
@@ -56,7 +53,7 @@ def divide(a: Number, b: Number) -> Number:
             return math.nan if a == 0 or math.isnan(a) else sign * math.inf
         return a / b
     if b == 0:
-        raise TemplateError("runtime error: integer divide by zero")
+        raise PublicError("cannot divide by zero")
     return abs(a) // abs(b) * (1 if (a < 0) == (b < 0) else -1)
 
 
@@ -66,11 +63,11 @@ def remainder(a: Number, b: Number) -> Number:
 
 
 ARITHMETIC: Final[Mapping[str, Function]] = {
-    "add": _operation("add", lambda a, b: a + b),
-    "subtract": _operation("subtract", lambda a, b: a - b),
-    "multiply": _operation("multiply", lambda a, b: a * b),
-    "divide": _operation("divide", divide),
-    "modulo": _operation("modulo", remainder, ("int", "uint")),
-    "minimum": _choice("minimum", lambda a, b: a < b),
-    "maximum": _choice("maximum", lambda a, b: a > b),
+    "add": _operation(lambda a, b: a + b),
+    "subtract": _operation(lambda a, b: a - b),
+    "multiply": _operation(lambda a, b: a * b),
+    "divide": _operation(divide),
+    "modulo": _operation(remainder, ("int", "uint")),
+    "minimum": _choice(lambda a, b: a < b),
+    "maximum": _choice(lambda a, b: a > b),
 }

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from orch.lang.gotemplate.errors import ArgumentError, invalid
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.numbers import integer
-from orch.lang.gotemplate.printing import printf
 from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import (
@@ -47,21 +47,20 @@ def _equals(item: Any, value: Any) -> bool:
 
 def _need_type(value: Any) -> None:
     if value is None:
-        raise TemplateError("reflect: call of reflect.Value.Type on zero Value")
+        raise ArgumentError("a value to search for", value)
 
 
-def explode(flat: Mapping[str, Any], name: str = "explodeMap") -> dict[str, Any]:
+def explode(flat: Mapping[str, Any]) -> dict[str, Any]:
     """Keys such as `a/b` as nested maps. Raises: TemplateError if a key is both a value and a prefix."""
     tree: dict[str, Any] = {}
     for key in sorted(flat):
         *path, last = key.split("/")
-        place, rest = tree, key
+        place = tree
         for part in path:
             inner = place.setdefault(part, {})
             if type(inner) is not dict:
-                has = printf("%q", inner)
-                raise TemplateError(f"{name} cannot nest {quote(rest)}: {quote(part)} holds the value {has}")
-            place, rest = inner, rest.partition("/")[2]
+                raise TemplateError(f"cannot nest {quote(key)}, because {quote(part)} already holds a value")
+            place = inner
         if last:
             place[last] = flat[key]
     return tree
@@ -87,7 +86,7 @@ def merge(into: dict[str, Any], source: Mapping[str, Any], *, overwrite: bool) -
 def loop(*bounds: Any) -> Channel:
     """`loop 3`, `loop 2 5`: the integers up to, but excluding, the last argument."""
     if len(bounds) not in (1, 2):
-        raise TemplateError(f"loop takes an end, or a start and an end, not {len(bounds)} arguments")
+        raise TemplateError(f"expected an end, or a start and an end, but got {len(bounds)} arguments")
     start, stop = ((0, *bounds) if len(bounds) == 1 else bounds)[:2]
     return Channel(map(Int64, numbers(_bound(start), _bound(stop))))
 
@@ -96,18 +95,19 @@ def _bound(value: Any) -> int:
     if basic(value) in ("int", "uint"):
         return int(value)
     if type_name(value) != "string":
-        raise TemplateError(f"loop takes integers, not a {type_name(value)}")
-    return parse_integer("parseInt", value, -(2**63), 2**63)
+        raise ArgumentError("integers", value)
+    return parse_integer(value, -(2**63), 2**63)
 
 
-def parse_integer(name: str, text: str, low: int, high: int) -> int:
+def parse_integer(text: str, low: int, high: int) -> int:
     """An integer with `low <= n < high`; an empty string is 0. Raises: TemplateError."""
     if not text:
         return 0
     value = integer(text, 10) if low < 0 or text[0] not in "+-" else None
-    reason = "invalid syntax" if value is None else "value out of range"
-    if value is None or not low <= value < high:
-        raise TemplateError(f"{name}: strconv.{name[0].upper()}{name[1:]}: parsing {quote(text)}: {reason}")
+    if value is None:
+        raise invalid(text, "is not an integer" if low < 0 else "is not an unsigned integer")
+    if not low <= value < high:
+        raise invalid(text, f"is outside the range {low} to {high - 1}")
     return value
 
 
@@ -123,12 +123,12 @@ def _by_key(pairs: Iterable[Any] | None) -> Table:
 
 
 def _exploded(pairs: Iterable[Any] | None) -> dict[str, Any]:
-    return explode({one.fields["Key"]: one.fields["Value"] for one in pairs or ()}, "explode")
+    return explode({one.fields["Key"]: one.fields["Value"] for one in pairs or ()})
 
 
 def _by_tag(services: Any) -> Table:
     found: dict[str, list[Any]] = {}
-    for one in _services("byTag", services):
+    for one in _services(services):
         for tag in one.fields["Tags"]:
             found.setdefault(tag, []).append(one)
     return Table("map[string][]interface {}", found)
@@ -136,7 +136,7 @@ def _by_tag(services: Any) -> Table:
 
 def _by_port(services: Any) -> Table:
     found: dict[int, list[Any]] = {}
-    for one in _services("byPort", services):
+    for one in _services(services):
         found.setdefault(one.fields["Port"], []).append(one)
     return Table("map[int][]interface {}", found)
 
@@ -157,15 +157,15 @@ def _meta(meta: Mapping[str, str], key: str) -> str:
         return meta.get(name) or f"_no_{name}_"
     value = integer(meta.get(name) or "0", 10)
     if value is None:
-        raise TemplateError(f"cannot parse {meta[name]} as number")
+        raise invalid(meta[name], "is not an integer, which |int needs")
     return f"{value:05d}"
 
 
-def _services(name: str, services: Any) -> list[Struct]:
+def _services(services: Any) -> list[Struct]:
     if services is None:
         return []
     if not type_name(services).startswith("[]*dependency."):
-        raise TemplateError(f"{name} takes services, not a {type_name(services)}")
+        raise ArgumentError("a list of services", services)
     return list(services)
 
 

@@ -7,7 +7,7 @@ import binascii
 import hashlib
 import hmac
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.lang.gotemplate.formats.json_text import read_json, write_json
 from orch.lang.gotemplate.formats.spew import dump, spew_printf
@@ -21,15 +21,24 @@ _STANDARD: Final = b"+/"
 _IN_ADDRESSES: Final = b"-_"
 
 
+class DecodeError(TemplateError):
+    """A string is not valid base64 or base32 from the byte at `offset` on."""
+
+    def __init__(self, encoding: str, offset: int) -> None:
+        problem = f"the string is not valid {encoding}"
+        super().__init__(f"{problem}: check the characters and the padding from byte offset {offset} on", problem)
+        self.encoding, self.offset = encoding, offset
+
+
 def decode_base64(text: str, signs: bytes = _STANDARD) -> str:
-    """Raises: TemplateError, with the offset of the first invalid character."""
+    """Raises: DecodeError."""
     data = to_bytes(text).replace(b"\r", b"").replace(b"\n", b"")
     try:
-        if data.count(b"=") > 2 or any(sign in data for sign in {*b"+/-_"} - {*signs}):
+        if data.count(b"=") > 2 or any(char in data for char in {*b"+/-_"} - {*signs}):
             raise binascii.Error
         return from_bytes(base64.b64decode(data, signs, validate=True))
     except (binascii.Error, ValueError):
-        raise TemplateError(f"illegal base64 data at input byte {_wrong_place(to_bytes(text), signs)}") from None
+        raise DecodeError("base64", _wrong_place(to_bytes(text), signs)) from None
 
 
 def _wrong_place(data: bytes, signs: bytes) -> int:
@@ -42,22 +51,10 @@ def hexdigest(name: str) -> Callable[[str], str]:
     return lambda text: hashlib.new(name, to_bytes(text), usedforsecurity=False).hexdigest()
 
 
-def _named(name: str, run: Callable[..., Any]) -> Callable[..., Any]:
-    """Prefix errors with the function's name."""
-
-    def named(*arguments: Any) -> Any:
-        try:
-            return run(*arguments)
-        except TemplateError as error:
-            raise TemplateError(f"{name}: {error}") from None
-
-    return named
-
-
 ENCODING: Final[Mapping[str, Function]] = {
-    "base64Decode": go("string -> string", _named("base64Decode", decode_base64)),
+    "base64Decode": go("string -> string", decode_base64),
     "base64Encode": go("string -> string", lambda text: base64.b64encode(to_bytes(text)).decode()),
-    "base64URLDecode": go("string -> string", _named("base64URLDecode", lambda one: decode_base64(one, _IN_ADDRESSES))),
+    "base64URLDecode": go("string -> string", lambda one: decode_base64(one, _IN_ADDRESSES)),
     "base64URLEncode": go("string -> string", lambda text: base64.urlsafe_b64encode(to_bytes(text)).decode()),
     "hmacSHA256Hex": go(
         "string, string -> string", lambda a, b: hmac.new(to_bytes(b), to_bytes(a), "sha256").hexdigest()
@@ -70,12 +67,10 @@ ENCODING: Final[Mapping[str, Function]] = {
     "spew_printf": go("string, ...any -> string", lambda pattern, *values: ""),
     "spew_sdump": go("...any -> string", dump),
     "spew_sprintf": go("string, ...any -> string", spew_printf),
-    "toJSON": go("any -> string", _named("toJSON", write_json)),
-    "toJSONPretty": go("any -> string", _named("toJSONPretty", lambda value: write_json(value, indent=True))),
-    "toTOML": go("any -> string", _named("toTOML", lambda value: write_toml(value).strip())),
-    "toUnescapedJSON": go("any -> string", _named("toUnescapedJSON", lambda value: write_json(value, html=False))),
-    "toUnescapedJSONPretty": go(
-        "any -> string", _named("toUnescapedJSONPretty", lambda value: write_json(value, indent=True, html=False))
-    ),
-    "toYAML": go("any -> string", _named("toYAML", lambda value: write_yaml(value).strip())),
+    "toJSON": go("any -> string", write_json),
+    "toJSONPretty": go("any -> string", lambda value: write_json(value, indent=True)),
+    "toTOML": go("any -> string", lambda value: write_toml(value).strip()),
+    "toUnescapedJSON": go("any -> string", lambda value: write_json(value, html=False)),
+    "toUnescapedJSONPretty": go("any -> string", lambda value: write_json(value, indent=True, html=False)),
+    "toYAML": go("any -> string", lambda value: write_yaml(value).strip()),
 }

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final
 
+from orch.lang.gotemplate.errors import invalid
 from orch.lang.gotemplate.functions.collections import parse_integer
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.numbers import real
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.times import RFC_3339, format_moment, moment_of
 from orch.lang.gotemplate.values import MAX_NUMBERS, MAX_TEXT, Table, check_size
@@ -23,16 +23,13 @@ def parse_bool(text: str) -> bool:
         return True
     if text in ("0", "f", "F", "false", "FALSE", "False", ""):
         return False
-    raise TemplateError(f"parseBool: strconv.ParseBool: parsing {quote(text)}: invalid syntax")
+    raise invalid(text, "is not a boolean; use true, false, 1 or 0")
 
 
 def _parse_float(text: str) -> float:
     value = real(text) if text else 0.0
     if value is None:
-        reason = (
-            "value out of range" if text.strip("+-.0123456789eE") == "" and "e" in text.lower() else "invalid syntax"
-        )
-        raise TemplateError(f"parseFloat: strconv.ParseFloat: parsing {quote(text)}: {reason}")
+        raise invalid(text, "is not a number in the range of a 64-bit float")
     return value
 
 
@@ -84,7 +81,7 @@ def _indent(spaces: int, text: str) -> str:
 def _timestamp(*layout: str) -> str:
     """The time now: RFC 3339, `unix`, or by one of Go's layouts."""
     if len(layout) > 1:
-        raise TemplateError(f"timestamp takes at most a layout, not {len(layout)} arguments")
+        raise TemplateError(f"expected at most a layout, but got {len(layout)} arguments")
     now = datetime.now(UTC)
     if layout == ("unix",):
         return str(int(now.timestamp()))
@@ -104,8 +101,8 @@ TEXT: Final[Mapping[str, Function]] = {
     "join": go("string, []string -> string", lambda mark, items: join(items or [], mark)),
     "parseBool": go("string -> bool", parse_bool),
     "parseFloat": go("string -> float64", _parse_float),
-    "parseInt": go("string -> int64", lambda text: parse_integer("parseInt", text, -(2**63), 2**63)),
-    "parseUint": go("string -> uint64", lambda text: parse_integer("parseUint", text, 0, 2**64)),
+    "parseInt": go("string -> int64", lambda text: parse_integer(text, -(2**63), 2**63)),
+    "parseUint": go("string -> uint64", lambda text: parse_integer(text, 0, 2**64)),
     "regexMatch": go("string, string -> bool", lambda pattern, text: compile_pattern(pattern).search(text)),
     "regexReplaceAll": go(
         "string, string, string -> string", lambda pattern, by, text: replace_pattern(pattern, text, by)

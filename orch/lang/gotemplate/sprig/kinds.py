@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NoReturn
 
+from orch.lang.gotemplate.errors import ArgumentError
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import Slice, Struct, Table, basic, check_parts, is_nil, is_true, kind, type_name
@@ -53,7 +54,7 @@ def copied(value: Any) -> Any:
 
 def _copy(value: Any) -> Any:
     if value is None:
-        raise TemplateError("reflect: call of reflect.Value.Type on zero Value")
+        raise ArgumentError("a value to copy", value)
     check_parts(value)
     return copied(value)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
+from orch.lang.gotemplate.errors import ArgumentError, counted
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.quoting import to_bytes
 from orch.lang.gotemplate.signature import Function, go, strings
@@ -13,38 +14,34 @@ from orch.lang.gotemplate.sprig.numbers import to_whole
 from orch.lang.gotemplate.sprig.text import as_text, as_texts
 from orch.lang.gotemplate.values import Slice, kind
 
-NIL_POINTER: Final = "runtime error: invalid memory address or nil pointer dereference"
 
-
-def _items(value: Any, problem: str) -> list[Any]:
+def _items(value: Any) -> list[Any]:
     """Raises: TemplateError if the value is not a list."""
-    if value is None:
-        raise TemplateError(NIL_POINTER)
     if kind(value) != "slice":
-        raise TemplateError(f"{problem} {kind(value)}")
+        raise ArgumentError("a list", value)
     return list(value)
 
 
-def _part(problem: str, choose: Callable[[list[Any]], Any]) -> Function:
+def _part(choose: Callable[[list[Any]], Any]) -> Function:
     """A function of the items; nil for an empty list."""
 
     def part(value: Any) -> Any:
-        items = _items(value, problem)
+        items = _items(value)
         return choose(items) if items else None
 
     return go("any -> []any" if choose([0]) == [] else "any -> any", part)
 
 
 def _chunk(size: int, value: Any) -> Slice:
-    items = _items(value, "Cannot chunk type")
+    items = _items(value)
     if size <= 0:
-        raise TemplateError("runtime error: makeslice: len out of range")
+        raise TemplateError(f"the chunk size must be at least 1, but is {size}")
     return Slice("[][]interface {}", [items[at : at + size] for at in range(0, len(items), max(size, 1))])
 
 
 def _unique(value: Any) -> list[Any]:
     found: list[Any] = []
-    for item in _items(value, "Cannot find uniq on type"):
+    for item in _items(value):
         if not _is_in(item, found):
             found.append(item)
     return found
@@ -55,32 +52,26 @@ def _is_in(value: Any, items: Sequence[Any]) -> bool:
 
 
 def _without(value: Any, *unwanted: Any) -> list[Any]:
-    return [item for item in _items(value, "Cannot find without on type") if not _is_in(item, unwanted)]
+    return [item for item in _items(value) if not _is_in(item, unwanted)]
 
 
 def _has(value: Any, items: Any) -> bool:
-    return items is not None and _is_in(value, _items(items, "Cannot find has on type"))
+    return items is not None and _is_in(value, _items(items))
 
 
 def _slice(value: Any, *places: Any) -> Any:
-    items = _items(value, "list should be type of slice or array but")
+    items = _items(value)
     if not items:
         return None
     start = to_whole(places[0]) if places else 0
     end = to_whole(places[1]) if len(places) > 1 else len(items)
     if not 0 <= start <= end <= len(items):
-        raise TemplateError("reflect.Value.Slice: slice index out of bounds")
+        raise TemplateError(f"{start} to {end} is not a range within a list of {counted(len(items), 'item')}")
     return Slice(value.type, items[start:end]) if isinstance(value, Slice) else items[start:end]
 
 
 def _concat(*lists: Any) -> Any:
-    found: list[Any] = []
-    for value in lists:
-        if value is None:
-            raise TemplateError(NIL_POINTER)
-        if kind(value) != "slice":
-            raise TemplateError(f"Cannot concat type {kind(value)} as list")
-        found += value
+    found = [item for value in lists for item in _items(value)]
     return found or Slice("[]interface {}", None)
 
 
@@ -88,21 +79,19 @@ def _sorted(value: Any) -> Any:
     return strings(sorted(as_texts(value), key=to_bytes)) if kind(value) == "slice" else [as_text(value)]
 
 
-_push: Final = go("any, any -> []any", lambda items, item: [*_items(items, "Cannot push on type"), item])
+_push: Final = go("any, any -> []any", lambda items, item: [*_items(items), item])
 _QUIET_AND_STRICT: Final[Mapping[str, Function]] = {
     "append": _push,
     "chunk": go("int, any -> any", _chunk),
-    "compact": go(
-        "any -> []any", lambda value: [one for one in _items(value, "Cannot compact on type") if not is_empty(one)]
-    ),
-    "first": _part("Cannot find first on type", lambda items: items[0]),
+    "compact": go("any -> []any", lambda value: [one for one in _items(value) if not is_empty(one)]),
+    "first": _part(lambda items: items[0]),
     "has": go("any, any -> bool", _has),
-    "initial": _part("Cannot find initial on type", lambda items: items[:-1]),
-    "last": _part("Cannot find last on type", lambda items: items[-1]),
-    "prepend": go("any, any -> []any", lambda items, item: [item, *_items(items, "Cannot prepend on type")]),
+    "initial": _part(lambda items: items[:-1]),
+    "last": _part(lambda items: items[-1]),
+    "prepend": go("any, any -> []any", lambda items, item: [item, *_items(items)]),
     "push": _push,
-    "rest": _part("Cannot find rest on type", lambda items: items[1:]),
-    "reverse": go("any -> []any", lambda value: _items(value, "Cannot find reverse on type")[::-1]),
+    "rest": _part(lambda items: items[1:]),
+    "reverse": go("any -> []any", lambda value: _items(value)[::-1]),
     "slice": go("any, ...any -> any", _slice),
     "uniq": go("any -> []any", _unique),
     "without": go("any, ...any -> []any", _without),

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from orch.lang.gotemplate.errors import ArgumentError, type_mismatch
 from orch.lang.gotemplate.functions.collections import merge
-from orch.lang.gotemplate.nodes import TemplateError
+from orch.lang.gotemplate.nodes import PublicError
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.sprig.text import as_text
 from orch.lang.gotemplate.values import type_name
@@ -20,12 +21,14 @@ def _dictionary(*pairs: Any) -> dict[str, Any]:
 
 def _set(table: dict[str, Any], key: str, value: Any) -> dict[str, Any]:
     if table is None:
-        raise TemplateError("assignment to entry in nil map")
+        raise ArgumentError("a map", table)
     table[key] = value
     return table
 
 
 def _unset(table: dict[str, Any], key: str) -> dict[str, Any]:
+    if table is None:
+        raise ArgumentError("a map", table)
     table.pop(key, None)
     return table
 
@@ -33,21 +36,17 @@ def _unset(table: dict[str, Any], key: str) -> dict[str, Any]:
 def _dig(*path: Any) -> Any:
     """`dig "a" "b" DEFAULT $map`."""
     if len(path) < 3:
-        raise TemplateError("dig needs at least three arguments")
+        raise PublicError("expected at least three arguments: one or more keys, a default and a map")
     *keys, default, place = path
     for key in keys:
         if type_name(place) != _MAP:
-            raise TemplateError(f"interface conversion: interface {{}} is {_named(place)}, not {_MAP}")
+            raise PublicError(type_mismatch(_MAP, place, "each value along the path"))
         if type_name(key) != "string":
-            raise TemplateError(f"interface conversion: interface {{}} is {_named(key)}, not string")
+            raise ArgumentError("strings as keys", key)
         if key not in place:
             return default
         place = place[key]
     return place
-
-
-def _named(value: Any) -> str:
-    return "nil" if value is None else type_name(value)
 
 
 def _merged(*, overwrite: bool) -> Function:

@@ -9,7 +9,7 @@ from fractions import Fraction
 from typing import Any, Final
 
 from orch.lang.gotemplate.functions.arithmetic import divide, remainder
-from orch.lang.gotemplate.nodes import TemplateError
+from orch.lang.gotemplate.nodes import PublicError, TemplateError
 from orch.lang.gotemplate.numbers import integer, real
 from orch.lang.gotemplate.printing import to_text
 from orch.lang.gotemplate.signature import Function, go
@@ -70,14 +70,14 @@ def _exact(run: Callable[[Fraction, Fraction], Fraction]) -> Callable[..., float
 def _decimal(value: Any) -> Fraction:
     number = to_real(value)
     if not math.isfinite(number):
-        raise TemplateError(f"Cannot create a Decimal from {to_text(number)}")
+        raise TemplateError(f"{to_text(number)} is not a finite number")
     return Fraction(repr(number))
 
 
 def _quotient(a: Fraction, b: Fraction) -> Fraction:
     """The quotient to 16 decimal places."""
     if b == 0:
-        raise TemplateError("decimal division by 0")
+        raise PublicError("cannot divide by zero")
     scaled = abs(a / b) * 10**16
     return Fraction(math.floor(scaled + Fraction(1, 2)), 10**16) * (1 if a / b >= 0 else -1)
 
@@ -111,7 +111,7 @@ def _sequence(*bounds: int) -> str:
 
 def _random(low: int, high: int) -> int:
     if high <= low:
-        raise TemplateError("invalid argument to Intn")
+        raise TemplateError(f"the upper bound {high} must be greater than the lower bound {low}")
     return low + secrets.randbelow(high - low)
 
 

@@ -90,11 +90,11 @@ def _decrypt(password: str, text: str) -> str:
         return ""
     data = to_bytes(decode_base64(text))
     if len(data) < 32 or len(data) % 16:
-        raise TemplateError("crypto/cipher: input not full blocks")
+        raise TemplateError("the string is truncated, or was not encrypted with sprig_encryptAES")
     decryptor = Cipher(algorithms.AES(_key(password)), modes.CBC(data[:16])).decryptor()
     plain = decryptor.update(data[16:])
     if plain[-1] > len(plain):
-        raise TemplateError("the password is wrong, or the text was not encrypted with encryptAES")
+        raise TemplateError("the password is wrong, or the string was not encrypted with sprig_encryptAES")
     return from_bytes(plain[: len(plain) - plain[-1]])
 
 

@@ -9,10 +9,11 @@ from typing import Any, Final
 from urllib.parse import quote as escape
 from urllib.parse import unquote as unescape
 
+from orch.lang.gotemplate.errors import ArgumentError
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.quoting import quote, to_bytes
 from orch.lang.gotemplate.signature import Function, go
-from orch.lang.gotemplate.values import kind, type_name
+from orch.lang.gotemplate.values import type_name
 
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
 _SAFE: Final = "$&+,/:;=@!'()*~"
@@ -42,32 +43,32 @@ def _extension(path: str) -> str:
 
 
 def _reject(text: str, problem: str) -> TemplateError:
-    return TemplateError(f"unable to parse url: parse {quote(text)}: {problem}")
+    return TemplateError(f"{quote(text)} is not a valid URL: {problem}")
 
 
 def _plain(text: str, whole: str) -> str:
     """Percent-decode a part. Raises: TemplateError."""
     if wrong := re.search(r"%(?![0-9a-fA-F]{2}).{0,2}", text, re.DOTALL):
-        raise _reject(whole, f"invalid URL escape {quote(wrong[0])}")
+        raise _reject(whole, f"{quote(wrong[0])} is not an escape; write %25 for a percent sign")
     return unescape(text, errors="surrogateescape")
 
 
 def parse_address(text: str) -> dict[str, Any]:
     """The parts of a URL by name. Raises: TemplateError."""
     if re.search(r"[\x00-\x1f\x7f]", text):
-        raise _reject(text, "net/url: invalid control character in URL")
+        raise _reject(text, "a URL cannot contain a control character")
     rest, _, fragment = text.partition("#")
     found = dict.fromkeys((*_KEYS, "hostname"), "")
     found["fragment"] = _plain(fragment, text)
     if split := _SCHEME.fullmatch(rest):
         found["scheme"], rest = split[1].lower(), split[2]
     elif rest.startswith(":"):
-        raise _reject(text, "missing protocol scheme")
+        raise _reject(text, "there is no scheme, such as https, before the colon")
     rest, _, found["query"] = rest.partition("?")
     if found["scheme"] and not rest.startswith("/"):
         return {**found, "opaque": rest}
     if not found["scheme"] and ":" in rest.partition("/")[0]:
-        raise _reject(text, "first path segment in URL cannot contain colon")
+        raise _reject(text, "the part before the first colon is not a valid scheme")
     if rest.startswith("//") and (found["scheme"] or not rest.startswith("///")):
         authority, slash, path = rest[2:].partition("/")
         found |= _authority(authority, text)
@@ -80,9 +81,9 @@ def _authority(text: str, whole: str) -> dict[str, str]:
     user, at, host = text.rpartition("@")
     name, colon, port = host.rpartition(":") if not host.endswith("]") else (host, "", "")
     if colon and not re.fullmatch(r"[0-9]*", port):
-        raise _reject(whole, f"invalid port {quote(':' + port)} after host")
+        raise _reject(whole, f"the port {quote(port)} is not a number")
     if wrong := re.search(r'[ "<>^`{|}\\]', host):
-        raise _reject(whole, f"invalid character {quote(wrong[0])} in host name")
+        raise _reject(whole, f"a host name cannot contain {quote(wrong[0])}")
     hostname = (name if colon else host).removeprefix("[").removesuffix("]")
     return {"userinfo": _user(user, whole) if at else "", "host": host, "hostname": hostname}
 
@@ -98,8 +99,7 @@ def join_address(parts: Mapping[str, Any]) -> str:
     """Build a URL from its parts. Raises: TemplateError."""
     for key in _KEYS:
         if key in parts and type_name(parts[key]) != "string":
-            problem = f"must be of type string, but {kind(parts[key])} found"
-            raise TemplateError(f"unable to parse {key} key, {problem}")
+            raise ArgumentError(f"a string under the key {quote(key)}", parts[key])
     scheme, user, host, path, query, opaque, fragment = (str(parts.get(key, "")) for key in _KEYS)
     text = f"{scheme}:" if scheme else ""
     if opaque:

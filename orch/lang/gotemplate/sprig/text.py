@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from orch.lang.gotemplate import words
+from orch.lang.gotemplate.errors import counted
 from orch.lang.gotemplate.functions.text import cut_up, join, replace_text
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.printing import to_text
@@ -31,7 +32,7 @@ def as_texts(value: Any) -> list[str]:
 
 def _repeat(count: int, text: str) -> str:
     if count < 0:
-        raise TemplateError("strings: negative Repeat count")
+        raise TemplateError(f"the count cannot be negative, but is {count}")
     return repeat(count, text)
 
 
@@ -50,10 +51,8 @@ def _truncated(count: int, text: str) -> str:
 def _substring(start: int, end: int, text: str) -> str:
     data = to_bytes(text)
     low, high = (0, end) if start < 0 else (start, len(data) if end < 0 or end > len(data) else end)
-    if not 0 <= high <= len(data):
-        raise TemplateError(f"runtime error: slice bounds out of range [:{high}] with length {len(data)}")
-    if low > high:
-        raise TemplateError(f"runtime error: slice bounds out of range [{low}:{high}]")
+    if not low <= high <= len(data):
+        raise TemplateError(f"{start} to {end} is not a range within a string of {counted(len(data), 'byte')}")
     return from_bytes(data[low:high])
 
 

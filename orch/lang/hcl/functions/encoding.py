@@ -28,7 +28,7 @@ from orch.lang.hcl.types import (
     string,
     tuple_value,
 )
-from orch.lang.json_errors import explain
+from orch.lang.json_errors import explain, reject_constant
 
 
 def _base64decode(text: str) -> Value:
@@ -46,17 +46,11 @@ class _Number(str):
 
 
 def _jsondecode(text: str) -> Value:
-    if not text.strip():
-        raise FunctionError("EOF")
     try:
-        data = json.loads(text, parse_int=_Number, parse_float=_Number, parse_constant=_reject)
-    except ValueError:
-        raise FunctionError(explain(text, by_token=True) or "text follows the JSON value") from None
+        data = json.loads(text, parse_int=_Number, parse_float=_Number, parse_constant=reject_constant)
+    except ValueError as error:
+        raise FunctionError(f"the string is not valid JSON: {explain(text, error)}") from None
     return _from_data(data)
-
-
-def _reject(word: str) -> None:
-    raise FunctionError(f"invalid JSON: {word} is not a JSON value")
 
 
 def _from_data(data: Any) -> Value:
