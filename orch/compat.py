@@ -17,6 +17,7 @@ _WITH_OLD_MEMBERS: Final = {
     "orch.lifecycle.alloc": "AllocMachine",
     "orch.runtime.alloc_runner": "AllocRunner",
     "orch.runtime.setup": "TaskSetup",
+    "orch.runtime.templates.data": "TemplateData",
     "orch.scheduling.view": "ClusterView",
 }
 

@@ -1,13 +1,56 @@
-"""Members that classes had in release 0.1.0. `compat.py` adds them when a class is imported; orch itself uses none."""
+"""Members that classes and modules had in release 0.1.0. `compat.py` provides them; orch itself uses none."""
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Mapping
 from functools import wraps
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, Final
+
+JSON_MAX_DEPTH: Final = 10_000
+JSON_MAX_EXPLAINED: Final = 128 << 10
+NIL_ARGUMENT: Final = "needs a list, but got nil"
+
+
+def after_space(text: str, at: int) -> int:
+    """The offset of the first character from `at` on that is not JSON whitespace."""
+    return len(text) - len(text[at:].lstrip(" \t\r\n"))
+
+
+def explain_json(text: str, *, by_token: bool = False) -> str:
+    """Why a string does not start with a JSON value; empty if it does. Both of Go's decoders now share one wording."""
+    from orch.lang.json_errors import describe_error, reject_constant
+
+    try:
+        json.JSONDecoder(parse_constant=reject_constant).raw_decode(text, after_space(text, 0))
+    except ValueError as error:
+        return describe_error(text, error)
+    except RecursionError:
+        return "the JSON is nested too deeply"
+    return ""
+
+
+def _call_template_function(name: str, function: str, *arguments: Any) -> Any:
+    from orch.lang.gotemplate import TemplateError
+    from orch.lang.gotemplate.functions import collections
+
+    try:
+        return getattr(collections, function)(*arguments)
+    except TemplateError as error:
+        raise TemplateError(f"{name}: {error}") from None
+
+
+def explode(flat: Mapping[str, Any], name: str = "explodeMap") -> Any:
+    """`nest_keys`, with `name` in its errors."""
+    return _call_template_function(name, "nest_keys", flat)
+
+
+def parse_integer(name: str, text: str, low: int, high: int) -> Any:
+    """`parse_in_range`, with `name` in its errors."""
+    return _call_template_function(name, "parse_in_range", text, low, high)
 
 
 def _moved(path: str) -> property:
@@ -147,11 +190,18 @@ def _container_driver(present: Any) -> dict[str, Any]:
     return {"start_telling": _accept_called_off(present.start_telling)}
 
 
+def _template_data(_: Any) -> dict[str, Any]:
+    from orch.lang.gotemplate import TemplateError
+
+    return {"redacted": lambda self, text: self.safe_message(TemplateError(text))}
+
+
 MEMBERS: Final[Mapping[str, Callable[[Any], dict[str, Any]]]] = {
     "AllocMachine": _alloc_machine,
     "AllocRunner": _alloc_runner,
     "ClusterView": _cluster_view,
     "ContainerDriver": _container_driver,
     "TaskSetup": _task_setup,
+    "TemplateData": _template_data,
 }
 """By class name: a function that takes the present class and returns its old members."""

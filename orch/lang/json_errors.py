@@ -37,7 +37,7 @@ def position(text: str, offset: int) -> str:
     return f"line {line}, column {column}"
 
 
-def explain(text: str, error: ValueError) -> str:
+def describe_error(text: str, error: ValueError) -> str:
     """The message for an error that Python's decoder or `reject_constant` raised for `text`."""
     if not isinstance(error, json.JSONDecodeError):
         before = _BEFORE_CONSTANT.match(text)

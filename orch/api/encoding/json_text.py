@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from orch.lang.json_errors import explain, position, reject_constant
+from orch.lang.json_errors import describe_error, position, reject_constant
 from orch.model.errors import BadRequest
 
 MAX_VALUES: Final = 1_000_000
@@ -43,7 +43,7 @@ def read_json(data: bytes, invalid: str = _INVALID) -> Any:
         if _ESCAPED_SURROGATE.search(data):
             value = _without_surrogates(value)
     except ValueError as error:
-        raise BadRequest(f"{invalid}: {explain(text, error)}") from None
+        raise BadRequest(f"{invalid}: {describe_error(text, error)}") from None
     except RecursionError:
         raise BadRequest(_TOO_DEEP) from None
     return value

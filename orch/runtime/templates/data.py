@@ -102,7 +102,7 @@ class TemplateData:
             foreign |= ConsulFunctions(self._query_consul, self.missing.append).all()
         return {**FUNCTIONS, **SPRIG, **foreign, **denied, **own}
 
-    def redacted(self, error: TemplateError) -> str:
+    def safe_message(self, error: TemplateError) -> str:
         """An error message that is safe for task events.
 
         A template can transform a secret before a function rejects it, so searching for known values is not enough.

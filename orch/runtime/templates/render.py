@@ -116,7 +116,7 @@ class TemplateFile:
             text = execute(tree, functions, strict=template.err_missing_key)
         except TemplateError as error:
             if not data.missing:  # otherwise the error probably comes from the missing data
-                reason = data.redacted(error)
+                reason = data.safe_message(error)
                 raise TemplateFailed(f"Template failed: {reason}") from None
         except OrchError as error:
             data.missing.append(f"the servers ({error})")

@@ -6,11 +6,13 @@ Each case of `recorded_data.json` is a template with its output, or with null an
 from __future__ import annotations
 
 import json
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from orch.lang.gotemplate import TemplateError, execute, parse
+from orch.lang.gotemplate.builtin import BUILT_IN
 from orch.model.service import ServiceRegistration
 from orch.runtime.templates.data import TemplateData
 from orch.runtime.templates.dependencies import Dependencies, Round
@@ -25,6 +27,7 @@ SERVICES = (
     ("i2", "web", "n2", "10.0.0.2", 81, ("b",)),
     ("i3", "db", "n2", "10.0.0.2", 82, ()),
 )
+SLOW_FUNCTIONS = {"sprig_bcrypt", "sprig_htpasswd", "sprig_derivePassword"}
 
 
 def render(source: str, root: Path) -> str:
@@ -39,7 +42,7 @@ def render(source: str, root: Path) -> str:
     try:
         return execute(parse(source, functions), functions)
     except TemplateError as error:
-        raise TemplateError(data.redacted(error)) from None
+        raise TemplateError(data.safe_message(error)) from None
 
 
 def answer(source: str, root: Path) -> list[str | None]:
@@ -96,6 +99,24 @@ def test_redaction_keeps_the_part_of_a_reason_that_quotes_no_data(tmp_path: Path
     with pytest.raises(TemplateError) as failed:
         render(f'{{{{ with nomadVar "v" }}}}{{{{ {action} }}}}{{{{ end }}}}', tmp_path)
     assert str(failed.value).partition(">: ")[2] == reason
+
+
+def test_no_function_shows_a_secret_argument_in_its_error(tmp_path: Path) -> None:
+    functions = TemplateData(sources(tmp_path, FakeServers()), Dependencies(Round())).functions()
+    secret = '(printf "%%%s%s/[(" (sprig_repeat 4 "q") .a.Value)'  # an error quotes the action, but not `qqqq`
+    others = ("1", '"a"', "(sprig_list 1)", f"(sprig_dict {secret} {secret})")
+    failures = 0
+    for name in sorted({*functions, *BUILT_IN} - SLOW_FUNCTIONS):
+        count = len((functions.get(name) or BUILT_IN[name]).parameters)
+        for size in {max(count, 1), count + 1}:
+            for position, other in product(range(size), (secret, *others)):
+                arguments = " ".join(secret if at == position else other for at in range(size))
+                try:
+                    render(f'{{{{ with nomadVar "v" }}}}{{{{ {name} {arguments} }}}}{{{{ end }}}}', tmp_path)
+                except TemplateError as error:
+                    failures += 1
+                    assert "qqqq" not in str(error).lower(), error
+    assert failures > 1000
 
 
 def test_errors_keep_their_reason_while_no_secret_was_read(tmp_path: Path) -> None:

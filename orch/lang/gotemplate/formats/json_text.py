@@ -13,7 +13,7 @@ from orch.lang.gotemplate.nodes import PublicError, TemplateError
 from orch.lang.gotemplate.numbers import shortest
 from orch.lang.gotemplate.printing import to_text
 from orch.lang.gotemplate.values import ANY, Struct, basic, check_parts, is_nil, kind, type_name
-from orch.lang.json_errors import explain, reject_constant
+from orch.lang.json_errors import describe_error, reject_constant
 
 _ESCAPES: Final = {
     '"': '\\"', "\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t",
@@ -103,7 +103,7 @@ def read_json(text: str) -> Any:
         raise
     except ValueError as error:
         problem = "the string is not valid JSON"
-        raise TemplateError(f"{problem}: {explain(text, error)}", problem) from None
+        raise TemplateError(f"{problem}: {describe_error(text, error)}", problem) from None
     except RecursionError:
         raise PublicError("the JSON is nested too deeply") from None
 

@@ -50,7 +50,7 @@ def _need_type(value: Any) -> None:
         raise ArgumentError("a value to search for", value)
 
 
-def explode(flat: Mapping[str, Any]) -> dict[str, Any]:
+def nest_keys(flat: Mapping[str, Any]) -> dict[str, Any]:
     """Keys such as `a/b` as nested maps. Raises: TemplateError if a key is both a value and a prefix."""
     tree: dict[str, Any] = {}
     for key in sorted(flat):
@@ -96,10 +96,10 @@ def _bound(value: Any) -> int:
         return int(value)
     if type_name(value) != "string":
         raise ArgumentError("integers", value)
-    return parse_integer(value, -(2**63), 2**63)
+    return parse_in_range(value, -(2**63), 2**63)
 
 
-def parse_integer(text: str, low: int, high: int) -> int:
+def parse_in_range(text: str, low: int, high: int) -> int:
     """An integer with `low <= n < high`; an empty string is 0. Raises: TemplateError."""
     if not text:
         return 0
@@ -123,7 +123,7 @@ def _by_key(pairs: Iterable[Any] | None) -> Table:
 
 
 def _exploded(pairs: Iterable[Any] | None) -> dict[str, Any]:
-    return explode({one.fields["Key"]: one.fields["Value"] for one in pairs or ()})
+    return nest_keys({one.fields["Key"]: one.fields["Value"] for one in pairs or ()})
 
 
 def _by_tag(services: Any) -> Table:
@@ -180,7 +180,7 @@ COLLECTIONS: Final[Mapping[str, Function]] = {
     "containsNone": go("[]any, any -> bool", lambda v, items: not any(contains(items, one) for one in v or ())),
     "containsNotAll": go("[]any, any -> bool", lambda v, items: not all(contains(items, one) for one in v or ())),
     "explode": go("[]*dependency.KeyPair -> any", _exploded),
-    "explodeMap": go("map[string]any -> any", lambda flat: explode(flat or {})),
+    "explodeMap": go("map[string]any -> any", lambda flat: nest_keys(flat or {})),
     "in": go("any, any -> bool", contains),
     "loop": go("...any -> any", loop),
     "mergeMap": go("map[string]any, map[string]any -> any", lambda a, b: _merged(a, b, overwrite=False)),

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from orch.lang.gotemplate.errors import invalid
-from orch.lang.gotemplate.functions.collections import parse_integer
+from orch.lang.gotemplate.functions.collections import parse_in_range
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.numbers import real
 from orch.lang.gotemplate.signature import Function, go
@@ -101,8 +101,8 @@ TEXT: Final[Mapping[str, Function]] = {
     "join": go("string, []string -> string", lambda mark, items: join(items or [], mark)),
     "parseBool": go("string -> bool", parse_bool),
     "parseFloat": go("string -> float64", _parse_float),
-    "parseInt": go("string -> int64", lambda text: parse_integer(text, -(2**63), 2**63)),
-    "parseUint": go("string -> uint64", lambda text: parse_integer(text, 0, 2**64)),
+    "parseInt": go("string -> int64", lambda text: parse_in_range(text, -(2**63), 2**63)),
+    "parseUint": go("string -> uint64", lambda text: parse_in_range(text, 0, 2**64)),
     "regexMatch": go("string, string -> bool", lambda pattern, text: compile_pattern(pattern).search(text)),
     "regexReplaceAll": go(
         "string, string, string -> string", lambda pattern, by, text: replace_pattern(pattern, text, by)

@@ -28,7 +28,7 @@ from orch.lang.hcl.types import (
     string,
     tuple_value,
 )
-from orch.lang.json_errors import explain, reject_constant
+from orch.lang.json_errors import describe_error, reject_constant
 
 
 def _base64decode(text: str) -> Value:
@@ -49,7 +49,7 @@ def _jsondecode(text: str) -> Value:
     try:
         data = json.loads(text, parse_int=_Number, parse_float=_Number, parse_constant=reject_constant)
     except ValueError as error:
-        raise FunctionError(f"the string is not valid JSON: {explain(text, error)}") from None
+        raise FunctionError(f"the string is not valid JSON: {describe_error(text, error)}") from None
     return _from_data(data)
 
 
