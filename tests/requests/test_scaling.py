@@ -25,10 +25,12 @@ def test_a_new_count_is_a_new_version_with_an_event(scaled: Endpoint) -> None:
     assert (event.count, event.previous_count, event.message, event.eval_id) == (4, 2, "more", reply["EvalID"])
 
 
-def test_scaling_without_a_count_creates_no_version_or_evaluation(scaled: Endpoint) -> None:
+def test_scaling_without_a_count_records_only_an_event(scaled: Endpoint) -> None:
     reply = scaled.ask("job.scale", Namespace="default", JobID="web", Group="g", Message="no data", Error=True)
     stored = scaled.store.snapshot().job("default", "web")
     assert stored is not None and stored.version == 0 and reply["EvalID"] == ""
+    (event,) = scaled.store.snapshot().scaling_events("default", "web").scaling_events["g"]
+    assert (event.count, event.message, event.error) == (None, "no data", True)
 
 
 @pytest.mark.parametrize(("group", "count"), [("g", 6), ("g", 0), ("other", 2)])
@@ -52,3 +54,4 @@ def test_scaling_a_parameterized_job_creates_no_evaluation(endpoint: Endpoint) -
     endpoint.register(Type="batch", ParameterizedJob={})
     assert endpoint.ask("job.scale", Namespace="default", JobID="web", Group="g", Count=3)["EvalID"] == ""
     assert list(endpoint.store.snapshot().evals()) == []
+    assert endpoint.store.snapshot().job("default", "web").task_groups[0].count == 3

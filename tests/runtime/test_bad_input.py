@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -132,13 +133,13 @@ def test_failed_tasks_leave_no_cgroup_mount_or_supervisor(node: TestNode, ended:
     assert node.supervisors.known() == ()
 
 
-def test_a_port_in_use_fails_the_allocation_with_the_port_number(node: TestNode) -> None:
+def test_a_port_in_use_fails_the_allocation_and_names_the_process(node: TestNode) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = {"Label": "http", "Value": other.getsockname()[1]}
         alloc = node.submit(job(raw(), Networks=[{"ReservedPorts": [port]}]))
         failed = node.wait(alloc, "failed", 60)
     told = [event.display_message for event in failed.task_states["main"].events]
-    assert any(str(port["Value"]) in text for text in told), told
+    assert any(str(port["Value"]) in text and f"(process {os.getpid()})" in text for text in told), told
 
 
 def test_a_template_that_waits_for_data_reports_it_and_can_be_stopped(node: TestNode) -> None:

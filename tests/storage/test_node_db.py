@@ -40,7 +40,7 @@ def test_the_last_of_several_batched_writes_wins(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [b"", b"\x63newer", b"\x01\xc1broken"])
-def test_a_corrupt_row_is_skipped_and_the_other_rows_are_kept(tmp_path: Path, damage: bytes) -> None:
+def test_a_corrupt_row_is_quarantined_and_the_other_rows_are_kept(tmp_path: Path, damage: bytes) -> None:
     path = tmp_path / "node.db"
     first = NodeDatabase(path)
     first.put(Write("task", "good", TaskState(restarts=1)), Write("task", "bad", TaskState(restarts=2)))
@@ -52,6 +52,8 @@ def test_a_corrupt_row_is_skipped_and_the_other_rows_are_kept(tmp_path: Path, da
     assert "the task bad could not be read" in second.notices[0]
     assert list(second.read("task", TaskState)) == ["good"]
     second.close()
+    with sqlite3.connect(path) as file:
+        assert [row[:3] for row in file.execute("SELECT * FROM quarantine")] == [("task", "bad", damage)]
 
 
 @pytest.mark.parametrize("content", [b"nothing that sqlite knows" * 100, b"SQLite format 3\0" + bytes(5000)])
