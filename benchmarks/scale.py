@@ -359,7 +359,9 @@ def measure(size: Size, wanted: argparse.Namespace, curves: list[Curve]) -> None
 def main() -> None:
     """Measure every combination of sizes."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--address", default="", help="a Ray cluster that runs; without it one is started on loopback")
+    parser.add_argument(
+        "--address", default="", help="address of a running Ray cluster; by default a cluster starts on loopback"
+    )
     for name, default in (("nodes", "1000"), ("schedulers", "1"), ("servers", "1"), ("held", "0")):
         parser.add_argument(f"--{name}", default=default, help="one number, or several with commas")
     for name, number in (("jobs", 100), ("count", 100), ("single", 50), ("kills", 5)):

@@ -59,7 +59,7 @@ def clear_homes(node_options: Mapping[str, str]) -> None:
                 asyncio.run(_end_tasks(directory, node_options))
             shutil.rmtree(file.parent, ignore_errors=True)
         except OrchError as error:  # its agent may need seconds to notice that Ray has stopped
-            log.info("%s stays until the next time: %s", file.parent, error)
+            log.info("cannot remove %s yet: %s", file.parent, error)
         finally:
             os.close(lock)
 

@@ -282,7 +282,7 @@ def host_named(label: str) -> Host:
     found = next((host for host in hosts if label in (host.label, host.address, host.resource)), None)
     if found is None:
         names = ", ".join(host.label for host in hosts)
-        raise NotFound(f"Ray knows no host {label!r}; it has {names}. Join it first with `ray start`")
+        raise NotFound(f"Ray has no host {label!r}; it has {names}. Join it first with `ray start`")
     return found
 
 

@@ -249,7 +249,7 @@ class LeaderQueues(Generic[B]):
         for evaluation in self.broker.take_cancelable(MAX_CANCELED):
             yield _end(evaluation, words.CANCELED, "canceled after more recent eval was processed", now)
         for evaluation in self.blocked.take_duplicates():
-            text = f'existing blocked evaluation exists for job "{evaluation.job_id}"'
+            text = f'job "{evaluation.job_id}" already has a blocked evaluation'
             yield _end(evaluation, words.CANCELED, text, now)
 
     def _give_up(self, snapshot: Snapshot, now: int) -> Iterator[Evaluation]:

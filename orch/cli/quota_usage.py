@@ -52,4 +52,4 @@ def show_limits(call: Call, quota: Json, usages: Mapping[str, Json], errors: Map
         call.title("Quota Device Limits")
         call.say(table((("Region", "Device Name", "Device Usage"), *devices)))
     for region, error in errors.items():
-        call.warn(f'Error retrieving the usage in region "{region}": {error}')
+        call.warn(f'Error: cannot get the usage in region "{region}": {error}')

@@ -90,7 +90,7 @@ def follow(call: Call, job_id: str, namespace: str, *, waits: bool = False) -> i
 
     `waits`: keep following while no region has capacity for an overflow job.
     """
-    with call.trying(f'Error following job "{job_id}"'):
+    with call.trying(f'Error: cannot follow job "{job_id}"'):
         status = _read(call, job_id, namespace)
         if status["Regions"]:
             return _follow_rollout(call, job_id, namespace)

@@ -26,12 +26,12 @@ def chosen_alloc(call: Call) -> tuple[Json, tuple[str, ...]]:
     if not call.on("job"):
         return find_alloc(call, first), rest
     job_id, namespace = find_job(call, first)
-    with call.trying(f'Error fetching allocations for job "{job_id}"'):
+    with call.trying(f'Error: cannot list the allocations of job "{job_id}"'):
         found = call.read("AllocationListStub", path("job", job_id, "allocations"), namespace=namespace)
         group = call.parsed.flags.get("group")
         fitting = [one for one in found if not group or one["TaskGroup"] == group]
         if not fitting:
-            raise Failure(f"No allocations found for job {job_id}" + (f", group {group}" if group else ""))
+            raise Failure(f"Job {job_id} has no allocation" + (f" of group {group}" if group else ""))
         best = max(fitting, key=lambda one: (one["ClientStatus"] == "running", one["CreateIndex"]))
         return call.read("Allocation", path("allocation", best["ID"]), namespace=namespace), rest
 

@@ -145,7 +145,7 @@ COMMANDS: Final[dict[str, Entry]] = {
     "namespace list": Entry("namespaces:list_all", "List the cluster's namespaces"),
     "namespace status": Entry("namespaces:status", "Show a namespace's capabilities and metadata"),
     "quota": _group("Manage resource quotas"),
-    "quota apply": Entry("quotas:apply", "Create or update a quota from a file"),
+    "quota apply": Entry("quotas:apply", "Write the quota that a file defines"),
     "quota delete": Entry("quotas:delete", "Delete a quota that no namespace uses"),
     "quota init": Entry("quotas:init", "Write a starter quota file"),
     "quota inspect": Entry("quotas:inspect", "Print a quota and its usage as JSON"),

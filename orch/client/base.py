@@ -79,7 +79,7 @@ class TLS:
             context = ssl.create_default_context(cafile=self.ca or None, capath=self.ca_folder or None)
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
         except OSError as error:
-            raise BadRequest(f"{self.ca or self.ca_folder} has no certificates of authorities: {error}") from None
+            raise BadRequest(f"{self.ca or self.ca_folder} contains no CA certificates: {error}") from None
         if not self.verify:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE

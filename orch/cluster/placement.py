@@ -74,7 +74,7 @@ def planned_places(plan: Identity, found: Inventory) -> Places:
     """The servers of a founding plan. Raises: UserError if a host of the plan is missing."""
     by_resource = {host.resource: host for host in found.reports}
     if missing := [name for name in plan.hosts if name not in by_resource]:
-        raise UserError(f"{', '.join(missing)} were to be servers of the new cluster: start Ray there again")
+        raise UserError(f"{', '.join(missing)} must run the servers of the new cluster: start Ray there again")
     pairs = zip(plan.voters, plan.hosts, strict=True)
     return tuple((replace(plan, server_id=voter), by_resource[name]) for voter, name in pairs)
 

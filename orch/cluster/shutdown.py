@@ -42,7 +42,7 @@ def leave(label: str, how: LeaveHost, *, progress: Callable[[str], None] = log.i
     host = host_named(label)
     agent = f"node-{host.label}"
     if agent not in supervisor.actor_names():
-        raise NotFound(f"no agent of orch runs on {host.label}: it has left already, or `orch up` never ran")
+        raise NotFound(f"no orch agent runs on {host.label}: it has left already, or `orch up` never ran")
     reported = 0
     while left := ask_actor(agent, "node.leave", pack(how), timeout=STOP_SECONDS):
         if left != reported:

@@ -158,7 +158,7 @@ class AllocMachine:
             task.is_killed = True
             task.start_failed(None, now, recoverable=False)
         if not self._is_stopping:
-            self._forced_status = (FAILED, f"failed to setup alloc: {message}")
+            self._forced_status = (FAILED, f"cannot set up the allocation: {message}")
         return self._settle([], now)
 
     def change_group(self, group: TaskGroup, now: int = 0) -> list[Effect]:

@@ -188,7 +188,7 @@ class Changes:
     def annotate(self, updated: AllocSet) -> None:
         """Record the allocations' follow-up evaluations."""
         self._updates["attribute"] = updated
-        self._explain(updated, "looked at again when its follow-up evaluation is due")
+        self._explain(updated, "re-evaluated when its follow-up evaluation is due")
 
     def follow_up(self, evals: Iterable[Evaluation]) -> None:
         """Re-evaluate the job at these evaluations' times."""

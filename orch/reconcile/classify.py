@@ -125,7 +125,7 @@ RULES: Final = (
     # Working nodes. A draining node keeps its allocations until the drainer marks them for migration.
     Rule(MIGRATING, "it is marked for migration", lambda s: bool(s.wish.migrate)),
     Rule(RECONNECTING, "its node reconnected", lambda s: s.is_node_usable and s.returns),
-    Rule(UNTAINTED, "it is where it should be", lambda s: s.is_node_usable),
+    Rule(UNTAINTED, "it needs no change", lambda s: s.is_node_usable),
     # Nodes that are down or deregistered.
     Rule(LOST, "its node was deregistered", lambda s: s.node is None),
     Rule(

@@ -93,7 +93,7 @@ RULES: Final = (
     NodeRule(IGNORE, "its node is ineligible, but keeps running it", lambda s: s.is_node_closed),
     NodeRule(STOP, "the job may not run on its node any more", lambda s: not s.is_node_ready),
     NodeRule(UPDATE, "it runs an older version", lambda s: s.is_outdated),
-    NodeRule(IGNORE, "it is where it should be", lambda s: True),
+    NodeRule(IGNORE, "it needs no change", lambda s: True),
 )
 
 

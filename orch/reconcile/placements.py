@@ -154,7 +154,7 @@ def replace_outdated(destructive: AllocSet, group: TaskGroup, limit: int, *, int
             for alloc in ordered[:limit]
         ]
     )
-    into.ignore(ordered[limit:], because="it waits for its turn to be updated")
+    into.ignore(ordered[limit:], because="its update waits for max_parallel")
 
 
 def migrate(migrating: AllocSet, view: GroupView, group: TaskGroup, *, is_canarying: bool, into: Changes) -> None:

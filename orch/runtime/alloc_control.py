@@ -24,7 +24,7 @@ class AllocControl:
     def restart(self, task: str = "", *, everything: bool = False) -> None:
         """Restart one running task, all running tasks, or (`everything`) also the tasks that have finished."""
         self._require(task)
-        event = events.restart_signaled(f"User requested {'task' if task else 'running tasks'} to restart")
+        event = events.restart_signaled(f"An operator restarted the {'task' if task else 'running tasks'}")
         if everything:
             self.state.step(lambda machine, now: machine.restart_everything(event, now))
         else:

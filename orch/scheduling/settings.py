@@ -22,7 +22,7 @@ class Settings:
 
 
 def settings_for(job: Job, config: SchedulerConfig | None, pool: NodePool | None) -> Settings:
-    """The job's settings. With no stored configuration, service and batch jobs may preempt, as in Nomad (R-650)."""
+    """The job's settings. With no stored configuration, a job of any type may preempt (R-650)."""
     own = pool.scheduler_configuration if pool else None
     algorithm = (own.scheduler_algorithm if own else "") or (config.scheduler_algorithm if config else "")
     oversubscribe = config.memory_oversubscription_enabled if config else False

@@ -191,7 +191,7 @@ def _gcs(source: str) -> str:
         raise ArtifactError("the GCS address needs a bucket and an object")
     _, _, version, bucket, path = parts
     if not re.fullmatch(r"v[0-9]+", version):
-        raise ArtifactError("GCS URL version is not valid")
+        raise ArtifactError(f'the GCS address has the API version "{version}"; expected one such as v1')
     if not _BUCKET.fullmatch(bucket) or re.search("google|g00gle", bucket):
-        raise ArtifactError("GCS URL bucket name is not valid")
+        raise ArtifactError(f'"{bucket}" is not a valid name for a GCS bucket')
     return f"gcs::https://www.googleapis.com/storage/{version}/{bucket}/{path}"

@@ -71,7 +71,7 @@ def word_hint(path: str, value: object, message: str) -> str:
         return ""
     if near := near_miss(value, words):
         return f'Did you mean "{near}"?'
-    return "" if all(word in message for word in words) else f"Allowed are {', '.join(words)}."
+    return "" if all(word in message for word in words) else f"Allowed values: {', '.join(words)}."
 
 
 def _declared(body: Body, root: str, name: str) -> str:

@@ -34,7 +34,7 @@ def json_schema() -> Json:
     """The schema of `{"Job": {...}}`, as the HTTP API and `orch job run` take it."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "Job of orch",
+        "title": "orch job",
         "type": "object",
         "properties": {"Job": {"$ref": "#/$defs/Job"}},
         "required": ["Job"],

@@ -106,7 +106,7 @@ def _healthy_canaries(found: Deployment, chosen: dict[str, GroupDeployment], vie
 def _check_canaries(chosen: dict[str, GroupDeployment], ready: list[Allocation]) -> None:
     have = Counter(alloc.task_group for alloc in ready)
     lacking = [
-        f'\t* Task group "{name}" has {have[name]}/{group.desired_canaries} healthy allocations\n'
+        f'\t* group "{name}": {have[name]} of {group.desired_canaries} canaries are healthy\n'
         for name, group in sorted(chosen.items())
         if have[name] < group.desired_canaries
     ]

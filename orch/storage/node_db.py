@@ -67,7 +67,7 @@ class NodeDatabase:
         for key, value in rows:
             try:
                 if value[0] != FORMAT_VERSION:
-                    raise StorageError(f"format {value[0]} is of another version of orch")
+                    raise StorageError(f"format {value[0]} belongs to another version of orch")
                 found[key] = unpack(value[1:], record)
             except (msgspec.MsgspecError, StorageError, ValueError, IndexError, TypeError) as error:
                 self._quarantine(kind, key, value, str(error))

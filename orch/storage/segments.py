@@ -56,7 +56,7 @@ def read_segment(path: Path) -> Frames:
     if not data.startswith(MAGIC):
         if data.startswith(MAGIC[:9]):
             raise StorageError(f"{path} was written by another version of orch: run that version or a newer one")
-        raise StorageError(f"{path} does not start like a log: {describe_repair()}")
+        raise StorageError(f"{path} has no valid log header: {describe_repair()}")
     try:
         return read_frames(data, len(MAGIC))
     except Damage as damage:

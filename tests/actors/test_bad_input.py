@@ -47,7 +47,7 @@ async def test_bad_input_is_rejected_with_a_reason_and_counted(tmp_path: Path) -
         plan = Plan(eval_id=evaluation.id, eval_token="old", namespace="default", job_id="web")
         response = await server.handle("plan.submit", pack(SubmitPlans(proposals=(Proposal(plan=plan),))))
         (told,) = unpack(response, tuple[PlanResponse, ...])
-        assert not told.is_held and "was given to another scheduler since" in told.refusal
+        assert not told.is_held and "has been dequeued by another scheduler" in told.refusal
 
         with pytest.raises(UserError, match="no parameterized block"):
             await server.ask("job.dispatch", {"Namespace": "default", "JobID": "web"})
@@ -73,7 +73,7 @@ async def test_a_cron_spec_that_is_never_due_does_not_block_other_jobs(tmp_path:
         response = await cluster.server.ask(
             "job.register", {"Job": mock_job("never", "batch", 1) | {"Periodic": never}}
         )
-        assert 'cron spec "0 0 30 2 *" never comes due' in response["Warnings"]
+        assert 'cron spec "0 0 30 2 *" never matches' in response["Warnings"]
         await cluster.server.ask("job.register", {"Job": mock_job("web", "service", 3)})
         await until(lambda: statuses(cluster, "web") == {"running": 3})
         assert cluster.server.state().job("default", "never").status == "running"

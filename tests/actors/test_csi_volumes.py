@@ -101,7 +101,7 @@ async def world(**options: str) -> AsyncIterator[World]:
         assert mount_points(Path(directory)) == ()
 
 
-async def test_data_stays_in_the_volume_whoever_uses_it() -> None:
+async def test_volume_data_outlives_its_allocations() -> None:
     async with world() as here:
         client = here.client
         await here.run(user_job("first"))

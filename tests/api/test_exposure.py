@@ -51,7 +51,7 @@ async def test_a_stream_ends_when_its_token_expires(tmp_path: Path) -> None:
         assert (await api.raw("GET", "/v1/jobs", token=token["SecretID"]))[0] == 403
 
 
-async def test_an_identity_ends_with_the_root_key_that_signed_it(tmp_path: Path) -> None:
+async def test_an_identity_is_invalid_once_its_root_key_is_removed(tmp_path: Path) -> None:
     async with secured(tmp_path, nodes=1) as api:
         await api.ok("PUT", "/v1/jobs", {"Job": job_of("web", shell_task("exec sleep 600"))})
         claims = {"nomad_allocation_id": (await api.alloc("web")).id}

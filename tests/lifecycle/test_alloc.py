@@ -174,7 +174,7 @@ def test_a_setup_failure_fails_the_allocation_with_the_reason() -> None:
     played = Played(task("main"), task("last", "poststop"))
     played.take(played.machine.setup_failed("no space", played.now))
     assert played.machine.is_finished
-    assert played.machine.status == ("failed", "failed to setup alloc: no space")
+    assert played.machine.status == ("failed", "cannot set up the allocation: no space")
     assert played.machine.states["main"].events[-1].setup_error == "no space"
 
 

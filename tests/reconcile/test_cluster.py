@@ -251,7 +251,7 @@ def test_reasons_are_returned_only_on_request() -> None:
         reason.alloc_id: (reason.rule, reason.decisions) for reason in reconcile_cluster(view, explain=True).reasons
     }
     assert told == {
-        "a0": ("it is where it should be", ("left alone: it is up to date",)),
+        "a0": ("it needs no change", ("left alone: it is up to date",)),
         "a1": ("it is terminal on its node", (f"stop: {descriptions.RESCHEDULED}", "placed again")),
         "a2": ("its node is down", (f"stop: {descriptions.NODE_DOWN}", "placed again")),
     }
@@ -266,7 +266,7 @@ def test_reasons_explain_disconnects_and_delayed_reschedules() -> None:
     )
     told = {reason.alloc_id: reason.decisions for reason in reconcile_cluster(view, explain=True).reasons}
     assert told["a1"] == ("marked unknown", "left alone: it is up to date")
-    assert told["a2"] == ("looked at again when its follow-up evaluation is due", "left alone: it is up to date")
+    assert told["a2"] == ("re-evaluated when its follow-up evaluation is due", "left alone: it is up to date")
 
 
 def test_reasons_explain_which_allocations_are_updated_and_which_wait() -> None:
@@ -274,7 +274,7 @@ def test_reasons_explain_which_allocations_are_updated_and_which_wait() -> None:
     told = {reason.alloc_id: reason.decisions for reason in reconcile_cluster(view, explain=True).reasons}
     assert told == {
         "a0": (f"replaced: {descriptions.UPDATING}",),
-        "a1": ("left alone: it waits for its turn to be updated",),
+        "a1": ("left alone: its update waits for max_parallel",),
     }
 
 

@@ -74,6 +74,6 @@ def test_a_new_version_with_an_update_block_starts_a_deployment() -> None:
 def test_reasons_name_the_rule_and_the_outcome() -> None:
     result = reconcile_nodes(_view([_alloc(1), _alloc(9)]), explain=True)
     assert [(reason.alloc_id, reason.rule, reason.decisions) for reason in result.reasons] == [
-        ("a1", "it is where it should be", ("left alone",)),
+        ("a1", "it needs no change", ("left alone",)),
         ("a9", "the job may not run on its node any more", ("stop",)),
     ]

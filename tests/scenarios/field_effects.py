@@ -147,7 +147,7 @@ OBSERVED: Final = {
     "tests/runtime/csi/test_fields.py::test_read_only_and_mount_options": (
         "VolumeRequest.mount_options  MountOptions.fs_type mount_flags"
     ),
-    "tests/actors/test_csi_volumes.py::test_data_stays_in_the_volume_whoever_uses_it": (
+    "tests/actors/test_csi_volumes.py::test_volume_data_outlives_its_allocations": (
         "Task.csi_plugin  CSIPluginConfig.id type"
     ),
     _DETAILS + "a_csi_plugin_in_a_container_gets_its_directories": "CSIPluginConfig.mount_dir stage_publish_base_dir",

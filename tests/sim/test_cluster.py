@@ -23,8 +23,8 @@ from tests.sim.seeds import seeds_of_this_commit
 
 QUICK = {
     "rolling updates ignore max_parallel": {"faults": ("crash_scheduler",), "nodes": 8, "request_every": 1.0},
-    "stopped allocations are wanted again": {"faults": ("crash_scheduler",), "nodes": 8, "request_every": 1.0},
-    "consistent reads ask nobody": {
+    "stopped allocations are set to run again": {"faults": ("crash_scheduler",), "nodes": 8, "request_every": 1.0},
+    "consistent reads skip the read barrier": {
         "faults": ("slow_disk",), "nodes": 4, "request_every": 0.3, "duration": 30.0, "fault_every": 3.0,
         "latency": 0.0005, "disk_seconds": 0.03,
     },

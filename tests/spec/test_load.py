@@ -194,4 +194,4 @@ def test_errors_for_a_file_of_garbage_are_bounded() -> None:
 
 
 def test_the_hint_lists_the_values_that_a_message_omits() -> None:
-    assert word_hint("TaskGroups[0].RestartPolicy.Mode", "forever", "wrong mode") == "Allowed are fail, delay."
+    assert word_hint("TaskGroups[0].RestartPolicy.Mode", "forever", "wrong mode") == "Allowed values: fail, delay."

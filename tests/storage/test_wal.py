@@ -175,7 +175,7 @@ def test_missing_segment_is_named(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("start", "complaint"),
-    [(b"orch log 2\n", "was written by another version"), (b"holiday.jpg", "does not start like")],
+    [(b"orch log 2\n", "was written by another version"), (b"holiday.jpg", "has no valid log header")],
 )
 def test_file_of_another_format_or_version_is_rejected(tmp_path: Path, start: bytes, complaint: str) -> None:
     fill(tmp_path, 1)

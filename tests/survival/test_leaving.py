@@ -50,7 +50,7 @@ def test_a_host_is_drained_when_it_leaves_and_rejoins_when_ray_restarts(cluster:
     assert nodes(cluster)["b"]["SchedulingEligibility"] == "ineligible"
     again = cluster.ray.orch("down", "--address", cluster.ray.address, "-host", "b")
     assert (again.returncode, again.stdout) == (1, "")
-    assert "no agent of orch runs on b" in again.stderr
+    assert "no orch agent runs on b" in again.stderr
 
     cluster.ray.kill("b")
     cluster.ray.start("b")

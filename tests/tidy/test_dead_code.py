@@ -15,6 +15,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from orch.compat import MOVES
+
 ROOT: Final = Path(__file__).parents[2]
 WORD: Final = re.compile(r"[A-Za-z_]\w*")
 PLAIN_DECORATORS: Final = {"property", "cached_property", "staticmethod", "classmethod", "contextmanager", "cache"}
@@ -91,7 +93,8 @@ def test_the_product_uses_all_its_functions() -> None:
         for path in (ROOT / directory).rglob("*.py")
     }
     released = json.loads((ROOT / "tests/compat/v1/surface.json").read_text())
-    known = set(WORD.findall(" ".join(released["python"]))) | CALLED_BY_LIBRARIES
+    kept = [new for new in MOVES.values() if new.startswith("orch.compat_members:")]
+    known = set(WORD.findall(" ".join([*released["python"], *kept]))) | CALLED_BY_LIBRARIES
     assert unused(product, known) == []
 
 

@@ -310,7 +310,7 @@ class Leader:
 
     def _check_holder(self, eval_id: str, token: str) -> None:
         if self.queues.broker.outstanding(eval_id) != token:
-            raise NotHeld(f"evaluation {eval_id} was given to another scheduler since")
+            raise NotHeld(f"evaluation {eval_id} has been dequeued by another scheduler")
 
     def _bundle(self, evaluation: Evaluation, token: str) -> EvalBundle:
         return self.queues.bundle(self._replica.store.snapshot(), evaluation, token)

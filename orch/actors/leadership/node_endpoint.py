@@ -121,7 +121,7 @@ class NodeEndpoint:
         snapshot = self._replica.store.snapshot()
         node = snapshot.node(request.node_id)
         how = DrainStrategy(deadline=request.how.deadline, ignore_system_jobs=request.how.ignore_system_jobs)
-        meta = {"message": "the host leaves"}
+        meta = {"message": "the host is leaving the cluster"}
         await self._write(
             nodes.update_drain(snapshot, request.node_id, how, now=self._clock.now(), ids=self._ids, meta=meta)
         )

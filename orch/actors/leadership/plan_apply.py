@@ -102,7 +102,7 @@ class PlanApplier:
     async def _propose(self, proposal: Proposal) -> PlanResponse:
         plan = _plan_of(proposal)
         if self._broker.outstanding(plan.eval_id) != plan.eval_token:
-            text = f"evaluation {plan.eval_id} was given to another scheduler since"
+            text = f"evaluation {plan.eval_id} has been dequeued by another scheduler"
             self._rejection_log.count("plan.submit", "StaleToken", text)
             return PlanResponse(refusal=text, is_held=False)
         self._broker.pause_timer(plan.eval_id, plan.eval_token)

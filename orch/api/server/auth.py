@@ -147,7 +147,7 @@ class Authorizer:
                     return await working
                 if request.transport is not None:
                     request.transport.abort()
-                raise ConnectionError("the token has lost the right to this stream")
+                raise ConnectionError("the token is no longer authorized for this stream")
             finally:
                 working.cancel()
                 watching.cancel()

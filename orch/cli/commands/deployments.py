@@ -91,7 +91,7 @@ def fail(call: Call) -> int:
     id, response = _ask(call, "fail", "fail")
     call.say(f'Deployment "{short(id, call.on("verbose"))}" failed')
     if response["RevertedJobVersion"] is not None:
-        call.say(f"\nJob reverted to version {response['RevertedJobVersion']}")
+        call.say(f"\nThe job is back at version {response['RevertedJobVersion']}")
     return _follow(call, response)
 
 

@@ -206,7 +206,7 @@ def _docker(call: Call) -> Iterator[Finding]:
     where = os.environ.get("DOCKER_HOST") or DOCKER_HOST
     kind, _, path = where.partition("://")
     if kind != DOCKER_HOST.partition("://")[0]:
-        yield Finding(DOUBTFUL, f"docker is elsewhere ({where}), which this does not check")
+        yield Finding(DOUBTFUL, f"the docker daemon is remote ({where}), which this does not check")
         return
     try:
         if sys.platform == "win32":
@@ -219,7 +219,7 @@ def _docker(call: Call) -> Iterator[Finding]:
     except OSError as error:
         yield Finding(DOUBTFUL, f"docker does not respond: {error.strerror}", "start it, or join the group docker")
     else:
-        yield Finding(GOOD, "docker answers")
+        yield Finding(GOOD, "docker is reachable")
 
 
 def _cluster(call: Call) -> Iterator[Finding]:
@@ -233,7 +233,7 @@ def _cluster(call: Call) -> Iterator[Finding]:
         return
     leader = body.strip().strip('"')
     if response.status == 200 and leader:
-        yield Finding(GOOD, f"the cluster at {client.address} is led by {leader}")
+        yield Finding(GOOD, f"the cluster at {client.address} has the leader {leader}")
     else:
         yield Finding(BAD, f"the cluster at {client.address} has no leader: nothing is placed or changed",
                       "make sure that a quorum of servers is running and connected")  # fmt: skip

@@ -52,7 +52,7 @@ def logs(call: Call) -> None:
 def until_end(call: Call, job_id: str, *, with_logs: bool) -> int:
     """Wait until the job has finished. Report its failures and return the exit code."""
     index = 0
-    with call.trying(f'Error waiting for job "{job_id}"'):
+    with call.trying(f'Error: cannot wait for job "{job_id}"'):
         job = call.read("Job", path("job", job_id))
         if with_logs:
             streams = _Streams(call, job_id, ("stdout", "stderr"), version=job["Version"])

@@ -90,7 +90,7 @@ def _restart_all(call: Call, job_id: str, namespace: str) -> list[str]:
         for alloc in allocs[first : first + size]:
             name = short(alloc["ID"], call.on("verbose"))
             try:
-                doing = "Rescheduling" if call.on("reschedule") else "Restarting running tasks in"
+                doing = "Rescheduling" if call.on("reschedule") else "Restarting the running tasks of"
                 _note(call, f'{doing} allocation "{name}" for group "{alloc["TaskGroup"]}"')
                 _replace(call, alloc) if call.on("reschedule") else _restart_one(call, alloc)
             except OrchError as error:

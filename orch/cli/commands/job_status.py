@@ -148,8 +148,7 @@ def _children(call: Call, job: Json, summary: Json | None, title: str, list_titl
     found = call.read("JobListStub", "/v1/jobs", prefix=f"{job['ID']}/{kind}", namespace=job["Namespace"])
     children = with_outcomes(call, (one for one in found if one["ParentID"] == job["ID"]))
     if not children:
-        noun = "instances of periodic job" if kind == "periodic-" else "dispatched instances of parameterized job"
-        call.say(f"\nNo {noun} found")
+        call.say(f"\nThe job has no {'launched' if kind == 'periodic-' else 'dispatched'} child jobs")
         return
     call.title(list_title)
     call.say(table((("ID", "Status"), *((one["ID"], job_status(one)) for one in children))))

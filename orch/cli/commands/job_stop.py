@@ -19,7 +19,7 @@ DETACH = switch("detach", "Print the evaluation ID and exit, instead of followin
     "[options] <job>...",
     DETACH,
     switch("purge", "Also delete the job and its version history."),
-    switch("global", "Stop a multi-region job in all of its regions, instead of in one region."),
+    switch("global", "For a multi-region job: stop the job in every region, not only in this region."),
     switch("no-shutdown-delay", "Skip the shutdown_delay of task groups and tasks."),
     option("eval-priority", "Priority of the evaluation. Default: the job's priority.", 0, "n"),
     switch("yes", "Skip the confirmation prompt that appears when an argument is only a prefix of the job ID."),
@@ -79,7 +79,7 @@ def start(call: Call) -> int:
     for prefix in call.args:
         call.client.region = home
         job_id, namespace = find_job(call, prefix)
-        with call.trying(f'Error starting job with id "{job_id}"'):
+        with call.trying(f'Error: cannot start job "{job_id}"'):
             job = call.client.get(path("job", job_id), namespace=namespace).data
             call.client.region = home
             if not job["Stop"]:

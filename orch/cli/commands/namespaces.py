@@ -109,7 +109,7 @@ def inspect(call: Call) -> None:
 @command(
     "[options] <input>",
     option("description", "Free-text description of the namespace.", value="text"),
-    option("quota", "Quota to attach to the namespace. The server rejects a quota that does not exist.", value="name"),
+    option("quota", "Name of an existing quota that limits the namespace.", value="name"),
     option("weight", "Fair-share weight: a namespace with weight 2 gets twice the share. Default: 1.", value="number"),
     switch("json", "Read the file as JSON."),
     takes=(1, 1),

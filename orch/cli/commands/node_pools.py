@@ -134,7 +134,7 @@ def apply(call: Call) -> None:
     if ttl := pool.get("node_identity_ttl", pool.get("NodeIdentityTTL")):
         request["NodeIdentityTTL"] = ttl
     if not request["Name"]:
-        raise Failure('Error applying node pool: the file has no `node_pool "NAME"` block')
+        raise Failure('Error: cannot apply the node pool: the file has no `node_pool "NAME"` block')
     with call.trying("Error: cannot apply the node pool"):
         call.client.put("/v1/node/pools", request)
     call.say(f'Applied node pool "{request["Name"]}"')

@@ -107,7 +107,7 @@ def transfer(call: Call) -> None:
     ((kind, value),) = _who(call).items()
     with call.trying("Error: cannot transfer leadership"):
         call.client.put("/v1/operator/raft/transfer-leadership", **{kind: value})
-    call.say(f'The peer whose {kind} is "{value}" now leads the cluster')
+    call.say(f'The peer whose {kind} is "{value}" is now the leader')
 
 
 @command("[options]")

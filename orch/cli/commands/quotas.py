@@ -57,7 +57,7 @@ def init(call: Call) -> None:
 
 @command("[options] <input>", switch("json", "Read the file as JSON."), takes=(1, 1))
 def apply(call: Call) -> None:
-    """Create or update a quota from a file.
+    """Write the quota that a file defines.
 
     The file is HCL or JSON; - reads standard input. Lowering a limit stops no allocation. To put the quota into effect,
     attach it with `orch namespace apply -quota`.
@@ -156,7 +156,9 @@ def usage(call: Call) -> None:
     with call.trying("Error: cannot get the usage"):
         report = call.client.get("/v1/usage", since=call.text("since"), namespace=namespace).data
     if not report["Namespaces"] and namespace != "*":
-        raise Failure(f'Error retrieving usage: namespace "{namespace}" does not exist, or the token may not read it')
+        raise Failure(
+            f'Error: cannot get the usage: namespace "{namespace}" does not exist, or the token may not read it'
+        )
     if not call.prints_data(report):
         call.say(f"Usage since {report['Since']} 00:00 UTC\n")
         call.say(table((_daily_rows if call.on("daily") else _total_rows)(report["Namespaces"])))

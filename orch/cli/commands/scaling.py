@@ -51,7 +51,7 @@ def info(call: Call) -> None:
     with call.trying("Error: cannot get the scaling policy"):
         found = call.client.get("/v1/scaling/policies", prefix=begin).data
         if not found:
-            raise Failure(f'Error querying scaling policy: no scaling policies with prefix or ID "{begin}" found')
+            raise Failure(f'Error: no scaling policy has an ID that starts with "{begin}"')
         if len(found) > 1:
             raise Failure(
                 f"Several scaling policies have this prefix; type more of the ID\n\n{_table(found, verbose=verbose)}"

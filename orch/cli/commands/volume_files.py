@@ -113,7 +113,7 @@ def pairs_of(call: Call, name: str) -> dict[str, str]:
     """The key=value pairs of a repeatable flag. Raises: Failure."""
     for one in call.texts(name):
         if "=" not in one:
-            raise Failure(f'Error parsing -{name} "{one}": expected key=value')
+            raise Failure(f'Error: cannot read -{name} "{one}": expected key=value')
     return dict(one.split("=", 1) for one in call.texts(name))
 
 

@@ -50,7 +50,7 @@ def evaluate(expression: n.Expression, scope: Scope, *, into: Diagnostics) -> Va
     try:
         return _value(expression, scope, into=into)
     except (RecursionError, TooDeep):
-        detail = f"This value nests deeper than anything readable; {MAX_NESTING} levels are allowed."
+        detail = f"This value is nested too deeply; {MAX_NESTING} levels are allowed."
         into.error("Nested too deeply", detail, expression.range)
         return UNKNOWN
 

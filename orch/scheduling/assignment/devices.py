@@ -94,7 +94,7 @@ def device_problem(node: Node, requests: Iterable[RequestedDevice]) -> str:
             if not any(matches(group, alone) for group in named):
                 return f"device constraint {item.left_target} {item.operand} {item.right_target}"
         return f"fewer than {request.count} devices {request.name}"
-    return "fewer devices than all tasks want"
+    return "fewer devices than the tasks request together"
 
 
 def offer_devices(

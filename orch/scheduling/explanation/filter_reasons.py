@@ -33,7 +33,7 @@ EXHAUSTED_REASONS: Final = tuple(
 )
 """The exhausted dimensions as a filter reason, indexed by a bit mask of the dimensions."""
 
-RUNS_ALREADY: Final = "it runs there already"
+RUNS_ALREADY: Final = "the job already runs on the node"
 """The reason for nodes that already run a system job. It is not shown as a problem."""
 TOO_FEW: Final = {"cores": "too few free cores", "numa-cores": "too few free cores on one NUMA node"}
 
@@ -169,9 +169,9 @@ def static_filter_reasons(node: Node, ask: Ask, *, with_values: bool = False) ->
 def _misplaced(node: Node, job: Job) -> Iterator[str]:
     """Yield a filter reason if the job excludes the node's pool, and another if it excludes the datacenter."""
     if job.node_pool not in ("", "all", node.node_pool):
-        yield f"the job is not for node pool {node.node_pool}"
+        yield f"the job does not allow node pool {node.node_pool}"
     if not any(fits(pattern, node.datacenter) for pattern in job.datacenters):
-        yield f"the job is not for datacenter {node.datacenter}"
+        yield f"the job does not allow datacenter {node.datacenter}"
 
 
 def _state(node: Node) -> str:

@@ -37,7 +37,7 @@ CHANGES: Final[Mapping[str, str]] = {
     "node is draining": "cancel the drain (orch node drain -disable)",
     "node is ineligible": "make the node eligible",
     "node is ": "bring the node back",
-    "the job is not for ": "let the job run in {}",
+    "the job does not allow ": "let the job run in {}",
     "constraint ": "drop the constraint {}",
     "missing driver raw_exec": "enable driver raw_exec (orch up -raw-exec)",
     "missing driver mock_driver": "enable driver mock_driver (orch up -option driver.mock_driver.enable=1)",

@@ -65,7 +65,7 @@ def _check_basics(task: Task, group: TaskGroup, job_type: str, *, into: Faults) 
         into.add('a task cannot have the name "alloc", which is the directory that all tasks share', "Name")
     for field, value in (("User", task.user), ("Env", task.env), ("Config", task.config)):
         if _has_null(value):
-            into.add(f"{field} contains a null character, which no program can be given", field)
+            into.add(f"{field} contains a null character, which cannot be passed to a program", field)
     if not task.driver:
         into.add("the task has no driver", "Driver")
     if task.kill_timeout < 0:

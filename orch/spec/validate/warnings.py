@@ -70,7 +70,7 @@ def _warn_no_launch(job: Job, *, into: Faults) -> None:
         with suppress(BadCron):  # validation reports an invalid expression as an error
             if parse_cron(spec).next_after(0, UTC) is None:
                 where = f"Periodic.Specs[{at}]" if periodic.specs else "Periodic.Spec"
-                into.add(f"cron spec {quoted(spec)} never comes due: there is no such day", where)
+                into.add(f"cron spec {quoted(spec)} never matches: there is no such day", where)
 
 
 def _warn_auto_promote(job: Job, *, into: Faults) -> None:

@@ -44,7 +44,7 @@ async def secrets_of(cluster: LocalCluster, directory: Path) -> Path:
     return directory / "n1" / "alloc" / alloc.id / "main" / "secrets"
 
 
-async def test_a_task_asks_the_api_with_its_identity_and_nobody_without(tmp_path: Path) -> None:
+async def test_the_task_api_requires_a_workload_identity(tmp_path: Path) -> None:
     async with local_cluster(tmp_path, http=True) as cluster:
         directory = await secrets_of(cluster, tmp_path)
         assert stat.S_IMODE((directory / "api.sock").stat().st_mode) == 0o666

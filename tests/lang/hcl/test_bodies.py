@@ -37,11 +37,11 @@ def by_schema(body: Body, found: Diagnostics) -> list[Any]:
     result = []
     for group in read_body(body, TOP, SCOPE, into=found).blocks:
         inner = read_body(group.body, GROUP, SCOPE, into=found)
-        texts = []
+        strings = []
         for port in inner.blocks:
             text = read_body(port.body, PORTS, SCOPE, into=found).attributes["text"]
-            texts.append(to_json(evaluate(text.expression, SCOPE, into=found)))
-        result.append((group.labels, texts))
+            strings.append(to_json(evaluate(text.expression, SCOPE, into=found)))
+        result.append((group.labels, strings))
     return result
 
 

@@ -106,7 +106,7 @@ def test_nodes_with_the_same_filter_reasons_share_one_line() -> None:
     assert found is not None
     assert [(line.obstacles, line.count, len(line.nodes)) for line in found.obstacles] == [
         (("node is down",), 7, 5),
-        (("the job is not for datacenter dc2",), 2, 2),
+        (("the job does not allow datacenter dc2",), 2, 2),
     ]
 
 

@@ -185,7 +185,7 @@ def _timeadd(host: Host, timestamp: Value, duration: Value) -> Value:
         seconds = math.floor(Fraction(moment.microsecond, 10**6) + parse_duration(duration.raw))
         moment = moment.replace(microsecond=0) + timedelta(seconds=seconds)
     except OverflowError:
-        raise FunctionError("the result is beyond the years that a timestamp can name") from None
+        raise FunctionError("the result is outside the range of a timestamp") from None
     return string(moment.strftime("%Y-%m-%dT%H:%M:%S").rjust(19, "0") + _zone(moment, 1))
 
 
