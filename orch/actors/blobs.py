@@ -60,7 +60,7 @@ class Blobs:
         self._calls: set[asyncio.Task[bytes]] = set()
 
     async def handle(self, method: str, payload: bytes) -> bytes:
-        """Answer another server from this server's disk."""
+        """Serve another server's request from this server's disk."""
         call, store = unpack(payload, BlobCall), self._store
         work: dict[str, Callable[[], object]] = {
             "blob.put": lambda: store.put(call.job, call.name, call.data),

@@ -34,7 +34,7 @@ RANK, POOL, SPACE, ORDER, KIND, CONDITION, SEEN, CHANGED, LIMIT, CPU, MEMORY, DE
 
 @final
 class Codes(Generic[K]):
-    """Numbers for hashable values, counted by reference so that unused values are forgotten."""
+    """Numbers for hashable values, counted by reference so that unused values are dropped."""
 
     def __init__(self) -> None:
         self._codes: dict[K, int] = {}

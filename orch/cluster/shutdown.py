@@ -22,7 +22,7 @@ def down(*, stop_tasks: bool = False, progress: Callable[[str], None] = log.info
     nodes = [name for name in names if name.startswith("node-")]
     if stop_tasks and nodes:
         progress("stopping all tasks")
-        with ThreadPoolExecutor(min(len(nodes), 32)) as pool:  # a silent agent must not delay the others
+        with ThreadPoolExecutor(min(len(nodes), 32)) as pool:  # an unresponsive agent must not delay the others
             for problem in filter(None, pool.map(stop_tasks_of, nodes)):
                 progress(problem)
     close_ledgers(nodes)

@@ -177,7 +177,7 @@ class ContainerDriver(WatchedDriver):
 
     def _start_container(self, request: dict[str, Any], name: str, task: TaskConfig) -> str:
         """Create and start the container. Once running, the container has its own mounts and needs no pins."""
-        pins = self._supervisors.pin_folder(task.id)
+        pins = self._supervisors.pin_directory(task.id)
         try:
             if not self._policy.allows_host_volumes:
                 mounts.unpin(pins)
@@ -267,7 +267,7 @@ class ContainerDriver(WatchedDriver):
         with contextlib.suppress(APIError, requests.RequestException, DriverError):  # NotFound: gone already
             self._remove(_container(handle))
         self._supervisors.destroy(handle.id)
-        mounts.unpin(self._supervisors.pin_folder(handle.id))
+        mounts.unpin(self._supervisors.pin_directory(handle.id))
         self._cores.leave(handle.id)
         self._images.release(str(handle.state.get("image", "")))
         self._meter.forget(handle.id)

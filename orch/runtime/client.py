@@ -308,7 +308,7 @@ class Client:
             return
         ending = [other for other in map(self._runners.get, _before(alloc)) if other is not None]
         admit = partial(self.admission.admit, runner) if self.admission else None
-        self._collector.make_room()
+        self._collector.free_space()
         runner.start_after([other for other in ending if other.alloc.is_server_terminal], admit)
 
     def heard_from_servers(self) -> None:

@@ -124,11 +124,11 @@ class Supervisors:
         """The run directory of one supervised process."""
         return Path(self._run_directory(task_id))
 
-    def pin_folder(self, task_id: str) -> Path:
+    def pin_directory(self, task_id: str) -> Path:
         """Directory for the mounts that pin a task's bind sources while the task starts."""
         return self._directory / "pins" / task_id
 
-    def pipe_folder(self, task_id: str) -> Path:
+    def pipe_directory(self, task_id: str) -> Path:
         """Directory for the FIFOs that carry the output of a plugin's task. No task can reach it."""
         return self._directory / "pipes" / task_id
 

@@ -3,8 +3,8 @@
     evaluator = Evaluator(bundle, view, now=now, seed=seed)
     request = evaluator.begin()
     while not isinstance(request, Finish):
-        answer = ...                          # a Plan: submit it; CreateEvals: store them
-        request = evaluator.resume(answer)    # Committed for a plan, nothing for evaluations
+        result = ...                          # a Plan: submit it; CreateEvals: store them
+        request = evaluator.resume(result)    # Committed for a plan, nothing for evaluations
 
 The view must be at least as new as the bundle; the evaluator adds accepted allocations to the view. When a plan's
 result has a refresh index, update the view to that index and pass a fresh bundle. A partly rejected plan is retried,

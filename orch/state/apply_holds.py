@@ -69,7 +69,7 @@ def _follow(key: JobKey, before: Job | None, job: Job | None, view: Snapshot, no
 
 
 def _continues(before: Job | None, job: Job, view: Snapshot) -> bool:
-    """Whether a new version goes on with work that has started: a running service, or a batch job that was scaled."""
+    """Whether a new version continues work that has started: a running service, or a batch job that was scaled."""
     if before is None or before.stop or before.status == DEAD or job.is_template:
         return False
     if job.type != BATCH:

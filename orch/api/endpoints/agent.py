@@ -179,7 +179,7 @@ async def schedulers(server: Server, query: Query) -> Any:
     """The schedulers that dequeue evaluations, and the broker actor that the leader uses."""
     own, _ = await _own(server)
     facts = await tell_leader(server, "facts")
-    assert facts is not None, "the leader answers with facts"
+    assert facts is not None, "the leader responds with its status"
     return {
         "server_id": full_name(own),
         "eval_broker": {"actor": facts.broker, "failures": facts.broker_failures},
@@ -201,7 +201,7 @@ async def scheduler_config(server: Server, query: Query) -> Any:
     """The number and types of schedulers."""
     own, _ = await _own(server)
     facts = await tell_leader(server, "facts")
-    assert facts is not None, "the leader answers with facts"
+    assert facts is not None, "the leader responds with its status"
     return {
         "server_id": full_name(own),
         "num_schedulers": len(facts.schedulers),

@@ -109,7 +109,7 @@ async def introduce_node(server: Server, query: Query) -> Any:
 @read("/.well-known/jwks.json", gives=objects.PublicKeys)
 def public_keys(state: Snapshot, query: Query) -> Found:
     """The public keys (JWKS) for verifying workload identities."""
-    assert query.secrets is not None, "a client's request can open what is sealed"
+    assert query.secrets is not None, "a client's request can decrypt variables"
     keys = [query.secrets.keyring.public(key) for key in state.root_keys()]
     return Found({"keys": keys}, state.table_index("root_keys"))
 

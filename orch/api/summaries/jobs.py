@@ -47,7 +47,7 @@ class JobHealth(NamedTuple):
 
 
 _tallies: Final[dict[tuple[str, str], tuple[Job, int, int, HealthCounts]]] = {}
-"""By namespace and job ID: the job record, the index of its allocations, the expiry time and the tally."""
+"""By namespace and job ID: the job record, the index of its allocations, the expiry time and the health counts."""
 
 
 def _count_health(state: Snapshot, job: Job, now: int) -> Steps[HealthCounts]:

@@ -130,7 +130,7 @@ class PluginDriver:
             return os.devnull, os.devnull
         check_log_directory(task)
         self._stop_collector(task.id)
-        directory = self._supervisors.pipe_folder(task.id)
+        directory = self._supervisors.pipe_directory(task.id)
         directory.mkdir(mode=0o700, parents=True)
         pipes = [directory / stream for stream in ("stdout", "stderr")]
         for pipe in pipes:
@@ -147,7 +147,7 @@ class PluginDriver:
 
     def _stop_collector(self, task_id: str) -> None:
         self._supervisors.destroy(_collector(task_id))
-        Confined(self._supervisors.pipe_folder(task_id).parent).remove(task_id)
+        Confined(self._supervisors.pipe_directory(task_id).parent).remove(task_id)
 
     def recover_task(self, handle: TaskHandle) -> bool:
         if "handle" not in handle.state:

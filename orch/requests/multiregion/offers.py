@@ -1,6 +1,6 @@
 """A candidate region's side of overflow: report capacity, and accept or decline an offer.
 
-The response to an offer is committed before it is sent, also when it is a refusal. A delayed copy of a declined offer
+The response to an offer is committed before it is sent, also when it is a rejection. A delayed copy of a declined offer
 is therefore declined again, although the home region has since given the job to another region.
 """
 

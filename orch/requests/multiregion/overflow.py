@@ -4,7 +4,7 @@
        ^------------------------------------' (declined)
 
 Probes write nothing, so an unreachable region is skipped. An offer is committed before it is sent, and only the
-holder's own refusal ends it: while the outcome is unknown, the job goes nowhere else. A new submission or a stop goes
+holder's own rejection ends it: while the outcome is unknown, the job goes nowhere else. A new submission or a stop goes
 to the holder with a newer stamp, which fences off the offers before it.
 """
 

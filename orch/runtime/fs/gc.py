@@ -91,7 +91,7 @@ class Collector:
     """Runs every few seconds. `forget` removes one allocation from the disk and from the agent's memory.
 
     Allocations are measured and removed by the threads of `pool`: a single thread would get too small a share of the
-    GIL to keep up with the threads that start tasks. If the pool falls behind too, `make_room` slows the starts.
+    GIL to keep up with the threads that start tasks. If the pool falls behind too, `free_space` slows the starts.
     """
 
     def __init__(
@@ -147,7 +147,7 @@ class Collector:
         self._sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in needed if one.alloc.id in self._sizes}
         return [runner for runner in needed if runner.alloc.id not in self._sizes]
 
-    def make_room(self) -> None:
+    def free_space(self) -> None:
         """Call for each new allocation. While removals are waiting, a removal is queued before each start."""
         if self._excess:
             self._shared.starters.submit(self._remove_next)

@@ -57,8 +57,8 @@ class Eviction:
 class Evictions:
     """Searches victims for one group, following its overlay.
 
-    Answers are kept until their node changes. Only how many of a job's allocations may go at a time can have changed
-    since; that makes victims dearer, never cheaper, so the winner alone must be looked at again.
+    Results are cached until their node changes. Meanwhile only the cost of exceeding a job's `max_parallel` can
+    change. That cost only grows, so only the best row must be evaluated again.
     """
 
     def __init__(

@@ -72,7 +72,7 @@ def _choose(placer: Placer, count: int) -> Iterator[list[Pick]]:
         if found == len(pairs):
             return
         count -= found
-        wanted = min(2 * wanted, count + placer.overlay.view.size)  # rank more rows, since more may refuse
+        wanted = min(2 * wanted, count + placer.overlay.view.size)  # rank more rows, since more may be rejected
 
 
 def _ask_in_order(placer: Placer, pairs: Iterable[tuple[int, float]], count: int) -> Iterator[list[Pick]]:
