@@ -168,7 +168,7 @@ def log_in(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     policies = tuple(name for name in arguments["Policies"] if snapshot.acl_policy(name) is not None)
     if not (is_management or roles or policies):
         missing = ", ".join((*arguments["Roles"], *arguments["Policies"]))
-        why = f": the binding rules name objects that do not exist ({missing})" if missing else ""
+        why = f": what the binding rules give does not exist ({missing})" if missing else ""
         raise BadRequest(f"no binding rule grants this login a role or policy{why}")
     token = ACLToken(
         name=arguments["Name"],

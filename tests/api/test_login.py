@@ -181,8 +181,8 @@ def test_an_oidc_login_completes_once_and_only_for_the_client_that_started_it(wo
     assert "belongs to no login" in _end(world, place, begun, State=state[:50] + "AAAA" + state[54:])
     assert "has the issuer" in _end(world, place, begun, Iss="http://other")
     assert _end(world, place, begun) == "OIDC-sso"
-    assert "already completed" in _end(world, place, begun)
-    assert "already completed" in _end(world, place, begun, State=f"{state}=")
+    assert "finished already" in _end(world, place, begun)
+    assert "finished already" in _end(world, place, begun, State=f"{state}=")
     place, begun = _begin(world)
     assert "responded with status 400: invalid_grant" in _end(world, place, begun, Code="guessed")
 

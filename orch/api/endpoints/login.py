@@ -63,7 +63,7 @@ class Logins:
         Raises: Unauthorized.
         """
         if login in self._used:
-            raise Unauthorized("this login was already completed: log in again")
+            raise Unauthorized("this login was finished already: log in again")
         if len(self._used) >= MAX_USED:
             self._used = {one: end for one, end in self._used.items() if end > now}
         if len(self._used) >= MAX_USED:

@@ -50,7 +50,7 @@ def _chosen(methods: list[Mapping[str, Any]], name: str, kind: str) -> Mapping[s
     if name:
         found = [one for one in methods if one["Name"] == name]
         if not found:
-            raise Failure(f'Error: there is no auth method "{name}"')
+            raise Failure(f'Error: auth method "{name}" not found')
         if kind and found[0]["Type"] != kind:
             raise Failure(f'The auth method "{name}" has the type {found[0]["Type"]}, not {kind}')
         return found[0]
@@ -115,11 +115,7 @@ class _CallbackHandler(BaseHTTPRequestHandler):
         place = urlsplit(self.path)
         back = {name: values[0] for name, values in parse_qs(place.query).items()}
         is_ours = place.path == CALLBACK and back.get("state") == self.server.state
-        text = (
-            "You can close this page, and go back to your terminal."
-            if is_ours
-            else "This response does not belong to your login."
-        )
+        text = "You can close this page, and go back to your terminal." if is_ours else "This is not your login."
         self.send_response(200 if is_ours else 400)
         self.send_header("Content-Type", "text/plain; charset=utf-8")
         self.end_headers()
