@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import signal
 import socket
 import sys
 import threading
@@ -63,6 +64,7 @@ def _linux_paths(request: bytes) -> bytes:
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # a background job of a shell inherits an ignored SIGINT
     with socket.create_server(ADDRESS) as listener:
         print("ready", flush=True)
         while True:

@@ -24,7 +24,10 @@ from tests.support.cluster import LocalCluster, local_cluster, until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-OPTIONS = {"fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean"}
+OPTIONS = {
+    "fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean",
+    "gc_disk_usage_threshold": "100",  # wine counts reserved blocks as used, and the tests read a finished task's logs
+}
 SERVER = """
 import http.server, os, sys
 print(os.getpid(), open("local/text", encoding="utf-8").read() == "é→", flush=True)
