@@ -18,14 +18,21 @@ class MigrationStep:
 
 
 def plan_step(
-    job: Job, allocs: Iterable[Allocation], *, draining: Container[str], marked: Container[str] = ()
+    job: Job,
+    allocs: Iterable[Allocation],
+    *,
+    draining: Container[str],
+    marked: Container[str] = (),
+    unreachable: Container[str] = (),
 ) -> MigrationStep:
     """The next allocations to migrate, so that no group is more than `max_parallel` below its count (R-761).
 
     Batch allocations are left to finish, and groups without a `migrate` block are left to the deadline. `marked`:
-    allocations whose migration was proposed but is not yet in the state.
+    allocations whose migration was proposed but is not yet in the state. `unreachable`: nodes that are down or
+    disconnected. Their allocations look healthy but may not be running, so they do not count, or else migrate first.
     """
-    allocs = tuple(allocs)
+    counted = (alloc for alloc in allocs if alloc.node_id in draining or alloc.node_id not in unreachable)
+    allocs = sorted(counted, key=lambda alloc: alloc.node_id not in unreachable)
     moving: list[Allocation] = []
     is_done = True
     for group in job.task_groups:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from orch.model.alloc import RUNNING, AllocDeploymentStatus
-from orch.model.command import AllocUpdateDesiredTransition, JobRegister
+from orch.model.command import AllocUpdateDesiredTransition, JobRegister, NodeUpdateStatus
 from orch.model.job import Job
 from orch.model.node import DrainStrategy
 from orch.watch import nodes
@@ -34,3 +36,25 @@ def moved(*, wanted_meanwhile: int) -> int:
 def test_the_drainer_rechecks_max_parallel_when_it_marks_an_allocation_for_migration() -> None:
     assert moved(wanted_meanwhile=1) == 1
     assert moved(wanted_meanwhile=3) == 0
+
+
+@pytest.mark.parametrize("status", ["down", "disconnected"])
+def test_a_drain_waits_while_the_other_allocation_is_on_an_unreachable_node(status: str) -> None:
+    cluster = Cluster(make_node("n1"), make_node("n2"))
+    cluster.apply(JobRegister(job=job_of(2), namespace="default"))
+    for alloc_id, node_id in (("a", "n1"), ("b", "n2")):
+        health = AllocDeploymentStatus(healthy=True)
+        cluster.place(make_alloc(alloc_id, node_id, client_status=RUNNING, deployment_status=health))
+    cluster.apply(NodeUpdateStatus(node_id="n2", status=status))
+    cluster.apply(*nodes.update_drain(cluster.store.snapshot(), "n1", DrainStrategy(), now=0, ids=cluster.next_id))
+    drainer = Drainer(ids=cluster.next_id)
+    drainer.restore(cluster.store.snapshot(), now=0)
+
+    def marked(now: int) -> list[str]:
+        commands = [one for at in (now, now + MARK_DELAY) for one in drainer.tick(cluster.store.snapshot(), now=at)]
+        return [alloc_id for command in commands for alloc_id in command.allocs]
+
+    assert marked(0) == []
+    events = cluster.store.apply(cluster.store.index + 1, NodeUpdateStatus(node_id="n2", status="ready"))
+    drainer.observe(events, now=2 * MARK_DELAY)
+    assert marked(2 * MARK_DELAY) == ["a"]
