@@ -289,6 +289,11 @@ class PoolSchedulerConfig(Record):
     memory_oversubscription_enabled: bool | None = None
 
 
+def is_unreachable(node: Node | None) -> bool:
+    """Whether a node is down, disconnected or purged, so that its allocations may not be running."""
+    return node is None or node.status in (DOWN, DISCONNECTED)
+
+
 class NodePool(Record):
     """A named set of nodes that jobs can choose."""
 

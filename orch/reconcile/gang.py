@@ -24,7 +24,7 @@ from orch.model.gang import (
     stop_description,
 )
 from orch.model.job import Job, RestartPolicy
-from orch.model.node import DISCONNECTED, DOWN
+from orch.model.node import is_unreachable
 from orch.model.record import Record
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
@@ -88,10 +88,7 @@ def reconcile_gang(view: ClusterReconcileInput, job: Job) -> GangResult:
 
 
 def _is_lost(alloc: Allocation, view: ClusterReconcileInput) -> bool:
-    if alloc.node_id not in view.tainted:
-        return False
-    node = view.tainted[alloc.node_id]
-    return node is None or node.status in (DOWN, DISCONNECTED)
+    return alloc.node_id in view.tainted and is_unreachable(view.tainted[alloc.node_id])
 
 
 def _break(member: Allocation, view: ClusterReconcileInput) -> str:

@@ -20,7 +20,7 @@ from orch.model.alloc import Allocation, DesiredTransition
 from orch.model.command import AllocUpdateDesiredTransition, BatchNodeUpdateDrain, Command, Event
 from orch.model.evaluation import Evaluation
 from orch.model.job import BATCH, SYSTEM, Job
-from orch.model.node import DISCONNECTED, DOWN, DrainStrategy, Node, NodeEvent
+from orch.model.node import DrainStrategy, Node, NodeEvent, is_unreachable
 from orch.model.values import SECOND
 from orch.state.snapshot import Snapshot
 from orch.watch.migration import MigrationStep, plan_step
@@ -68,7 +68,7 @@ class Drainer:
             if event.topic == "Node":
                 self._sent.pop(event.key, None)
                 self._follow_node(event.payload, is_gone=event.deleted)
-                if event.previous is not None and _is_unreachable(event.previous) != _is_unreachable(event.payload):
+                if event.previous is not None and is_unreachable(event.previous) != is_unreachable(event.payload):
                     self._changed_jobs |= self._jobs  # a node can return without any change to its allocations
             elif event.topic == "Allocation" and (self._nodes or self._jobs or self._sent):
                 alloc: Allocation = event.payload
@@ -158,7 +158,7 @@ class Drainer:
         if job is None or job.type == SYSTEM or job.is_storage_plugin:
             return None
         allocs = sorted(snapshot.allocs_by_job(*key, any_create_index=False), key=lambda alloc: alloc.id)
-        unreachable = {alloc.node_id for alloc in allocs if _is_unreachable(snapshot.node(alloc.node_id))}
+        unreachable = {alloc.node_id for alloc in allocs if is_unreachable(snapshot.node(alloc.node_id))}
         return plan_step(job, allocs, draining=self._nodes, marked={*self._marks, *self._sent}, unreachable=unreachable)
 
     def _flush_soon(self, now: int) -> None:
@@ -268,10 +268,6 @@ def _complete(
     event = NodeEvent(message="Node drain complete", subsystem="Drain", timestamp=now, details=details or {})
     nodes = dict.fromkeys(node_ids, event)
     return (BatchNodeUpdateDrain(node_events=nodes, updated_at=now // SECOND),) if nodes else ()
-
-
-def _is_unreachable(node: Node | None) -> bool:
-    return node is None or node.status in (DOWN, DISCONNECTED)
 
 
 def _goes_last(snapshot: Snapshot, alloc: Allocation) -> bool:
