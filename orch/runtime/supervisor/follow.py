@@ -6,7 +6,8 @@ or duplicated.
 
 The daemon's own view of the exit is unreliable: podman omits an exited container's last lines or never closes the
 stream, and uses a full CPU while a client waits for a running container. So the main process is watched directly where
-it is visible, and the remaining output is requested after its exit.
+it is visible, the container is inspected regularly where it is not, and the remaining output is requested after the
+exit.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ from .wire import Message, receive
 
 READ_SIZE: Final = 1 << 16
 RETRY_DELAY: Final = 0.25
+INSPECT_INTERVAL: Final = 5.0
+"""Seconds without output after which a container is inspected, if its process is not visible from this host."""
 DAEMON_TIMEOUT: Final = 600.0
 """Seconds that the daemon may be unreachable before the container counts as lost."""
 MAX_REPEATED: Final = 1 << 20
@@ -128,14 +131,14 @@ class Follower:
 
     # --- the daemon ------------------------------------------------------------------------------------------
 
-    def _ask(self, method: str, path: str) -> tuple[socket.socket, bytes]:
+    def _ask(self, method: str, path: str, *, live: bool = False) -> tuple[socket.socket, bytes]:
         """Send a request. Returns the connection after the response's header, and the body bytes read so far."""
         connection = connect_daemon(self._spec["daemon"])
         try:
             connection.sendall(f"{method} /containers/{self._container}/{path} HTTP/1.0\r\nHost: d\r\n\r\n".encode())
             head = b""
             while b"\r\n\r\n" not in head:
-                self._wait_for(connection)
+                self._wait_for(connection, live=live)
                 data = connection.recv(READ_SIZE)
                 if not data:
                     raise OSError("the daemon closed")
@@ -159,7 +162,7 @@ class Follower:
             seen = self._seen_bytes if self._seen_bytes <= MAX_REPEATED else 0
             if self._seen_bytes > seen:
                 query += f"&since={self._heard}"
-            connection, rest = self._ask("GET", query)
+            connection, rest = self._ask("GET", query, live=live)
             with connection:
                 has_found_place = self._copy_raw(connection, rest, seen, live=live)
             if not live and not has_found_place:  # the daemon has discarded the earliest output
@@ -169,7 +172,7 @@ class Follower:
         query += "&timestamps=1"
         if self._last:
             query += f"&since={self._last // 10**9}.{self._last % 10**9:09d}"
-        connection, rest = self._ask("GET", query)
+        connection, rest = self._ask("GET", query, live=live)
         with connection:
             self._copy_frames(connection, rest, live=live)
 
@@ -218,8 +221,7 @@ class Follower:
     def _find_process(self) -> None:
         """Open a pidfd for the container's main process, if that process is on this host."""
         self._let_process_go()
-        state = self._read_json("GET", "json")["State"]
-        self._has_ended = not state.get("Running")
+        state = self._inspect()
         if self._has_ended:
             return
         if sys.platform == "linux" and LINUX:  # elsewhere containers run in a virtual machine
@@ -231,7 +233,13 @@ class Follower:
             except OSError:  # the process just exited, or is on another host: ask the daemon
                 self._let_process_go()
                 self._serve(RETRY_DELAY)
-                self._has_ended = not self._read_json("GET", "json")["State"].get("Running")
+                self._inspect()
+
+    def _inspect(self) -> dict[str, Any]:
+        """The container's state according to the daemon, which also says whether the container has exited."""
+        state: dict[str, Any] = self._read_json("GET", "json")["State"]
+        self._has_ended = not state.get("Running")
+        return state
 
     def _let_process_go(self) -> None:
         if self._process >= 0:
@@ -282,18 +290,22 @@ class Follower:
 
         Raises: Ended.
         """
-        is_ready = False
-        while not is_ready:
-            is_ready = connection in self._poll(connection)
-            if live and self._has_ended:
-                raise Ended
+        timeout = INSPECT_INTERVAL if live and self._process < 0 else None
+        ready: list[Any] = []
+        while not (live and self._has_ended):
+            if connection in ready:
+                return
+            ready = self._poll(connection, timeout=timeout)
+            if not ready:
+                self._inspect()
+        raise Ended
 
-    def _poll(self, *connections: socket.socket) -> list[Any]:
-        """Wait for events, handle them, and return them."""
+    def _poll(self, *connections: socket.socket, timeout: float | None = None) -> list[Any]:
+        """Wait for events, handle them, and return them; none after `timeout` seconds."""
         waiting: list[Any] = [self._listener, *connections]
         if self._process >= 0 and not self._has_ended:
             waiting.append(self._process)
-        ready = select.select(waiting, [], [])[0]
+        ready = select.select(waiting, [], [], timeout)[0]
         self._has_ended = self._has_ended or self._process in ready
         if self._listener in ready:
             self._accept()

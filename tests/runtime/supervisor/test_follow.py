@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import socket
 import subprocess
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -33,6 +34,8 @@ class Daemon:
         self.asked: list[str] = []
         self.kept, self.newest = b"hello\n", b""
         """The output that the daemon returns after the exit: all of it, and the part since the last line received."""
+        self.before_stream: Callable[[], None] = lambda: None
+        """Called between the request for the live log stream and its response."""
         self._streams: list[socket.socket] = []
         self._listener: socket.socket | None = None
 
@@ -66,8 +69,11 @@ class Daemon:
             request, is_live = path.partition("?")[0].rpartition("/")[2], "follow=1" in path
             self.asked.append(request)
             if request == "logs":
+                if is_live:
+                    self.before_stream()
                 output = b"hello\n" if is_live else self.newest if "since=" in path else self.kept
-                connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n" + output)
+                with contextlib.suppress(BrokenPipeError):
+                    connection.sendall(b"HTTP/1.0 200 OK\r\n\r\n" + output)
                 if is_live:
                     self._streams.append(connection)
                 else:
@@ -110,12 +116,42 @@ def test_a_container_exit_is_recorded_although_its_log_stream_stays_open(
     with subprocess.Popen(["sleep", "1000"]) as process:
         daemon.pid = process.pid
         thread, end = begin(daemon, tmp_path)
-        wait_until(lambda: output.exists() and output.read_text() == "hello\n", "what it says first")
+        wait_until(lambda: output.exists() and output.read_text() == "hello\n", "the first line")
         daemon.is_running = False
         process.kill()
     thread.join()
     assert json.loads(end.read_text())["exit_code"] == 7
     assert output.read_text() == "hello\nbye\n"
+
+
+def test_an_exit_before_the_log_stream_opens_is_recorded(daemon: Daemon, tmp_path: Path) -> None:
+    daemon.kept = b"hello\nbye\n"
+    with subprocess.Popen(["sleep", "1000"]) as process:
+
+        def exit_container() -> None:
+            daemon.is_running = False
+            process.kill()
+            process.wait()
+
+        daemon.pid, daemon.before_stream = process.pid, exit_container
+        _, end = begin(daemon, tmp_path)
+        wait_until(end.exists, "the exit record")
+    assert json.loads(end.read_text())["exit_code"] == 7
+    assert (tmp_path / "main.stdout.0").read_text() == "hello\nbye\n"
+
+
+def test_the_exit_of_an_invisible_process_is_recorded_although_its_log_stream_stays_open(
+    daemon: Daemon, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(follow, "INSPECT_INTERVAL", 0.01)
+    daemon.kept = b"hello\nbye\n"
+    _, end = begin(daemon, tmp_path)
+    wait_until(lambda: daemon.asked[-4:] == ["json"] * 4, "inspections of the running container")
+    assert (daemon.asked.count("logs"), end.exists()) == (1, False)
+    daemon.is_running = False
+    wait_until(end.exists, "the exit record")
+    assert json.loads(end.read_text())["exit_code"] == 7
+    assert (tmp_path / "main.stdout.0").read_text() == "hello\nbye\n"
 
 
 def test_the_daemon_timeout_starts_when_the_daemon_becomes_unreachable(
@@ -134,10 +170,10 @@ def test_the_daemon_timeout_starts_when_the_daemon_becomes_unreachable(
     clock = SimpleNamespace(monotonic=lambda: now[0], time=lambda: now[0], time_ns=lambda: 1)
     monkeypatch.setattr(follow, "time", clock)
     thread, end = begin(daemon, tmp_path)
-    wait_until(lambda: "logs" in daemon.asked, "somebody who reads the output")
+    wait_until(lambda: "logs" in daemon.asked, "the log request")
     now[0] += 10 * follow.DAEMON_TIMEOUT  # the container has run for a long time
     daemon.close()
-    wait_until(lambda: failures, "somebody who misses the daemon")
+    wait_until(lambda: failures, "a failed connection")
     daemon.is_running = False
     daemon.open()
     thread.join()
