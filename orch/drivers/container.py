@@ -10,7 +10,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -45,8 +45,11 @@ from orch.runtime.usage import CpuTime
 API_TIMEOUT: Final = 120
 PROBE_TIMEOUT: Final = 5
 MAX_CONNECTIONS: Final = 64
+RETRY_DELAYS: Final = (0.01, 0.1, 0.5)
 INSTALL_TOOLKIT: Final = "install the NVIDIA Container Toolkit on this node and restart the daemon"
 GENERATE_CDI: Final = "run `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml` on this node"
+REMOVED: Final[Mapping[str, Any]] = {"Running": False, "Pid": 0, "StartedAt": "", "FinishedAt": ""}
+"""The state of a container that was removed outside orch. Its supervisor still has a record of the exit."""
 REAP_GRACE: Final = 300.0
 """Seconds after which a container of this node that no task owns is removed."""
 
@@ -57,6 +60,24 @@ class DaemonClient(APIClient):
     def request(self, *arguments: Any, **options: Any) -> requests.Response:
         self.trust_env = False  # here, because the constructor already requests the API version
         return super().request(*arguments, **options)
+
+    def inspect_container(self, *arguments: Any, **options: Any) -> Any:
+        return _with_retries(partial(super().inspect_container, *arguments, **options))
+
+    def remove_container(self, *arguments: Any, **options: Any) -> None:
+        _with_retries(partial(super().remove_container, *arguments, **options))
+
+
+def _with_retries(request: Callable[[], Any]) -> Any:
+    """Retry a server error: podman 4.3 responds with one if the container's process exits during the request."""
+    for delay in RETRY_DELAYS:
+        try:
+            return request()
+        except APIError as error:
+            if not error.is_server_error():
+                raise
+        time.sleep(delay)
+    return request()
 
 
 class ContainerDriver(WatchedDriver):
@@ -189,7 +210,7 @@ class ContainerDriver(WatchedDriver):
         return container
 
     def set_cpuset(self, handle: TaskHandle, cpuset: str) -> None:
-        with contextlib.suppress(NotFound), self._asking(handle, "update"):
+        with self._asking(handle, "update"), contextlib.suppress(NotFound):
             if self._is_running(handle):
                 self._update_cpuset(_container(handle), cpuset)
 
@@ -258,10 +279,18 @@ class ContainerDriver(WatchedDriver):
         name = signal or self.default_signal
         _check_signal(name)
         with self._asking(handle, "stop"), contextlib.suppress(NotFound):
+            if self._kill(handle, name) and self._supervisors.wait(handle.id, timeout) is None:
+                self._kill(handle, "SIGKILL")
+
+    def _kill(self, handle: TaskHandle, signal: str) -> bool:
+        """Send a signal; False if the container has exited, which the daemon reports as an error."""
+        try:
+            self._client.kill(_container(handle), signal)
+        except APIError:
             if self._is_running(handle):
-                self._client.kill(_container(handle), name)
-                if self._supervisors.wait(handle.id, timeout) is None and self._is_running(handle):
-                    self._client.kill(_container(handle), "SIGKILL")
+                raise
+            return False
+        return True
 
     def destroy_task(self, handle: TaskHandle) -> None:
         with contextlib.suppress(APIError, requests.RequestException, DriverError):  # NotFound: gone already
@@ -273,9 +302,9 @@ class ContainerDriver(WatchedDriver):
         self._meter.forget(handle.id)
 
     def inspect(self, handle: TaskHandle) -> TaskStatus:
-        with self._asking(handle, "inspect"):
-            found = self._client.inspect_container(_container(handle))
-        state = found["State"]
+        state = REMOVED
+        with self._asking(handle, "inspect"), contextlib.suppress(NotFound):
+            state = self._client.inspect_container(_container(handle))["State"]
         if state["Running"] or is_supervised(self._supervisors.run_folder(handle.id)):
             attributes = {"pid": str(state["Pid"])}
             return TaskStatus(state="running", started_at=_nanoseconds(state["StartedAt"]), attributes=attributes)
@@ -288,7 +317,10 @@ class ContainerDriver(WatchedDriver):
 
     def stats(self, handle: TaskHandle) -> TaskUsage:
         with self._asking(handle, "measure"):
-            found = self._client.stats(_container(handle), stream=False, one_shot=True)
+            try:
+                found = self._client.stats(_container(handle), stream=False, one_shot=True)
+            except requests.JSONDecodeError:  # podman sends an empty body for an exited container
+                raise DriverError("the task is not running") from None
         cpu, memory = found.get("cpu_stats") or {}, found.get("memory_stats") or {}
         times = cpu.get("cpu_usage") or {}
         used = [int(times.get(key, 0)) for key in ("total_usage", "usage_in_usermode", "usage_in_kernelmode")]
@@ -347,10 +379,9 @@ class ContainerDriver(WatchedDriver):
         """Convert the client's errors to DriverError."""
         try:
             yield
-        except NotFound:
-            raise
         except APIError as error:
-            raise DriverError(f"cannot {verb} container {_container(handle)[:12]}: {explain(error)}") from None
+            reason = "no such container" if isinstance(error, NotFound) and not error.explanation else explain(error)
+            raise DriverError(f"cannot {verb} container {_container(handle)[:12]}: {reason}") from None
         except requests.RequestException as error:
             raise DriverError(f"the {self.name} daemon is unreachable: {error}", recoverable=True) from None
 

@@ -135,6 +135,31 @@ def test_an_externally_removed_container_is_replaced(node: TestNode, daemon: Pri
     node.wait(alloc, "complete", TIMEOUT)
 
 
+def test_a_batch_task_completes_although_its_container_was_pruned_while_the_agent_was_down(
+    tmp_path: Path, daemon: PrivateDaemon
+) -> None:
+    script = "trap 'exit 0' USR1; echo up; while :; do sleep 0.05; done"
+    config = {"image": IMAGE, "command": "/bin/sh", "args": ["-c", script]}
+    batch = job({"Driver": "docker", "Config": config}, type="batch")
+    supervisors = Supervisors(tmp_path / "data" / "run")
+    first = TestNode(tmp_path, {"docker": ContainerDriver(supervisors, daemon.address)})
+    alloc = first.submit(batch)
+    first.wait(alloc, "running", TIMEOUT)
+    wait_until(lambda: first.log(alloc) == "up\n", "the signal handler")
+    first.client.shutdown(stop_tasks=False)
+    first.supervisors.close()
+    supervisors.close()
+    with contextlib.closing(APIClient(daemon.address)) as client:
+        client.kill(containers(daemon)[0]["Id"], "SIGUSR1")
+        wait_until((supervisors.run_folder(f"{alloc.id}.main") / "exit.json").exists, "the exit record")
+        assert len(client.prune_containers()["ContainersDeleted"]) == 1
+    with node_of(tmp_path, daemon) as second:
+        second.client.recover()
+        second.run(alloc, batch)
+        state = second.wait(alloc, "complete", TIMEOUT).task_states["main"]
+        assert (state.failed, state.restarts, second.log(alloc)) == (False, 0, "up\n")
+
+
 def test_a_paused_container_can_be_stopped(node: TestNode, daemon: PrivateDaemon) -> None:
     alloc = node.submit(container_job("trap 'exit 0' TERM; while :; do sleep 0.1; done", KillTimeout=2_000_000_000))
     node.wait(alloc, "running", TIMEOUT)

@@ -21,21 +21,21 @@ SETTINGS = """
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
 [engine]
 cgroup_manager = "cgroupfs"
-events_logger = "file"
+events_logger = "{events}"
 runtime = "runc"
 """
 
 
 @contextmanager
-def podman_service(registry: str = "") -> Iterator[str]:
+def podman_service(registry: str = "", *, events: str = "file") -> Iterator[str]:
     """Address of a podman service with the test image; all its files are in a private directory.
 
-    `registry` is the address of a registry that uses plain HTTP.
+    `registry` is the address of a registry that uses plain HTTP, and `events` is podman's event logger.
     """
     if shutil.which("podman") is None or shutil.which("runc") is None or os.getuid() != 0:
         pytest.skip("podman and runc are needed, and root")
     directory = Path(tempfile.mkdtemp(prefix="orch-podman-"))
-    (directory / "containers.conf").write_text(SETTINGS)
+    (directory / "containers.conf").write_text(SETTINGS.format(events=events))
     (directory / "registries.conf").write_text(
         f'[[registry]]\nlocation = "{registry}"\ninsecure = true\n' if registry else ""
     )
