@@ -8,7 +8,8 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, Protocol, final
 
 from orch.interfaces import Driver, TaskHandle, TellsProgress, WatchesExits
@@ -162,8 +163,9 @@ class TaskRunner:
         try:
             is_found = self._reattach()
             driver, handle = self.running()
-            status = driver.inspect(handle) if is_found else None
-        except OrchError as error:
+            with self._calling_driver():
+                status = driver.inspect(handle) if is_found else None
+        except DriverError as error:
             self._unreachable = str(error) if was_running else ""
             return was_running
         if status is not None and status.state != "exited":
@@ -181,7 +183,21 @@ class TaskRunner:
         driver, handle = self._driver, self.handle
         if driver is None or handle is None:
             raise DriverError(f'driver "{self.task.driver}" is not installed on this node')
-        return driver.recover_task(handle)
+        with self._calling_driver():
+            return driver.recover_task(handle)
+
+    @contextmanager
+    def _calling_driver(self) -> Iterator[None]:
+        """Raise every failure of a driver as DriverError, so that none leaves the task unsupervised."""
+        try:
+            yield
+        except DriverError:
+            raise
+        except (OSError, OrchError) as error:
+            raise DriverError(str(error) or repr(error)) from error
+        except Exception as error:
+            log.exception("the driver of task %s of allocation %s failed", self._name, self._alloc_id)
+            raise DriverError(f"internal error: {error!r}") from error
 
     def adopted(self) -> None:
         """Resume supervising a recovered task."""
@@ -199,7 +215,7 @@ class TaskRunner:
     def _try_reattach(self) -> None:
         try:
             is_found = self._reattach()
-        except OrchError:
+        except DriverError:
             if self.handle is not None:
                 self._retry("reattach", self._try_reattach)
             return
@@ -264,7 +280,8 @@ class TaskRunner:
 
     def _wait(self, driver: Driver, handle: TaskHandle) -> None:
         try:
-            result = driver.wait_task(handle) or LOST
+            with self._calling_driver():
+                result = driver.wait_task(handle) or LOST
         except DriverError as error:
             result = ExitResult(error=str(error))
         self._exited(result)
@@ -295,7 +312,8 @@ class TaskRunner:
             self._shared.volumes.wait_until_given_back(self.task.csi_plugin_config.id)
         try:
             driver, handle = self.running()
-            driver.stop_task(handle, signal, timeout / SECOND)
+            with self._calling_driver():
+                driver.stop_task(handle, signal, timeout / SECOND)
         except DriverError as error:
             problem = str(error)
             if self.handle is None:
@@ -310,6 +328,7 @@ class TaskRunner:
         driver = self._driver
         if handle is not None and driver is not None:
             try:
-                driver.destroy_task(handle)
+                with self._calling_driver():
+                    driver.destroy_task(handle)
             except DriverError as error:  # the periodic search for orphans removes the rest
                 log.warning("task %s of allocation %s is not cleaned up yet: %s", self._name, self._alloc_id, error)
