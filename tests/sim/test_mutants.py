@@ -41,9 +41,9 @@ def test_injected_bug_is_found(mutant: Mutant) -> None:
 
 
 def test_injected_bug_is_removed_afterwards() -> None:
-    with MUTANTS[0].planted():
-        pass
-    RAFT.run(RAFT.draw(1), None)
+    seed = hunt(RAFT, range(150), mutant=next(m for m in MUTANTS if m.name in QUICK)).seed
+    assert seed is not None
+    assert hunt(RAFT, [seed]).seed is None
 
 
 def test_the_quick_list_names_only_existing_mutants() -> None:

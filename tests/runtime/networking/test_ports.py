@@ -33,13 +33,15 @@ def test_a_port_in_use_is_reported_with_its_process(listener: socket.socket) -> 
 
 
 def test_a_port_that_is_released_in_time_is_accepted(listener: socket.socket) -> None:
-    port = port_of(listener)
+    port, waits = port_of(listener), []
 
-    def wait(_: float) -> bool:
+    def wait(seconds: float) -> bool:
+        waits.append(seconds)
         listener.close()
         return False
 
     prove_free([port], wait)
+    assert len(waits) == 1
 
 
 def test_an_allocation_whose_port_is_in_use_fails_with_that_reason(
