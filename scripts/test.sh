@@ -18,9 +18,8 @@ export CI=1  # property tests use fixed seeds
 
 ruff check
 ruff format --check
-mypy
-mypy --platform darwin --cache-dir .mypy_cache/darwin
-mypy --platform win32 --cache-dir .mypy_cache/win32
+# mypy uses one core, so the platforms are checked side by side; xargs fails if any check fails.
+printf '%s\n' linux darwin win32 | xargs -P 3 -I {} mypy --platform {} --cache-dir .mypy_cache/{}
 lint-imports
 mkdocs build --strict --quiet --site-dir .venv/manual
 pytest -m "not slow and not extended" -n 2
