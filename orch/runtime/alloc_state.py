@@ -7,7 +7,6 @@ the task again.
 
 from __future__ import annotations
 
-import random
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -19,6 +18,7 @@ from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.effects import Effect
 from orch.model.alloc import TASK_DEAD, TaskEvent, TaskState
 from orch.options.node import stop_limits
+from orch.platform.jitter import JITTER
 from orch.runtime.context import AllocContext
 from orch.runtime.run_state import RunState
 from orch.runtime.task_counters import group_key
@@ -48,7 +48,7 @@ class AllocState:
             context.group,
             context.job.type,
             now=time.time_ns(),
-            draw=random.random,
+            draw=JITTER.random,
             states=known.states if known else None,
             max_kill_timeout=context.shared.config.max_kill_timeout,
             redact=context.redactor.event,

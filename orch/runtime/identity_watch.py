@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import time
 from collections.abc import Callable
 from typing import Final, final
@@ -14,6 +13,7 @@ from orch.model.errors import OrchError
 from orch.model.job import Task
 from orch.model.service import Identity
 from orch.model.values import SECOND
+from orch.platform.jitter import JITTER
 from orch.runtime.config import Shared
 from orch.runtime.context import SetupFailed
 
@@ -46,7 +46,7 @@ class IdentityWatch:
     def start(self, *, at_once: bool = False) -> None:
         """Renew each token at about half of its TTL, or `at_once` if its age is unknown."""
         for identity in self._identities.values():
-            self._plan(identity, 0 if at_once else int(identity.ttl * random.uniform(0.4, 0.6)))
+            self._plan(identity, 0 if at_once else int(identity.ttl * JITTER.uniform(0.4, 0.6)))
 
     def stop(self) -> None:
         """The task has exited."""
@@ -76,4 +76,4 @@ class IdentityWatch:
             self._note(events.hook_message(f"Failed to renew identity {identity.name}, will retry: {error}"))
             self._plan(identity, min(RETRY, identity.ttl // 10))
             return
-        self._plan(identity, int(identity.ttl * random.uniform(0.4, 0.6)))
+        self._plan(identity, int(identity.ttl * JITTER.uniform(0.4, 0.6)))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
 from contextlib import suppress
@@ -55,6 +54,7 @@ from orch.api.server.routes import DEAF, ROUTES, STARTS_AT_ZERO, ApiResponse, Fo
 from orch.api.server.tls import files_of
 from orch.model.errors import OrchError
 from orch.options.server import MAX_MAP_ENTRIES
+from orch.platform.jitter import JITTER
 from orch.requests.weight import is_heavy
 
 log: Final = logging.getLogger("orch.api")
@@ -390,7 +390,7 @@ async def _blocking_read(server: Server, queries: BlockingQueries, lookup: Looku
     if callable(found.body) and "filter" in query.values and not iscoroutinefunction(found.body):
         found.body()  # an invalid filter is reported now, not when the wait is over
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + wait + random.uniform(0, wait / 16)  # jitter, so that clients do not return together
+    deadline = loop.time() + wait + JITTER.uniform(0, wait / 16)  # jitter, so that clients do not return together
     caller = callers.current.get().caller
     with caller.waiting():
         while found.index <= min_index and (remaining := deadline - loop.time()) > 0:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import random
 import re
 import socket
 import ssl
@@ -17,6 +16,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 import urllib3
 from urllib3 import exceptions
 
+from orch.platform.jitter import JITTER
 from orch.runtime.fetch.source import FetchFailed, Meter, report
 
 TIMEOUT: Final = urllib3.Timeout(connect=30, read=300)
@@ -53,7 +53,7 @@ def with_retries(attempt: Callable[[], T], position: Callable[[], int] = lambda:
             if failures == ATTEMPTS:
                 raise FetchFailed(f"{error} ({ATTEMPTS} attempts)") from None
             report(retry=str(error))
-            backoff = FIRST_DELAY * 2 ** (failures - 1) * random.uniform(0.8, 1.2)
+            backoff = FIRST_DELAY * 2 ** (failures - 1) * JITTER.uniform(0.8, 1.2)
             time.sleep(min(max(backoff, error.delay), MAX_DELAY))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import random
 import threading
 import time
 from collections.abc import Callable
@@ -14,6 +13,7 @@ from orch.model.alloc import TaskEvent
 from orch.model.errors import OrchError
 from orch.model.job import ChangeScript, Template
 from orch.model.values import SECOND
+from orch.platform.jitter import JITTER
 from orch.runtime.config import Shared
 from orch.runtime.context import TaskControl
 from orch.runtime.templates.manager import TaskTemplates
@@ -70,7 +70,7 @@ class TemplateWatch:
                 self._shared.timers.set(key, None, self.stop)
 
     def _schedule_next(self) -> None:
-        regular = time.monotonic() + PERIOD * random.uniform(0.8, 1.2) if self._templates.can_change else math.inf
+        regular = time.monotonic() + PERIOD * JITTER.uniform(0.8, 1.2) if self._templates.can_change else math.inf
         self._schedule(min(regular, self._templates.next_render))
 
     def _schedule(self, when: float) -> None:
@@ -96,7 +96,7 @@ class TemplateWatch:
                 self._rendered()
             for template in changed:
                 if template.change_mode != "noop":
-                    self._queue(template, random.random() * template.splay / SECOND)
+                    self._queue(template, JITTER.random() * template.splay / SECOND)
         finally:
             self._is_polling = False
             self._schedule_next()

@@ -6,7 +6,6 @@ unreachable, sealed or denies a request, templates keep the cached values.
 
 from __future__ import annotations
 
-import random
 import time
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple, final
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 from orch.interfaces import VaultResponse
 from orch.model.errors import Forbidden, NotFound, OrchError, UserError
 from orch.model.values import SECOND
+from orch.platform.jitter import JITTER
 from orch.runtime.vault.session import Found, VaultSession
 
 NEVER: Final = 2**62
@@ -94,7 +94,7 @@ class VaultSecrets:
         except OrchError as error:
             tries = failure.tries if failure else 0
             delay = min(FIRST_DELAY * 2**tries, MAX_DELAY)
-            self._failures[key] = Failure(error, min(tries + 1, 10), now + int(delay * random.uniform(0.8, 1.2)))
+            self._failures[key] = Failure(error, min(tries + 1, 10), now + int(delay * JITTER.uniform(0.8, 1.2)))
             if isinstance(error, Forbidden):
                 self._session.doubt()
             if known is None:
@@ -131,7 +131,7 @@ class VaultSecrets:
             due = NEVER
         else:
             period = min(self._session.vault.refresh, response.seconds * SECOND or NEVER)
-            due = now + int(period * random.uniform(0.9, 1.1))
+            due = now + int(period * JITTER.uniform(0.9, 1.1))
         return Found(answer=response, due=due)
 
     def _real_path(self, path: str, part: str) -> tuple[str, bool]:
@@ -155,4 +155,4 @@ class VaultSecrets:
 
 def _part(seconds: int, part: float) -> int:
     """A fraction of a TTL, in ns, with jitter and at least half a second."""
-    return max(SECOND // 2, int(seconds * SECOND * part * random.uniform(0.95, 1.0)))
+    return max(SECOND // 2, int(seconds * SECOND * part * JITTER.uniform(0.95, 1.0)))

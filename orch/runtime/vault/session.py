@@ -7,7 +7,6 @@ continues with them, because a new token or new dynamic credentials would restar
 from __future__ import annotations
 
 import logging
-import random
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -24,6 +23,7 @@ from orch.model.errors import NotFound, OrchError, SystemFailure, UserError
 from orch.model.job import Task, VaultConfig
 from orch.model.record import Record
 from orch.model.values import SECOND
+from orch.platform.jitter import JITTER
 from orch.runtime.config import Shared
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.confined import Confined, EscapesDirectory
@@ -133,7 +133,7 @@ class VaultSession:
         if not self.login.is_renewable or not self.login.until:
             return None
         now = time.time_ns()
-        return now + int((self.login.until - now) * random.uniform(0.4, 0.55))
+        return now + int((self.login.until - now) * JITTER.uniform(0.4, 0.55))
 
     def ask(self, method: str, path: str, body: Mapping[str, object] | None = None) -> VaultResponse:
         """Send one request with the task's token. Raises: OrchError."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import time
 from collections.abc import Callable
 from typing import Final, final
@@ -12,6 +11,7 @@ from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.errors import OrchError
 from orch.model.values import SECOND
+from orch.platform.jitter import JITTER
 from orch.runtime.config import Shared
 from orch.runtime.vault.session import VaultSession
 
@@ -89,7 +89,7 @@ class VaultWatch:
         if problem != self._reported:
             self._reported = problem
             self._note(events.hook_message(f"Failed to renew the Vault token; retrying: {problem}"))
-        self._plan(time.time_ns() + int(self._delay * random.uniform(0.5, 1.0)))  # jitter spreads the retries
+        self._plan(time.time_ns() + int(self._delay * JITTER.uniform(0.5, 1.0)))  # jitter spreads the retries
         self._delay = min(2 * self._delay, MAX_DELAY)
 
     def _signal(self, driver: Driver, handle: TaskHandle, signal: str) -> None:

@@ -212,6 +212,8 @@ def test_services_are_resynced_after_an_agent_restart(agent: TestConsul, tmp_pat
         node.submit(web(service(Name=name), script="exec sleep 1000")) for name in ("kept", "ended")
     )  # fmt: skip
     wait_until(lambda: agent.service("kept") and agent.service("ended"), "the services")
+    for alloc in (kept, ended):  # a start in progress would outlive this agent, and this test
+        node.wait(alloc, "running")
     agent.ask("agent/service/register", {"ID": "_nomad-task-of-another", "Name": "stranger"})
     node.client.shutdown()
     agent.ask(f"agent/service/deregister/_nomad-task-{kept.id}-group-g-kept-http", "")
