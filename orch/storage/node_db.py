@@ -13,6 +13,7 @@ import queue
 import sqlite3
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
@@ -53,8 +54,12 @@ def _is_corruption(error: sqlite3.DatabaseError) -> bool:
 class NodeDatabase:
     """Records by kind and key. `put` returns once the rows are durable."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, on_failed_write: Callable[[], None] = lambda: None) -> None:
+        """`on_failed_write` is called for each transaction that fails: most writers do not wait for their result."""
         self.notices: tuple[str, ...] = ()
+        self._on_failed_write = on_failed_write
+        self._logged = ""
+        """The error of the last transaction. A full disk fails every write, and is logged once."""
         self._path = path
         self._connection = self._open()
         self._lock = threading.Lock()
@@ -180,12 +185,15 @@ class NodeDatabase:
             error = StorageError(f"cannot write {self._path}: {problem}")
             with self._lock, suppress(sqlite3.Error):
                 self._connection.rollback()
-            if not isinstance(problem, sqlite3.Error):  # a record that cannot be encoded fails only its own writer
-                if len(jobs) > 1:
-                    for job in jobs:
-                        self._commit([job])
-                    return
-                log.exception("%s", error)
+            is_bug = not isinstance(problem, sqlite3.Error)
+            if is_bug and len(jobs) > 1:  # a record that cannot be encoded fails only its own writer
+                for job in jobs:
+                    self._commit([job])
+                return
+            if str(error) != self._logged:
+                log.error("%s", error, exc_info=is_bug)
+            self._on_failed_write()
+        self._logged = str(error or "")
         for _, done in jobs:
             if error is None:
                 done.set_result(None)
