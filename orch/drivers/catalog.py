@@ -50,6 +50,7 @@ from orch.runtime.executor import Supervisors
 from orch.runtime.health.services import stands_in
 from orch.runtime.node_identity import node_identity
 from orch.runtime.vault.host import VaultHost
+from orch.runtime.workers import fault
 from orch.storage.node_db import NodeDatabase
 
 if TYPE_CHECKING:
@@ -169,7 +170,7 @@ def open_client(
         disabled_drivers={name: driver for name, driver in known.items() if name not in enabled},
         drivers=enabled,
         devices=device_plugins(config.options, more_devices),
-        store=NodeDatabase(config.data_dir / "node.db"),
+        store=NodeDatabase(config.data_dir / "node.db", lambda: fault("database", is_logged=True)),
         measure=measure_host,
         look_far=cloud.look,
         connect_storage=CsiPlugin,
