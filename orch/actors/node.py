@@ -270,8 +270,18 @@ class NodeAgent:
 
     def _change_reported(self, task: asyncio.Task[None]) -> None:
         self._changes.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
+        try:
+            if not task.cancelled():
+                task.result()
+        except OrchError as error:
             log.warning("cannot update the node record yet: %s", error)
+        except Exception:  # a bug must not lose the change: a quarantine may wait for it
+            fault("agent", "an update of the node record")
+            self._loop.call_later(1.0, self._host_changed_again)
+
+    def _host_changed_again(self) -> None:
+        if self._task is not None and not self._task.done():
+            self._host_changed()
 
     def _ray_devices(self) -> Sequence[str]:
         usage = self.ledger.ray_usage if self.ledger is not None else None
@@ -402,8 +412,11 @@ class NodeAgent:
                 break
             except OrchError as error:
                 log.warning("cannot leave this idle host yet: %s", error)
-                await asyncio.sleep(LEAVE_SECONDS)
-        await asyncio.to_thread(exit_actor)
+            except Exception:  # a bug must not leave the host half drained
+                fault("agent", "the parking of this host")
+            await asyncio.sleep(LEAVE_SECONDS)
+        with containing("agent", "the exit of the agent"):
+            await asyncio.to_thread(exit_actor)
 
     # --- messages ------------------------------------------------------------------------------------------------
 

@@ -176,8 +176,9 @@ class CheckProgram:
             )
         except OSError as error:
             return Result(None, f"cannot run {self._check.command[0]}: {error.strerror}")
-        tail = bytearray()
-        reader = threading.Thread(target=_keep_tail, args=(process.stdout, tail), name="health check", daemon=True)
+        tail, errors = bytearray(), list[Exception]()
+        arguments = (process.stdout, tail, errors)
+        reader = threading.Thread(target=_keep_tail, args=arguments, name="health check", daemon=True)
         reader.start()
         try:
             code = process.wait(self._check.time_limit)
@@ -186,11 +187,20 @@ class CheckProgram:
             reader.join(1.0)
             return Result(None, f"no result within {self._check.time_limit:g}s")
         reader.join(1.0)
+        if errors:  # the pipe was closed early, so the exit code says nothing about the host
+            raise errors[0]
         line = bytes(tail).decode(errors="replace").strip().rpartition("\n")[2]
         return Result(code, "".join(char if char.isprintable() else " " for char in line[:MAX_MESSAGE]).strip())
 
 
-def _keep_tail(output: IO[bytes], into: bytearray) -> None:
+def _keep_tail(output: IO[bytes], into: bytearray, errors: list[Exception]) -> None:
     with output:
-        while data := output.read(1 << 16):
-            into[:] = (into + data)[-4096:]
+        try:
+            while data := output.read(1 << 16):
+                into[:] = _last_bytes(into, data)
+        except Exception as error:  # the check's own thread raises it
+            errors.append(error)
+
+
+def _last_bytes(earlier: bytearray, data: bytes) -> bytearray:
+    return (earlier + data)[-4096:]

@@ -23,6 +23,7 @@ LOOPS: Final = (
     "ledger",
     "health",
     "consul",
+    "database",
 )
 _faults: Final = Counter(dict.fromkeys(LOOPS, 0))
 _lock: Final = threading.Lock()

@@ -16,24 +16,31 @@ PLACES: Final = (
     "actors/leadership/*.py", "actors/history/*.py", "actors/regions/*.py", "actors/multiregion.py", "actors/blobs.py",
     "actors/node.py", "agent/background.py", "agent/host_watcher.py", "agent/ledger/*.py", "api/notifier.py",
     "runtime/*.py", "runtime/consul/*.py", "runtime/csi/*.py", "runtime/health/*.py", "runtime/vault/*.py",
+    "actors/host/*.py", "actors/rpc/tunnels.py", "storage/node_db.py",
 )  # fmt: skip
 """The code of the leader's duties and of the node's agent."""
 LABELS: Final = {
     "actors/blobs.py run": "blobs",
     "actors/history/keeper.py run": "history",
     "actors/history/uploads.py run": "archive",
+    "actors/host/cache_reports.py run": "agent",
+    "actors/host/endpoint.py _sample_forever": "worker",
+    "actors/leadership/broker_link.py _await_actor": "broker",
     "actors/leadership/broker_link.py _run": "broker",
     "actors/leadership/csi_endpoint.py _run": "volumes",
     "actors/leadership/leader.py _run": "heartbeats",
     "actors/leadership/membership.py _run": "autopilot",
     "actors/leadership/plan_apply.py _run": "plans",
+    "actors/leadership/scheduler_liveness.py _despite_faults": "liveness",
     "actors/leadership/scheduler_liveness.py _hold": "liveness",
     "actors/multiregion.py _run": "multiregion",
+    "actors/node.py _park": "agent",
     "actors/node.py _report_rest": "reporter",
     "actors/node.py _run": "agent",
     "actors/regions/duties.py run": "federation",
     "actors/regions/gossip.py run": "federation",
     "actors/regions/replicator.py run": "federation",
+    "actors/rpc/tunnels.py _accept": "agent",
     "agent/host_watcher.py run": "hosts",
     "agent/ledger/keeper.py _decide_forever": "ledger",
     "agent/ledger/keeper.py _sync_forever": "ledger",
@@ -42,20 +49,14 @@ LABELS: Final = {
     "runtime/consul/upkeep.py _run": "consul",
     "runtime/executor.py _check_supervisor": "supervisors",
     "runtime/executor.py _run": "supervisors",
+    "runtime/node_health.py _keep_tail": "health",
     "runtime/node_health.py _listen": "health",
     "runtime/node_health.py _repeat": "health",
     "runtime/outbox.py _run": "outbox",
     "runtime/reporter.py _run": "reporter",
     "runtime/timers.py _run": "worker",
+    "storage/node_db.py _write_all": "database",
 }
-WAITS: Final = {
-    "actors/leadership/broker_link.py _await_actor",
-    "actors/leadership/scheduler_liveness.py _death",
-    "actors/leadership/scheduler_liveness.py _wait_for_timeout",
-    "actors/node.py _park",
-    "runtime/node_health.py _keep_tail",
-}
-"""Tasks and threads that wait for one event, and then end."""
 
 
 def nodes() -> Iterator[tuple[str, list[ast.AST]]]:
@@ -97,10 +98,10 @@ def labels(found: list[ast.AST]) -> Iterator[str]:
 
 
 def test_every_loop_has_a_label_and_every_label_an_injected_fault() -> None:
-    for module in ("test_faults", "test_background_faults"):
+    for module in ("test_faults", "test_background_faults", "test_waiting_faults"):
         import_module(f"tests.metrics.{module}")
     files = list(nodes())
     found = {f"{name} {function}" for name, tree in files for function in loops(tree)}
-    assert found == LABELS.keys() | WAITS, "contain the faults of a new loop, and add the loop to LABELS"
+    assert found == LABELS.keys(), "contain the faults of a new loop, and add the loop to LABELS"
     used = {label for _, tree in files for label in labels(tree)} | set(LOOPS) | set(LABELS.values())
     assert used == COVERED, "inject a fault for a new label in tests/metrics/test_background_faults.py"

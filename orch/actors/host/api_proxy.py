@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from contextlib import ExitStack
 from typing import Final, final
 
 from orch.actors.rpc.tunnels import CLIENTS, TunnelListeners
+from orch.runtime.workers import containing
 
 RETRY_SECONDS: Final = 5.0
 """The interval between attempts to bind a port that is in use."""
@@ -27,16 +29,23 @@ class ApiPort:
     async def keep(self) -> None:
         """Bind the port whenever it is free. Runs until cancelled."""
         loop = asyncio.get_running_loop()
-        family = socket.AF_INET6 if ":" in self._address[0] else socket.AF_INET
         while True:
             if self._listener is None and loop.time() >= self._left_until:
-                try:
-                    self._listener = socket.create_server(self._address, family=family, backlog=1024)
-                except OSError:
-                    pass  # a server on this host serves the port
-                else:
-                    self._mouths.open(self._listener, CLIENTS)
+                with containing("agent", "the API port"):
+                    self._bind()
             await asyncio.sleep(RETRY_SECONDS)
+
+    def _bind(self) -> None:
+        family = socket.AF_INET6 if ":" in self._address[0] else socket.AF_INET
+        try:
+            listener = socket.create_server(self._address, family=family, backlog=1024)
+        except OSError:
+            return  # a server on this host serves the port
+        with ExitStack() as on_fault:
+            on_fault.enter_context(listener)
+            self._mouths.open(listener, CLIENTS)
+            on_fault.pop_all()
+        self._listener = listener
 
     async def give_up(self) -> bool:
         """Release the port for a server that starts on this host. Returns whether the port was held."""

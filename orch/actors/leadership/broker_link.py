@@ -160,18 +160,10 @@ class BrokerLink:
         return max(self._busy_until.values(), default=0)
 
     async def _run(self) -> None:
-        loop = asyncio.get_running_loop()
         while not self._is_over:
-            heartbeat = self._now() + int(HEARTBEAT_SECONDS * SECOND)
-            while (now := self._now()) < heartbeat and not self._is_due(now):
-                moments = (heartbeat, self._proxy.next_ready or 0, self._linger_end())
-                pause = min(moment - now for moment in moments if moment > now)
-                self._due.clear()
-                timer = loop.call_later(max(pause, MILLISECOND) / SECOND, self._due.set)
-                await self._due.wait()
-                timer.cancel()
-            self._is_calling = True
             try:
+                await self._wait_until_due()
+                self._is_calling = True
                 await self._sync()
             except OrchError as error:
                 self._fall_back(error)
@@ -181,6 +173,16 @@ class BrokerLink:
                 self._fall_back(error)
                 await asyncio.sleep(HEARTBEAT_SECONDS)
             self._is_calling = False
+
+    async def _wait_until_due(self) -> None:
+        heartbeat = self._now() + int(HEARTBEAT_SECONDS * SECOND)
+        while (now := self._now()) < heartbeat and not self._is_due(now):
+            moments = (heartbeat, self._proxy.next_ready or 0, self._linger_end())
+            pause = min(moment - now for moment in moments if moment > now)
+            self._due.clear()
+            timer = asyncio.get_running_loop().call_later(max(pause, MILLISECOND) / SECOND, self._due.set)
+            await self._due.wait()
+            timer.cancel()
 
     async def _sync(self) -> None:
         readers, self._has_new_credit = len(self._readers), False
@@ -221,13 +223,18 @@ class BrokerLink:
         pause = PROBE_SECONDS
         while not self._is_over:
             await asyncio.sleep(pause)
-            if await self._is_usable():
-                log.info("the eval broker runs in %s", self._actor)
-                self._fallback = self._probe = None
-                self._proxy.rebuild()
-                self.wake()
-                return
+            try:
+                if await self._is_usable():
+                    self._proxy.rebuild()
+                    break
+            except Exception:  # a bug must not keep the broker in the leader's process for the whole term
+                log.exception("cannot probe %s; will retry", self._actor)
+                self._on_fault()
             pause = min(2 * pause, LONGEST_PROBE_SECONDS)
+        if not self._is_over:
+            log.info("the eval broker runs in %s", self._actor)
+            self._fallback = self._probe = None
+            self.wake()
 
     async def _is_usable(self) -> bool:
         """Whether the actor responds and would accept this leader. An actor that hangs is restarted."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 from orch.actors.leadership.watchdog import Watchdog, is_responsive
@@ -70,8 +70,8 @@ class SchedulerLiveness:
         return scheduler in self._latest and self._latest[scheduler].is_set()
 
     async def _hold(self, scheduler: str, run: str, ended: asyncio.Event) -> None:
-        death = asyncio.create_task(self._death(scheduler, run))
-        timeout = asyncio.create_task(self._wait_for_timeout(scheduler))
+        death = asyncio.create_task(self._despite_faults(lambda: self._death(scheduler, run)))
+        timeout = asyncio.create_task(self._despite_faults(lambda: self._wait_for_timeout(scheduler)))
         try:
             await asyncio.wait((death, timeout), return_when=asyncio.FIRST_COMPLETED)
             has_died = death.done()
@@ -84,6 +84,13 @@ class SchedulerLiveness:
         with self._hangs.guard():  # after a fault, the deliveries time out
             while self._take_back(run):
                 await asyncio.sleep(PLAN_SECONDS)
+
+    async def _despite_faults(self, wait: Callable[[], Awaitable[None]]) -> None:
+        """Start a wait again after a fault, which says nothing about the scheduler."""
+        while True:
+            with self._hangs.guard():
+                return await wait()
+            await asyncio.sleep(LIVENESS_SECONDS)
 
     async def _wait_for_timeout(self, scheduler: str) -> None:
         """Return when the scheduler stops responding."""

@@ -19,6 +19,7 @@ from orch.actors.rpc.streams import Parts
 from orch.actors.transit import Channel, KeyExchange
 from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader, NotFound, OrchError, SystemFailure
+from orch.runtime.workers import fault
 
 TASKS, CLIENTS = "tasks", "clients"
 """The API's two entry points: the Task API, and the regular API."""
@@ -150,13 +151,17 @@ class TunnelListeners:
     async def _accept(self, listener: socket.socket, entry_point: str) -> None:
         while True:
             try:
-                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
-            except OSError:  # an aborted connection, or too many open files
+                await self._accept_one(listener, entry_point)
+            except Exception as error:  # a bug must not close the listener
+                if not isinstance(error, OSError):  # an aborted connection, or too many open files
+                    fault("agent", "the listener of the API")
                 await asyncio.sleep(ACCEPT_RETRY_SECONDS)
-                continue
-            task = asyncio.create_task(self._serve(connection, entry_point))
-            self._connections.add(task)
-            task.add_done_callback(self._connections.discard)
+
+    async def _accept_one(self, listener: socket.socket, entry_point: str) -> None:
+        connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+        task = asyncio.create_task(self._serve(connection, entry_point))
+        self._connections.add(task)
+        task.add_done_callback(self._connections.discard)
 
     async def _serve(self, connection: socket.socket, entry_point: str) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
