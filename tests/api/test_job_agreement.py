@@ -46,7 +46,9 @@ async def test_validate_plan_and_run_agree_at_any_size(tmp_path: Path) -> None:
             (70_000, {"group": {"Count": 6}}, "job_max_count is 5"),
             (9 << 20, {}, "move data into artifacts"),
         ):
-            (error,) = await errors_of(client, job_of("j", shell_task("true"), Meta={"pad": "x" * size}, **fields))
+            errors = await errors_of(client, job_of("j", shell_task("true"), Meta={"pad": "x" * size}, **fields))
+            assert len(errors) == 1, (size, errors)
+            (error,) = errors
             assert expected in error and bool(error) == bool(expected), (size, fields)
 
 

@@ -344,6 +344,19 @@ async def test_every_write_gets_its_own_response_and_a_retry_gets_the_same(tmp_p
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("write", ["cas=0", "lock-acquire"])
+async def test_a_retry_does_not_get_the_variable_or_lock_of_a_later_writer(write: str) -> None:
+    async with bootstrapped() as writers:
+        request = Sent("first", "PUT", f"var/v?{write}", {"Items": {"by": "a"}}, writers.api.root)
+        first = await writers.send(request)
+        if lock := first.body.get("Lock"):
+            await writers.one("PUT", "var/v?lock-release", {"Lock": lock})
+        later = await writers.one("PUT", "var/v?lock-acquire" if lock else "var/v", {"Items": {"by": "b"}})
+        assert (first.status, later.status) == (200, 200)
+        assert (await writers.send(request)).body == first.body != later.body
+
+
+@pytest.mark.slow
 async def test_another_clients_key_does_not_give_its_token() -> None:
     async with bootstrapped() as writers:
         api, key = writers.api, new_key("k")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from orch.cli.command import Call
 from orch.client.sync_client import Client
 from tests.cli.conftest import Run
 from tests.support.wait import wait_until
@@ -78,13 +79,17 @@ def test_wait_includes_a_reschedule(run: Run, tmp_path: Path) -> None:
     assert statuses(run)["o-retry"] == "dead (complete)"
 
 
-def test_a_crash_loop_is_in_the_overview_and_the_status(run: Run, tmp_path: Path) -> None:
+def test_a_crash_loop_is_in_the_overview_and_the_status(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     restart = 'restart {\n attempts = 1000\n delay = "100ms"\n interval = "1h"\n}'
     run("job", "run", "-detach", job(tmp_path, "o-loop", "exit 2", restart, "service"))
     wait_until(lambda: "crash loop: task main restarted" in run("overview").out, "the crash loop to be listed")
     assert "Exit Code: 2" in run("overview").out
     problem = r"\(crash loop\): restarted \d+ times; Exit Code: 2\n +orch alloc logs -stderr \w+ main\n"
     assert re.search(problem, run("job", "status", "o-loop").out)
+    monkeypatch.setattr(Call, "is_terminal", True)
+    assert re.search(rf"o-loop is degraded: \S+ {problem}", run("status").out)
     run("job", "stop", "-purge", "-detach", "o-loop")
 
 
