@@ -58,7 +58,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   filterServerTerminalAllocs | alloc_status.drop_stopped | allocs view | -
   handleStop | cluster.stop_all | allocs view | stop count_stopped
   filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | ignore
-  cancelUnneededCanaries | alloc_status.cancel_unneeded_canaries | allocs view rollout | stop give_up_canaries
+  cancelUnneededCanaries | alloc_status.cancel_unneeded_canaries | allocs view rollout | stop give_up
   filterByTainted | classify.classify | allocs view | -
   filterByRescheduleable | reschedule.tell_reschedulable | allocs view is_disconnecting | -
   computeReconnecting | alloc_status.reconcile_reconnecting | stock reconnecting allocs view | mark_returned stop
@@ -84,10 +84,10 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   isDeploymentComplete | rollout.is_group_complete | group rollout | -
   setDeploymentStatusAndUpdates | rollout.close_rollout | rollout job is_complete | -
   tasksUpdated | updates.tasks_updated | new_job old_job group | -
-    NodeReconciler.Compute | node.reconcile_nodes | view explain | -
-  computeForNode | node_rules.judge | fleet | -
-  computeForNode | node.find_gaps | fleet concerned | -
-    NodeReconciler.createDeployment | system_rollout.join_rollout | fleet places outdated rollout | -
+  NodeReconciler.Compute | node.reconcile_nodes | view explain | -
+  computeForNode | node_rules.judge | system | -
+  computeForNode | node.find_gaps | system concerned | -
+  NodeReconciler.createDeployment | system_rollout.join_rollout | system places outdated rollout | -
 """
 
 from orch.reconcile.cluster import reconcile_cluster

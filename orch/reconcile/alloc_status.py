@@ -102,8 +102,8 @@ def cancel_unneeded_canaries(
         return allocs, NOTHING
     placed = (state.placed_canaries for state in rollout.current.task_groups.values())
     buckets = classify(allocs & frozenset(alloc_id for ids in placed for alloc_id in ids), view)
-    into.give_up_canaries(buckets.migrating, because=descriptions.MIGRATING)
-    into.give_up_canaries(buckets.lost, because=descriptions.NODE_DOWN, client_status=LOST)
+    into.give_up(buckets.migrating, because=descriptions.MIGRATING)
+    into.give_up(buckets.lost, because=descriptions.NODE_DOWN, client_status=LOST)
     return allocs - buckets.migrating - buckets.lost, buckets.untainted
 
 

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from orch.model.alloc import Allocation
 from orch.model.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.evaluation import DesiredUpdates, Evaluation
@@ -22,7 +24,7 @@ class Placement(Record, gc=False):
     """A new allocation to place. `previous` is the allocation that it replaces.
 
     `is_downgrade`: while canaries are unpromoted, the allocation must run the last good version, which is at least
-    `min_job_version`.
+    `min_job_version`. `node_id`: a system job's allocation is for exactly this node.
     """
 
     name: str
@@ -33,15 +35,22 @@ class Placement(Record, gc=False):
     is_lost: bool = False
     is_downgrade: bool = False
     min_job_version: int = 0
+    node_id: str = ""
+    counted_as: str = "place"
+    """The field of `DesiredUpdates` that counts this change, if any."""
 
 
 class Replacement(Record, gc=False):
-    """A destructive update: stop this allocation and place a new one of the same name."""
+    """A destructive update: stop this allocation and place a new one of the same name.
+
+    `is_canary`: in a system job, the new allocation is a canary until the deployment is promoted.
+    """
 
     name: str
     group: TaskGroup
     stop: Allocation
     because: str
+    is_canary: bool = False
 
 
 class Stop(Record, gc=False):
@@ -51,6 +60,7 @@ class Stop(Record, gc=False):
     because: str
     client_status: str = ""
     followup_eval_id: str = ""
+    counted_as: str = "stop"
 
 
 class Reason(Record):
@@ -62,13 +72,59 @@ class Reason(Record):
     decisions: tuple[str, ...] = ()
 
 
+class GroupResult(Record):
+    """The changes that one task group needs.
+
+    `already_stopped` and the reschedule numbers count allocations that need no change of their own. `dropped` has the
+    placements beyond the group's count, which are not made.
+    """
+
+    places: tuple[Placement, ...]
+    destructive_updates: tuple[Replacement, ...]
+    in_place_updates: AllocSet
+    stops: tuple[Stop, ...]
+    attribute_updates: AllocSet
+    disconnect_updates: AllocSet
+    reconnect_updates: AllocSet
+    followup_evals: tuple[Evaluation, ...]
+    ignores: tuple[Allocation, ...]
+    already_stopped: int
+    reschedule_now: int
+    reschedule_later: int
+    dropped: tuple[Placement, ...]
+    decisions: Mapping[str, tuple[str, ...]]
+
+    @property
+    def desired_updates(self) -> DesiredUpdates:
+        """The counts shown to users (R-204, R-322). They are derived, so they cannot disagree with the changes.
+
+        Nomad's recorded counts have one exception: when placements were dropped, all that remain count as `place`, and
+        `canary` still counts every canary that the group wants.
+        """
+        places, stops = [one.counted_as for one in self.places], [one.counted_as for one in self.stops]
+        return DesiredUpdates(
+            place=len(places) if self.dropped else places.count("place"),
+            canary=places.count("canary") + sum(one.counted_as == "canary" for one in self.dropped),
+            stop=stops.count("stop") + self.already_stopped,
+            migrate=stops.count("migrate"),
+            ignore=len(self.ignores),
+            destructive_update=len(self.destructive_updates),
+            in_place_update=len(self.in_place_updates),
+            disconnect=len(self.disconnect_updates),
+            reconnect=len(self.reconnect_updates),
+            reschedule_now=self.reschedule_now,
+            reschedule_later=self.reschedule_later,
+        )
+
+
 class ReconcileResult(Record):
-    """The changes that a service or batch job needs now.
+    """The changes that a job needs now: those of its `groups`, and those of its deployment.
 
     `deployment` is stored with the plan (new, or sent in full). `current_deployment` is the deployment of new
     allocations in this pass. `followup_evals` are created before the plan is submitted.
     """
 
+    groups: Mapping[str, GroupResult] = {}
     deployment: Deployment | None = None
     current_deployment: Deployment | None = None
     deployment_updates: tuple[DeploymentStatusUpdate, ...] = ()
@@ -80,24 +136,18 @@ class ReconcileResult(Record):
     disconnect_updates: AllocSet = NOTHING
     reconnect_updates: AllocSet = NOTHING
     followup_evals: Mapping[str, tuple[Evaluation, ...]] = {}
-    desired_updates: Mapping[str, DesiredUpdates] = {}
     name_indexes: Mapping[str, NameIndex] = {}
     reasons: tuple[Reason, ...] = ()
 
+    @property
+    def desired_updates(self) -> Mapping[str, DesiredUpdates]:
+        """The counts of each group."""
+        return {name: group.desired_updates for name, group in self.groups.items()}
 
-class GroupResult(Record):
-    """The changes that one task group needs."""
-
-    places: tuple[Placement, ...]
-    destructive_updates: tuple[Replacement, ...]
-    in_place_updates: AllocSet
-    stops: tuple[Stop, ...]
-    attribute_updates: AllocSet
-    disconnect_updates: AllocSet
-    reconnect_updates: AllocSet
-    followup_evals: tuple[Evaluation, ...]
-    desired_updates: DesiredUpdates
-    decisions: Mapping[str, tuple[str, ...]]
+    @property
+    def ignores(self) -> AllocSet:
+        """The allocations that stay unchanged."""
+        return AllocSet(chain.from_iterable([group.ignores for group in self.groups.values()]))
 
 
 def merged(groups: Mapping[str, GroupResult]) -> ReconcileResult:
@@ -110,6 +160,7 @@ def merged(groups: Mapping[str, GroupResult]) -> ReconcileResult:
         disconnecting = disconnecting.joined(result.disconnect_updates)
         reconnecting = reconnecting.joined(result.reconnect_updates)
     return ReconcileResult(
+        groups=groups,
         places=tuple(chain.from_iterable([result.places for result in results])),
         destructive_updates=tuple(chain.from_iterable([result.destructive_updates for result in results])),
         in_place_updates=in_place,
@@ -118,7 +169,6 @@ def merged(groups: Mapping[str, GroupResult]) -> ReconcileResult:
         disconnect_updates=disconnecting,
         reconnect_updates=reconnecting,
         followup_evals={name: result.followup_evals for name, result in groups.items()},
-        desired_updates={name: result.desired_updates for name, result in groups.items()},
     )
 
 
@@ -126,8 +176,8 @@ def merged(groups: Mapping[str, GroupResult]) -> ReconcileResult:
 class Changes:
     """The ledger of one group. Its methods only write, and no step can read it back.
 
-    The counts shown to users (R-204) follow only from the method called. With `explain`, the ledger also records an
-    explanation for each allocation; otherwise explanations cost nothing.
+    The method called decides how a change is counted. With `explain`, the ledger also records an explanation for each
+    allocation; otherwise explanations cost nothing.
     """
 
     def __init__(self, *, explain: bool = False) -> None:
@@ -136,12 +186,13 @@ class Changes:
         self._stops: list[Stop] = []
         self._followups: list[Evaluation] = []
         self._updates: dict[str, AllocSet] = {}
-        self._counts: dict[str, int] = {}
+        self._ignores: list[Allocation] = []
+        self._already_stopped = self._reschedule_now = self._reschedule_later = 0
         self._decisions: dict[str, list[str]] | None = {} if explain else None
 
     def ignore(self, allocs: Sequence[Allocation], *, because: str) -> None:
         """Leave the allocations unchanged."""
-        self._count("ignore", len(allocs))
+        self._ignores.extend(allocs)
         self._explain(allocs, f"left alone: {because}")
 
     def stop(
@@ -153,35 +204,31 @@ class Changes:
         followups: Mapping[str, str] = NO_FOLLOWUPS,
     ) -> None:
         """Stop the allocations. `followups` names each allocation's follow-up evaluation."""
-        self._count("stop", len(allocs))
-        self._stop(allocs, because, client_status, followups)
+        self._stop(allocs, because, "stop", client_status, followups)
 
     def count_stopped(self, number: int) -> None:
         """Count already terminal allocations as stopped."""
-        self._count("stop", number)
+        self._already_stopped += number
 
-    def give_up_canaries(self, canaries: Sequence[Allocation], *, because: str, client_status: str = "") -> None:
-        """Stop canaries whose node is lost or draining.
+    def give_up(self, allocs: Sequence[Allocation], *, because: str, client_status: str = "") -> None:
+        """Stop canaries whose node is lost or draining, or lost allocations of a system job.
 
-        They are not counted, because their replacements count as canaries.
+        They are not counted: the canaries' replacements count as canaries, and a system job counts no lost node.
         """
-        self._stop(canaries, because, client_status, NO_FOLLOWUPS)
+        self._stop(allocs, because, "", client_status)
 
     def place(self, placements: Sequence[Placement]) -> None:
         """Record placements for missing allocations."""
-        self._count("place", len(placements))
         self._places.extend(placements)
 
     def place_canaries(self, placements: Sequence[Placement]) -> None:
         """Place canaries."""
-        self._count("canary", len(placements))
-        self._places.extend(placements)
+        self._places += [replace(one, counted_as="canary") for one in placements]
 
     def migrate(self, allocs: Sequence[Allocation], replacements: Sequence[Placement], *, because: str) -> None:
         """Stop the allocations, and place their replacements elsewhere."""
-        self._count("migrate", len(allocs))
-        self._stop(allocs, because, "", NO_FOLLOWUPS)
-        self._places.extend(replacements)
+        self._stop(allocs, because, "migrate")
+        self._places += [replace(one, counted_as="") for one in replacements]
 
     def replace(self, replacements: Sequence[Replacement]) -> None:
         """Stop the allocations, and place the new version under the same names."""
@@ -215,16 +262,13 @@ class Changes:
 
     def count_reschedules(self, *, now: int = 0, later: int = 0) -> None:
         """Count failed allocations that are rescheduled now, and those that wait for the reschedule delay."""
-        self._count("reschedule_now", now)
-        self._count("reschedule_later", later)
+        self._reschedule_now += now
+        self._reschedule_later += later
 
     def freeze(self, *, place_at_most: int | None = None) -> GroupResult:
         """The result. Placements never exceed the group's count, and earlier placements take precedence."""
         places = self._places[:place_at_most]
-        if len(self._places) > len(places):
-            self._counts["place"] = len(places)
         self._explain([place.previous for place in places if place.previous is not None], "placed again")
-        sizes = {what: len(updated) for what, updated in self._updates.items() if what != "attribute"}
         return GroupResult(
             places=tuple(places),
             destructive_updates=tuple(self._replacements),
@@ -234,19 +278,24 @@ class Changes:
             disconnect_updates=self._updates.get("disconnect", NOTHING),
             reconnect_updates=self._updates.get("reconnect", NOTHING),
             followup_evals=tuple(self._followups),
-            desired_updates=DesiredUpdates(**self._counts, **sizes, destructive_update=len(self._replacements)),
+            ignores=tuple(self._ignores),
+            already_stopped=self._already_stopped,
+            reschedule_now=self._reschedule_now,
+            reschedule_later=self._reschedule_later,
+            dropped=tuple(self._places[len(places) :]),
             decisions={alloc_id: tuple(said) for alloc_id, said in (self._decisions or {}).items()},
         )
 
     def _update(self, what: str, updated: AllocSet) -> None:
         self._updates[what] = self._updates[what] | updated if what in self._updates else updated
 
-    def _count(self, what: str, number: int) -> None:
-        if number:
-            self._counts[what] = self._counts.get(what, 0) + number
-
     def _stop(
-        self, allocs: Sequence[Allocation], because: str, client_status: str, followups: Mapping[str, str]
+        self,
+        allocs: Sequence[Allocation],
+        because: str,
+        counted_as: str,
+        client_status: str = "",
+        followups: Mapping[str, str] = NO_FOLLOWUPS,
     ) -> None:
         self._stops += [
             Stop(
@@ -254,6 +303,7 @@ class Changes:
                 because=because,
                 client_status=client_status,
                 followup_eval_id=followups.get(alloc.id, ""),
+                counted_as=counted_as,
             )
             for alloc in allocs
         ]
@@ -263,41 +313,3 @@ class Changes:
         if self._decisions is not None:
             for alloc in allocs:
                 self._decisions.setdefault(alloc.id, []).append(decision)
-
-
-class NodePlacement(Record):
-    """A new allocation for exactly this node. `previous`: the newest terminal allocation of that name on the node."""
-
-    name: str
-    group: TaskGroup
-    node_id: str
-    previous: Allocation | None = None
-
-
-class NodeUpdate(Record):
-    """An allocation of an older version. `is_canary`: its update is a canary until the deployment is promoted."""
-
-    alloc: Allocation
-    group: TaskGroup
-    is_canary: bool = False
-
-
-class NodeReconcileResult(Record):
-    """The changes that a system or sysbatch job needs now, node by node.
-
-    `current_deployment` continues after this pass and may be new; `old_deployment` is its predecessor.
-    """
-
-    places: tuple[NodePlacement, ...] = ()
-    updates: tuple[NodeUpdate, ...] = ()
-    migrates: AllocSet = NOTHING
-    stops: AllocSet = NOTHING
-    ignores: AllocSet = NOTHING
-    lost: AllocSet = NOTHING
-    disconnecting: AllocSet = NOTHING
-    reconnecting: AllocSet = NOTHING
-    current_deployment: Deployment | None = None
-    old_deployment: Deployment | None = None
-    deployment_updates: tuple[DeploymentStatusUpdate, ...] = ()
-    desired_updates: Mapping[str, DesiredUpdates] = {}
-    reasons: tuple[Reason, ...] = ()

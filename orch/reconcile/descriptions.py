@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 NOT_NEEDED: Final = "alloc not needed due to job update"
+NODE_TAINTED: Final = "alloc not needed as node is tainted"
 MIGRATING: Final = "alloc is being migrated"
 UPDATING: Final = "alloc is being updated due to job update"
 NODE_DOWN: Final = "alloc is lost since its node is down"

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from orch.model.alloc import LOST, Allocation
-from orch.model.evaluation import DesiredUpdates
 from orch.model.gang import is_on_node
 from orch.reconcile import descriptions
-from orch.reconcile.changes import ReconcileResult, Stop
+from orch.reconcile.changes import GroupResult, Placement, ReconcileResult, Stop, merged
 
 
 def limited(
@@ -26,23 +24,26 @@ def limited(
     taken = sum((is_on_node(alloc) or not alloc.is_terminal) and alloc.id not in gone for alloc in allocs)
     free = max(limit - taken, 0)
     places = sorted(result.places, key=lambda place: not place.is_reschedule)
-    waiting = places[free:]
-    # A failed allocation carries its reschedule history until its replacement is placed.
-    kept = {place.previous.id for place in waiting if place.previous is not None and place.is_reschedule}
-    stops = [stop for stop in result.stops if stop.because != descriptions.RESCHEDULED or stop.alloc.id not in kept]
-    stops += [Stop(alloc=one.stop, because=one.because) for one in result.destructive_updates]
-    deferred = Counter([place.group.name for place in waiting] + [one.group.name for one in result.destructive_updates])
-    left = replace(result, places=tuple(places[:free]), stops=tuple(stops), destructive_updates=())
-    return replace(left, desired_updates=_recounted(result, left)), deferred
-
-
-def _recounted(before: ReconcileResult, after: ReconcileResult) -> dict[str, DesiredUpdates]:
-    """The counts of the changes that remain. A migration counts as one change, whenever its replacement starts."""
-    migrated = {stop.alloc.id for stop in after.stops if stop.because == descriptions.MIGRATING}
-    placed = Counter(one.group.name for one in after.places if one.previous is None or one.previous.id not in migrated)
-    stops = Counter(stop.alloc.task_group for stop in after.stops)
-    stops.subtract(stop.alloc.task_group for stop in before.stops)
-    return {
-        name: replace(counts, place=placed[name], stop=counts.stop + stops[name], destructive_update=0)
-        for name, counts in before.desired_updates.items()
+    starting = tuple(places[:free])
+    groups = {
+        name: _starting_only([place for place in starting if place.group.name == name], group)
+        for name, group in result.groups.items()
     }
+    deferred = {
+        name: len(group.places) - len(groups[name].places) + len(group.destructive_updates)
+        for name, group in result.groups.items()
+    }
+    return replace(result, groups=groups, places=starting, stops=merged(groups).stops, destructive_updates=()), deferred
+
+
+def _starting_only(starting: Sequence[Placement], group: GroupResult) -> GroupResult:
+    """One group's changes without the placements that wait. An outdated allocation stops now, and is placed later."""
+    # A failed allocation carries its reschedule history until its replacement is placed.
+    kept = _rescheduled(group.places) - _rescheduled(starting)
+    stops = [stop for stop in group.stops if stop.because != descriptions.RESCHEDULED or stop.alloc.id not in kept]
+    stops += [Stop(alloc=one.stop, because=one.because) for one in group.destructive_updates]
+    return replace(group, places=tuple(starting), stops=tuple(stops), destructive_updates=(), dropped=())
+
+
+def _rescheduled(places: Iterable[Placement]) -> frozenset[str]:
+    return frozenset([place.previous.id for place in places if place.previous is not None and place.is_reschedule])

@@ -6,18 +6,18 @@ the nodes that lack an allocation, and whether a deployment is needed (`system_r
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Mapping
-from itertools import chain
-from typing import Final
 
+from msgspec.structs import replace
+
+from orch.model import alloc as status
 from orch.model.alloc import CLIENT_TERMINAL, RUN, Allocation, alloc_name
-from orch.model.evaluation import DesiredUpdates
 from orch.model.job import SYSBATCH, Job, TaskGroup, is_stopped
 from orch.model.record import Record
+from orch.reconcile import descriptions
 from orch.reconcile.alloc_status import disconnecting_updates
-from orch.reconcile.allocs import NOTHING, AllocSet
-from orch.reconcile.changes import NodePlacement, NodeReconcileResult, NodeUpdate, Reason
+from orch.reconcile.allocs import NOTHING, AllocSet, by_group
+from orch.reconcile.changes import Changes, GroupResult, Placement, Reason, ReconcileResult, Replacement, merged
 from orch.reconcile.node_rules import (
     DISCONNECT,
     IGNORE,
@@ -34,28 +34,18 @@ from orch.reconcile.reconnect import with_status_noted
 from orch.reconcile.system_rollout import join_rollout, open_system_rollout, tries_canaries, without_false_start
 from orch.reconcile.view import NodeReconcileInput, is_outdated
 
-COUNTERS: Final = {
-    IGNORE: "ignore",
-    STOP: "stop",
-    MIGRATE: "migrate",
-    DISCONNECT: "disconnect",
-    RECONNECT: "reconnect",
-    UPDATE: "destructive_update",
-}
-"""The counter of each outcome in the plan's annotations. Lost allocations are not counted."""
-
 
 class Gaps(Record):
     """The required names without a live allocation, on the job's nodes."""
 
-    places: tuple[NodePlacement, ...] = ()
+    places: tuple[Placement, ...] = ()
     outdated: AllocSet = NOTHING
     """Terminal sysbatch allocations of an older job version, which run again."""
     done: AllocSet = NOTHING
     """Terminal sysbatch allocations of the current job version."""
 
 
-def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> NodeReconcileResult:
+def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> ReconcileResult:
     """Compute the changes that a system or sysbatch job needs. Does not modify `view`.
 
     `explain` also fills `reasons` with the rule that matched each allocation.
@@ -68,30 +58,54 @@ def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> NodeR
     gaps = find_gaps(system, concerned)
     outdated = judged[UPDATE].joined(gaps.outdated)
     tried = {group.name for group in view.job.task_groups if tries_canaries(group, rollout)}
-    updates = tuple(
-        NodeUpdate(alloc=alloc, group=system.wanted[alloc.name], is_canary=system.wanted[alloc.name].name in tried)
-        for alloc in outdated
-    )
     rollout = join_rollout(system, gaps.places, outdated, rollout)
     rollout = without_false_start(rollout, view, judged[IGNORE])
-    results = {**judged, UPDATE: outdated, IGNORE: judged[IGNORE].joined(gaps.done)}
-    return NodeReconcileResult(
-        places=gaps.places,
-        updates=updates,
-        migrates=results.get(MIGRATE, NOTHING),
-        stops=results.get(STOP, NOTHING),
-        ignores=results[IGNORE],
-        lost=results.get(LOST, NOTHING),
-        disconnecting=disconnecting_updates(results.get(DISCONNECT, NOTHING), {}, view.now),
-        reconnecting=AllocSet(
-            [with_status_noted(alloc, alloc.client_status, view.now) for alloc in results.get(RECONNECT, NOTHING)]
-        ),
+    judged = {**judged, UPDATE: outdated, IGNORE: judged[IGNORE].joined(gaps.done)}
+    split = {outcome: by_group(allocs) for outcome, allocs in judged.items()}
+    results: dict[str, GroupResult] = {}
+    names = [place.group.name for place in gaps.places] + sorted(set[str]().union(*split.values()))
+    for name in dict.fromkeys(names):
+        changes = Changes()
+        changes.place([place for place in gaps.places if place.group.name == name])
+        for outcome, members in split.items():
+            record_outcome(outcome, members.get(name, NOTHING), system, is_canary=name in tried, into=changes)
+        results[name] = changes.freeze()
+    return replace(
+        merged(results),
         current_deployment=rollout.current,
-        old_deployment=rollout.old,
         deployment_updates=rollout.updates,
-        desired_updates=count(results, gaps.places),
         reasons=_reasons(system) if explain else (),
     )
+
+
+def record_outcome(outcome: str, allocs: AllocSet, system: SystemAllocs, *, is_canary: bool, into: Changes) -> None:
+    """Write the change for allocations of one group that have this outcome.
+
+    The scheduler later makes those replacements in place that need no restart (R-323).
+    """
+    now = system.view.now
+    if outcome == STOP:
+        into.stop(allocs, because=descriptions.NOT_NEEDED)
+    elif outcome == MIGRATE:
+        into.migrate(allocs, (), because=descriptions.NODE_TAINTED)
+    elif outcome == LOST:
+        into.give_up(allocs, because=descriptions.NODE_DOWN, client_status=status.LOST)
+    elif outcome == DISCONNECT:
+        into.mark_unknown(disconnecting_updates(allocs, {}, now))
+    elif outcome == RECONNECT:
+        into.mark_returned(AllocSet([with_status_noted(alloc, alloc.client_status, now) for alloc in allocs]))
+    elif outcome == UPDATE:
+        because = descriptions.UPDATING
+        into.replace(
+            [
+                Replacement(
+                    name=one.name, group=system.wanted[one.name], stop=one, because=because, is_canary=is_canary
+                )
+                for one in allocs
+            ]
+        )
+    else:
+        into.ignore(allocs, because="it needs no change")
 
 
 def survey(view: NodeReconcileInput) -> SystemAllocs:
@@ -113,25 +127,25 @@ def wanted_names(job: Job) -> Mapping[str, TaskGroup]:
     return {alloc_name(job.name, group.name, index): group for group in job.task_groups for index in range(group.count)}
 
 
-def find_gaps(fleet: SystemAllocs, concerned: frozenset[str]) -> Gaps:
+def find_gaps(system: SystemAllocs, concerned: frozenset[str]) -> Gaps:
     """Find the nodes that lack a required name, and decide what to do there (R-312).
 
     A sysbatch allocation that finished on a node counts as done until the job changes. Everything else is placed again
     if the node is eligible.
     """
-    view = fleet.view
-    ended = newest_ended(fleet.ended)
-    open_nodes = fleet.open_nodes
-    places: list[NodePlacement] = []
+    view = system.view
+    ended = newest_ended(system.ended)
+    open_nodes = system.open_nodes
+    places: list[Placement] = []
     finished: list[Allocation] = []
-    for name, group in fleet.wanted.items():
-        holders = {alloc.node_id for alloc in fleet.live if alloc.name == name}
-        for node_id in sorted(concerned - holders):
+    for name, group in system.wanted.items():
+        occupied = {alloc.node_id for alloc in system.live if alloc.name == name}
+        for node_id in sorted(concerned - occupied):
             previous = ended.get((node_id, name))
             if previous is not None and view.job.type == SYSBATCH:
                 finished.append(previous)
             elif node_id in open_nodes:
-                places.append(NodePlacement(name=name, group=group, node_id=node_id, previous=previous))
+                places.append(Placement(name=name, group=group, node_id=node_id, previous=previous))
     results = AllocSet(finished)
     outdated = results.where(lambda alloc: is_outdated(alloc, view.job, view.versions))
     return Gaps(places=tuple(places), outdated=outdated, done=results - outdated)
@@ -141,20 +155,6 @@ def newest_ended(ended: Iterable[Allocation]) -> Mapping[tuple[str, str], Alloca
     """The most recent terminal allocation, by node and name (R-301)."""
     in_order = sorted(ended, key=lambda alloc: (alloc.create_index, alloc.id))
     return {(alloc.node_id, alloc.name): alloc for alloc in in_order}
-
-
-def count(verdicts: Mapping[str, AllocSet], places: Iterable[NodePlacement]) -> Mapping[str, DesiredUpdates]:
-    """Count the decisions per task group (R-322)."""
-    decided = chain.from_iterable(
-        [(alloc.task_group, counter) for alloc in verdicts.get(outcome, NOTHING)]
-        for outcome, counter in COUNTERS.items()
-    )
-    numbers = Counter(decided) + Counter([(place.group.name, "place") for place in places])
-    groups = sorted({group for group, _ in numbers})
-    return {
-        group: DesiredUpdates(**{counter: number for (name, counter), number in numbers.items() if name == group})
-        for group in groups
-    }
 
 
 def _reasons(system: SystemAllocs) -> tuple[Reason, ...]:

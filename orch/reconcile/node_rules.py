@@ -97,32 +97,32 @@ RULES: Final = (
 )
 
 
-def rule_for(alloc: Allocation, fleet: SystemAllocs) -> NodeRule:
+def rule_for(alloc: Allocation, system: SystemAllocs) -> NodeRule:
     """The first rule in `RULES` that matches the allocation (R-311)."""
-    view, node_id = fleet.view, alloc.node_id
+    view, node_id = system.view, alloc.node_id
     version = version_of(alloc, view.job, view.versions)
     rule_input = NodeRuleInput(
         alloc=alloc,
-        is_wanted=alloc.name in fleet.wanted,
+        is_wanted=alloc.name in system.wanted,
         is_outdated=is_outdated(alloc, view.job, view.versions),
         is_sysbatch=view.job.type == SYSBATCH,
         is_expired=is_expired(alloc, version.group(alloc.task_group) if version else None, view.now),
         returns=alloc.client_status in (UNKNOWN, RUNNING) and needs_to_reconnect(alloc),
         is_tainted=node_id in view.tainted,
         node=view.tainted.get(node_id),
-        is_node_ready=node_id in fleet.ready,
+        is_node_ready=node_id in system.ready,
         is_node_closed=node_id in view.not_ready,
     )
     return next(rule for rule in RULES if rule.holds(rule_input))
 
 
-def judge(fleet: SystemAllocs) -> Mapping[str, AllocSet]:
+def judge(system: SystemAllocs) -> Mapping[str, AllocSet]:
     """The live allocations, by outcome."""
-    steady = _steady(fleet)
-    outdated = steady.where(lambda alloc: is_outdated(alloc, fleet.view.job, fleet.view.versions))
+    steady = _steady(system)
+    outdated = steady.where(lambda alloc: is_outdated(alloc, system.view.job, system.view.versions))
     results = {UPDATE: [*outdated], IGNORE: [*(steady - outdated)]}
-    for alloc in fleet.live - steady:
-        results.setdefault(rule_for(alloc, fleet).outcome, []).append(alloc)
+    for alloc in system.live - steady:
+        results.setdefault(rule_for(alloc, system).outcome, []).append(alloc)
     return {outcome: AllocSet(allocs) for outcome, allocs in results.items()}
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -12,17 +10,13 @@ from orch.model import deployment as status
 from orch.model.alloc import UNKNOWN, Allocation
 from orch.model.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.job import Job, TaskGroup, is_stopped
-from orch.model.node import Node
 from orch.model.record import Record
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import AllocSet
-from orch.reconcile.changes import NodePlacement
+from orch.reconcile.changes import Placement
 from orch.reconcile.node_rules import SystemAllocs
 from orch.reconcile.rollout import cancelled, first_state, is_held, is_rolling, new_deployment, with_group
 from orch.reconcile.view import NodeReconcileInput
-
-HEALTH_SINCE: Final = (1, 11)
-"""The first Nomad version whose nodes report the health of system job allocations."""
 
 
 class SystemRollout(Record):
@@ -61,44 +55,35 @@ def tries_canaries(group: TaskGroup, rollout: SystemRollout) -> bool:
 
 
 def join_rollout(
-    fleet: SystemAllocs, places: Iterable[NodePlacement], outdated: AllocSet, rollout: SystemRollout
+    system: SystemAllocs, places: Iterable[Placement], outdated: AllocSet, rollout: SystemRollout
 ) -> SystemRollout:
     """The rollout with the groups that have changes, creating the deployment if necessary (R-313, R-314).
 
     A node that already ran this version and has no update needs no deployment: its allocation is only replaced.
     """
-    job, wanted = fleet.view.job, fleet.wanted
+    job, wanted = system.view.job, system.wanted
     candidates = [group for group in job.task_groups if may_join(group, job, rollout)]
     if not candidates:
         return rollout
-    settled = {alloc.node_id for alloc in fleet.view.allocs if _runs(alloc, job)}
+    settled = {alloc.node_id for alloc in system.view.allocs if _runs(alloc, job)}
     settled -= {alloc.node_id for alloc in outdated}
-    touched = {wanted[alloc.name].name for alloc in fleet.live if alloc.name in wanted and alloc.node_id not in settled}
+    touched = {
+        wanted[alloc.name].name for alloc in system.live if alloc.name in wanted and alloc.node_id not in settled
+    }
     touched |= {place.group.name for place in places if place.node_id not in settled}
     for group in candidates:
         if group.name in touched:
-            rollout = _joined(group, fleet.view, rollout)
+            rollout = _joined(group, system.view, rollout)
     return rollout
 
 
 def without_false_start(rollout: SystemRollout, view: NodeReconcileInput, kept: Iterable[Allocation]) -> SystemRollout:
     """Drop a deployment that was created although this job version is already running (R-315).
 
-    This happens when the cluster is upgraded during a rollout: Nomad 1.11 introduced system job deployments, and
-    older nodes cannot report health. The status update is kept, as in Nomad, but has no effect without the deployment.
+    The status update is kept, as in Nomad, but has no effect without the deployment.
     """
-    if view.deployment is not None or rollout.current is None:
-        return rollout
-    runs_already = any(alloc.client_status != UNKNOWN for alloc in kept)
-    if runs_already or not all(map(_reports_health, view.ready)):
-        return replace(rollout, current=None)
-    return rollout
-
-
-def _reports_health(node: Node) -> bool:
-    """Whether the node's agent is new enough. orch's own agents, and unparsable versions, count as new enough."""
-    version = re.match(r"v?(\d+)\.(\d+)", node.attributes.get("nomad.version", ""))
-    return version is None or (int(version[1]), int(version[2])) >= HEALTH_SINCE
+    runs_already = view.deployment is None and any(alloc.client_status != UNKNOWN for alloc in kept)
+    return replace(rollout, current=None) if runs_already else rollout
 
 
 def may_join(group: TaskGroup, job: Job, rollout: SystemRollout) -> bool:

@@ -11,16 +11,16 @@ from functools import partial
 from typing import Final, final
 
 import numpy as np
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
-from orch.model.alloc import LOST, PENDING, RUN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
+from orch.model.alloc import PENDING, RUN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
 from orch.model.bundle import EvalBundle
 from orch.model.deployment import SUCCESSFUL, Deployment
 from orch.model.evaluation import BLOCKED, QUEUED_ALLOCS, ROLLING_UPDATE, DesiredUpdates, Evaluation, PlanAnnotations
 from orch.model.evaluation import PENDING as WAITING
 from orch.model.job import SYSTEM, Job, TaskGroup
 from orch.reconcile import descriptions, reconcile_nodes
-from orch.reconcile.changes import NodeReconcileResult
+from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, versions_by_key
 from orch.scheduling.arrays import Bools
 from orch.scheduling.ask import Ask
@@ -42,7 +42,7 @@ from orch.scheduling.settings import settings_for
 from orch.scheduling.system_rollout import roll_out
 from orch.scheduling.view import ClusterView
 
-TAINTED: Final = "alloc not needed as node is tainted"
+STOP_ORDER: Final = (descriptions.NOT_NEEDED, descriptions.NODE_TAINTED, descriptions.NODE_DOWN)
 STAGGER: Final = 30 * 10**9
 """The default delay between batches of a rolling update without a deployment (ns)."""
 PLACE_REMAINING: Final = "created to place remaining allocations"
@@ -115,7 +115,7 @@ class _Run:
         self,
         bundle: EvalBundle,
         job: Job,
-        result: NodeReconcileResult,
+        result: ReconcileResult,
         draft: PlanDraft,
         candidates: CandidateNodes,
         ids: Ids,
@@ -126,7 +126,8 @@ class _Run:
         self.is_system = job.type == SYSTEM
         self.deployment: Deployment | None = result.current_deployment if self.is_system else None
         self.missing = [Missing(item.name, item.group, item.node_id, item.previous) for item in result.places]
-        self.counts = {name: Counter(_numbers(update)) for name, update in result.desired_updates.items()}
+        counts = {name: Counter(asdict(update)) for name, update in result.desired_updates.items()}
+        self.counts = {name: numbers for name, numbers in sorted(counts.items()) if numbers.total()}
         self.queued: Counter[str] = Counter()
         self.failed: dict[str, AllocMetric] = {}
         self.filtered: dict[str, AllocMetric] = {}
@@ -141,22 +142,16 @@ class _Run:
 
     def write_stops(self) -> None:
         """All stops and disconnects, in the order in which it must be stored (R-321)."""
-        for alloc in self.result.stops:
-            self.draft.stop(alloc, because=descriptions.NOT_NEEDED)
-        for alloc in self.result.migrates:
-            self.draft.stop(alloc, because=TAINTED)
-        for alloc in self.result.lost:
-            self.draft.stop(alloc, because=descriptions.NODE_DOWN, client_status=LOST)
-        for alloc in self.result.disconnecting:
+        for stop in sorted(self.result.stops, key=lambda stop: STOP_ORDER.index(stop.because)):
+            self.draft.stop(stop.alloc, because=stop.because, client_status=stop.client_status)
+        for alloc in self.result.disconnect_updates:
             self.draft.put(alloc)
 
     def update(self) -> None:
         """Update allocations in place where possible, and replace the rest in batches (R-323, R-324)."""
-        updates = {item.alloc.id: item for item in self.result.updates}
-        decided = decide_updates(
-            self.bundle, self.job, self.draft, [item.alloc for item in self.result.updates], self.result.reconnecting,
-            self._seed,
-        )  # fmt: skip
+        updates = {item.stop.id: item for item in self.result.destructive_updates}
+        outdated = [item.stop for item in updates.values()]
+        decided = decide_updates(self.bundle, self.job, self.draft, outdated, self.result.reconnect_updates, self._seed)
         for alloc in decided.in_place:
             self.kept_groups.add(alloc.task_group)
             if alloc.id in updates:
@@ -171,8 +166,9 @@ class _Run:
         for alloc in decided.destructive:
             group = self.job.group(alloc.task_group)
             assert group is not None, "an allocation of a group that is gone is stopped, not updated"
-            limit = limits.setdefault(group.name, self._limit(group, len(decided.destructive)))
-            if limit <= 0:
+            if group.name not in limits:
+                limits[group.name] = self._limit(group, len(decided.destructive))
+            if limits[group.name] <= 0:
                 self._resume_later(group)
                 continue
             is_canary = alloc.id in updates and updates[alloc.id].is_canary
@@ -364,7 +360,9 @@ class _Run:
             update for update in self.result.deployment_updates if update.deployment_id in known
         )
         if self.deployment is not None and self.deployment.is_active and not self.job.stop:
-            roll_out(self.job, self.deployment, self.result.ignores, self.counts, into=self.draft)
+            canaries = roll_out(self.job, self.deployment, self.result.ignores, self.counts, into=self.draft)
+            for name, number in canaries.items():
+                self.counts[name]["canary"] = number
             if self.draft.deployment == self.bundle.deployment:  # an unchanged deployment needs no plan
                 self.draft.deployment = None
         updates = {name: DesiredUpdates(**_positive(counts)) for name, counts in self.counts.items()}
@@ -383,10 +381,6 @@ class _Run:
             deployment_id=self.deployment.id if self.deployment else "",
             reasons=self.result.reasons,
         )
-
-
-def _numbers(update: DesiredUpdates) -> dict[str, int]:
-    return {name: getattr(update, name) for name in update.__struct_fields__}
 
 
 def _positive(counts: Counter[str]) -> dict[str, int]:

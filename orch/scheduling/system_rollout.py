@@ -23,13 +23,15 @@ def roll_out(
     counts: Mapping[str, Counter[str]],
     *,
     into: PlanDraft,
-) -> None:
+) -> Mapping[str, int]:
     """Add the deployment and its totals to the plan, and drop canaries beyond the allowed number.
 
-    `counts` has, for each group, how many nodes can run it (`place`) and how many are updated.
+    `counts` has, for each group, how many nodes can run it (`place`) and how many are updated. Returns the number
+    of canaries of each group that has some.
     """
     kept = tuple(kept)
     groups: dict[str, GroupDeployment] = {}
+    canaries: dict[str, int] = {}
     for name, state in deployment.task_groups.items():
         group, numbers = job.group(name), counts.get(name, Counter[str]())
         if group is None or numbers["place"] < 1:
@@ -38,7 +40,8 @@ def roll_out(
         state = replace(state, desired_total=numbers["place"])
         if _is_canarying(job, group, state, numbers["destructive_update"]):
             own = [alloc for alloc in kept if alloc.task_group == name and is_canary(alloc)]
-            state = _trim_canaries(group, state, own, numbers, into=into)
+            state = _trim_canaries(group, state, own, numbers["destructive_update"], into=into)
+            canaries[name] = len(state.placed_canaries)
         groups[name] = state
     deployment = replace(deployment, task_groups=groups)
     if _waits_for_promotion(groups):
@@ -52,6 +55,7 @@ def roll_out(
     elif deployment.status == INITIALIZING:
         _move_on(deployment, PENDING, descriptions.PENDING_FOR_PEERS, into=into)
     into.deployment = deployment
+    return canaries
 
 
 def _is_canarying(job: Job, group: TaskGroup, state: GroupDeployment, updates: int) -> bool:
@@ -61,11 +65,11 @@ def _is_canarying(job: Job, group: TaskGroup, state: GroupDeployment, updates: i
 
 
 def _trim_canaries(
-    group: TaskGroup, state: GroupDeployment, own: list[Allocation], counts: Counter[str], *, into: PlanDraft
+    group: TaskGroup, state: GroupDeployment, own: list[Allocation], updates: int, *, into: PlanDraft
 ) -> GroupDeployment:
     """Keep as many canaries as the group's percentage allows: running canaries first, then new ones."""
     assert group.update is not None
-    share = ceil(group.update.canary * (counts["destructive_update"] + len(own)) / 100)
+    share = ceil(group.update.canary * (updates + len(own)) / 100)
     allowed = min(share, group.update.max_parallel)
     before = set(state.placed_canaries)
     new = sorted(
@@ -77,7 +81,6 @@ def _trim_canaries(
         into.take_back(alloc)
         into.take_back_stop(alloc.previous_allocation)
     kept = tuple(alloc.id for alloc in (*own, *new[:budget]))
-    counts["canary"] = len(kept)
     return replace(state, desired_canaries=allowed, placed_canaries=kept)
 
 

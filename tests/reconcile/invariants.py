@@ -9,7 +9,9 @@ from itertools import chain
 from orch.model.deployment import FAILED
 from orch.model.evaluation import DesiredUpdates
 from orch.model.job import TaskGroup, is_stopped
-from orch.reconcile.changes import NodeReconcileResult, ReconcileResult
+from orch.reconcile import descriptions
+from orch.reconcile.allocs import AllocSet
+from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.view import ClusterReconcileInput, NodeReconcileInput
 
 
@@ -104,12 +106,28 @@ def _check_group(
     assert len(set(fresh)) == len(fresh), "fresh allocations have names of their own"
 
 
-def check_nodes(view: NodeReconcileInput, result: NodeReconcileResult) -> None:
+def outcomes(result: ReconcileResult) -> dict[str, AllocSet]:
+    """The allocations of a system job, by what happens to them."""
+
+    def stopped(because: str, client_status: str = "") -> AllocSet:
+        return AllocSet(
+            one.alloc for one in result.stops if (one.because, one.client_status) == (because, client_status)
+        )
+
+    return {
+        "ignores": result.ignores,
+        "updates": AllocSet(update.stop for update in result.destructive_updates),
+        "stops": stopped(descriptions.NOT_NEEDED),
+        "migrates": stopped(descriptions.NODE_TAINTED),
+        "lost": stopped(descriptions.NODE_DOWN, "lost"),
+        "disconnecting": result.disconnect_updates,
+        "reconnecting": result.reconnect_updates,
+    }
+
+
+def check_nodes(view: NodeReconcileInput, result: ReconcileResult) -> None:
     """Assert the invariants of a `reconcile_nodes` result; a failure names the violated rule."""
-    results = chain(
-        (update.alloc for update in result.updates),
-        result.migrates, result.stops, result.ignores, result.lost, result.disconnecting, result.reconnecting,
-    )  # fmt: skip
+    results = chain(*outcomes(result).values())
     judged = Counter(alloc.id for alloc in results)
     live = {alloc.id for alloc in view.allocs if not alloc.is_terminal}
     assert live <= judged.keys(), "every living allocation is judged"
@@ -120,7 +138,7 @@ def check_nodes(view: NodeReconcileInput, result: NodeReconcileResult) -> None:
     held = {(alloc.node_id, alloc.name) for alloc in view.allocs if alloc.id in live}
     assert not placed.keys() & held and set(placed.values()) <= {1}, "a node has each name once (R-441)"
     if is_stopped(view.job):
-        assert {alloc.id for alloc in result.stops} == live, "a stopped job stops all that lives"
+        assert outcomes(result)["stops"].ids == live, "a stopped job stops all that lives"
 
 
 def _check_canaries(

@@ -280,7 +280,9 @@ def test_reasons_explain_which_allocations_are_updated_and_which_wait() -> None:
 
 def test_asking_for_reasons_changes_no_decision() -> None:
     view = _held_up()
-    assert replace(reconcile_cluster(view, explain=True), reasons=()) == reconcile_cluster(view)
+    explained = reconcile_cluster(view, explain=True)
+    groups = {name: replace(group, decisions={}) for name, group in explained.groups.items()}
+    assert replace(explained, groups=groups, reasons=()) == reconcile_cluster(view)
 
 
 def test_an_allocation_of_a_garbage_collected_version_uses_the_current_version() -> None:

@@ -10,6 +10,7 @@ from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.values import SECOND
 from orch.reconcile import reconcile_nodes
 from orch.reconcile.view import NodeReconcileInput, ids_from, versions_by_key
+from tests.reconcile.invariants import outcomes
 
 NOW: Final = 1_767_225_600 * SECOND
 
@@ -44,23 +45,23 @@ def test_every_ready_node_gets_one_allocation() -> None:
 def test_an_allocation_is_unknown_on_a_disconnected_node_and_lost_on_a_down_node() -> None:
     tainted = {"n1": Node(id="n1", status=DISCONNECTED), "n2": Node(id="n2", status=DOWN)}
     result = reconcile_nodes(_view([_alloc(1), _alloc(2), _alloc(3)], tainted=tainted))
-    assert [(alloc.id, alloc.client_status) for alloc in result.disconnecting] == [("a1", "unknown")]
-    assert result.lost.ids == {"a2"}
+    assert [(alloc.id, alloc.client_status) for alloc in result.disconnect_updates] == [("a1", "unknown")]
+    assert outcomes(result)["lost"].ids == {"a2"}
     assert result.places == ()
 
 
 def test_an_allocation_resumes_when_its_node_reconnects() -> None:
     away = (AllocState(value="unknown", time=NOW - SECOND),)
     result = reconcile_nodes(_view([_alloc(1, alloc_states=away), _alloc(2), _alloc(3)]))
-    assert [alloc.alloc_states[-1].value for alloc in result.reconnecting] == ["running"]
+    assert [alloc.alloc_states[-1].value for alloc in result.reconnect_updates] == ["running"]
 
 
 def test_completed_sysbatch_allocations_run_again_only_for_a_new_version() -> None:
     done = [_alloc(node, "complete", task_states={"main": TaskState(state="dead")}) for node in (1, 2, 3)]
     same = reconcile_nodes(_view(done, kind=SYSBATCH))
-    assert (same.places, same.updates) == ((), ())
+    assert (same.places, same.destructive_updates) == ((), ())
     newer = reconcile_nodes(_view(done, kind=SYSBATCH, version=1))
-    assert {update.alloc.id for update in newer.updates} == {"a1", "a2", "a3"}
+    assert {update.stop.id for update in newer.destructive_updates} == {"a1", "a2", "a3"}
 
 
 def test_a_new_version_with_an_update_block_starts_a_deployment() -> None:
@@ -68,7 +69,7 @@ def test_a_new_version_with_an_update_block_starts_a_deployment() -> None:
     result = reconcile_nodes(view)
     assert result.current_deployment is not None
     assert result.current_deployment.task_groups.keys() == {"agent"}
-    assert all(update.is_canary for update in result.updates) and len(result.updates) == 3
+    assert all(update.is_canary for update in result.destructive_updates) and len(result.destructive_updates) == 3
 
 
 def test_reasons_name_the_rule_and_the_outcome() -> None:

@@ -122,7 +122,8 @@ def _sorted(value: Any) -> Any:
 
 
 def _fields(result: Any, names: Iterable[str]) -> dict[str, Any]:
-    return {name: _sorted(getattr(result, name)) for name in names}
+    """`groups` repeats the changes in the order of the input, so only its counts and ignores are compared."""
+    return {name: _sorted(getattr(result, name)) for name in {*names, "desired_updates", "ignores"} - {"groups"}}
 
 
 def test_the_order_of_allocations_and_nodes_does_not_matter() -> None:

@@ -13,8 +13,9 @@ from orch.model.job import SYSBATCH, DisconnectStrategy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.values import HOUR, MINUTE
 from orch.reconcile import reconcile_nodes
-from orch.reconcile.changes import NodeReconcileResult
+from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.view import NodeReconcileInput
+from tests.reconcile.invariants import outcomes
 from tests.reconcile.test_node import NOW, _alloc, _view
 
 ROLLING: Final = UpdateStrategy(max_parallel=1)
@@ -63,8 +64,7 @@ def test_each_allocation_gets_exactly_one_outcome(alloc: Allocation, cluster: di
     view = _view([alloc], **cluster)
     group = view.job.task_groups[0].changed(disconnect=DisconnectStrategy(lost_after=HOUR))
     result = reconcile_nodes(_changed(view, task_groups=(group,)))
-    names = ("ignores", "updates", "stops", "migrates", "lost", "disconnecting", "reconnecting")
-    assert [name for name in names if getattr(result, name)] == [outcome]
+    assert [name for name, allocs in outcomes(result).items() if allocs] == [outcome]
 
 
 def test_nothing_is_placed_on_a_tainted_node_and_a_failure_is_replaced_in_place() -> None:
@@ -78,12 +78,12 @@ def _deployment(status: str = "running", version: int = 1, **groups: GroupDeploy
     return Deployment(id="d", job_version=version, status=status, task_groups=groups)
 
 
-def _rollout(deployment: Deployment | None, update: UpdateStrategy | None = CANARY, **more: Any) -> NodeReconcileResult:
+def _rollout(deployment: Deployment | None, update: UpdateStrategy | None = CANARY, **more: Any) -> ReconcileResult:
     allocs = more.pop("allocs", [_alloc(node) for node in (1, 2, 3)])
     return reconcile_nodes(_view(allocs, version=1, update=update, deployment=deployment, **more))
 
 
-def _summary(result: NodeReconcileResult) -> tuple[str, list[str], list[str]]:
+def _summary(result: ReconcileResult) -> tuple[str, list[str], list[str]]:
     """The current deployment (`d`, `new` or none), its groups, and the status updates."""
     current = result.current_deployment
     name = "" if current is None else "d" if current.id == "d" else "new"
@@ -104,7 +104,7 @@ def test_one_version_has_one_deployment() -> None:
 
 def test_a_stopped_job_cancels_its_deployment_and_stops_everything() -> None:
     result = reconcile_nodes(_changed(_view([_alloc(1)], deployment=_deployment(version=0)), stop=True))
-    assert (result.stops.ids, result.places, set(_summary(result)[2])) == ({"a1"}, (), {"cancelled"})
+    assert (outcomes(result)["stops"].ids, result.places, set(_summary(result)[2])) == ({"a1"}, (), {"cancelled"})
 
 
 def test_replacing_allocations_of_the_running_version_starts_no_deployment() -> None:
@@ -114,15 +114,9 @@ def test_replacing_allocations_of_the_running_version_starts_no_deployment() -> 
     assert _rollout(None, allocs=[]).current_deployment is not None
 
 
-@pytest.mark.parametrize(("version", "has_deployment"), [("1.10.9", False), ("1.11.0", True), ("2.0.6", True)])
-def test_a_deployment_needs_nodes_that_report_health(version: str, has_deployment: bool) -> None:
-    node = Node(id="n1", status=READY, attributes={"nomad.version": version})
-    assert (_rollout(None, allocs=[], ready=(node,)).current_deployment is not None) == has_deployment
-
-
 def test_updates_are_canaries_until_the_promotion() -> None:
-    def canaries(result: NodeReconcileResult) -> set[bool]:
-        return {update.is_canary for update in result.updates}
+    def canaries(result: ReconcileResult) -> set[bool]:
+        return {update.is_canary for update in result.destructive_updates}
 
     assert canaries(_rollout(_deployment(agent=GroupDeployment()))) == {True}
     assert canaries(_rollout(_deployment(agent=GroupDeployment(promoted=True)))) == {False}

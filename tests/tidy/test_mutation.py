@@ -39,7 +39,6 @@ def test_no_result_is_dropped(name: str) -> None:
         view.NodeReconcileInput,
         group.GroupView,
         changes.ReconcileResult,
-        changes.NodeReconcileResult,
     ],
 )
 def test_inputs_and_outputs_are_frozen(kind: type) -> None:

@@ -14,7 +14,6 @@ from typing import Final, final
 
 import numpy as np
 
-from orch.lang.versions import matches_version
 from orch.model.constraint import Constraint
 from orch.model.glob import fits
 from orch.model.job import Job
@@ -179,8 +178,7 @@ def _network_problem(node: Node, ask: Ask) -> str:
     if mode == "none":  # no node lists this mode, but it needs a network namespace
         return "missing network" if node.attributes.get("kernel.name") in ("darwin", "windows") else ""
     modes = {network.mode or "host" for network in node.node_resources.networks}
-    is_old = mode == "bridge" and matches_version(node.attributes.get("nomad.version", ""), "< 0.12")
-    if mode not in modes and not is_old:
+    if mode not in modes:
         return "missing network"
     if ask.network is None:
         return ""
