@@ -154,7 +154,7 @@ class FakeNodes:
                 if job is not None and not alloc.awaits_quota:
                     self._begin(alloc, job, now)
             elif alloc.deployment_id != known.deployment_id:
-                self._join(alloc, known, now)
+                self._join(alloc, now, into=known)
 
     def _begin(self, alloc: Allocation, job: Job, now: int) -> None:
         part, tasks = self._part(job, alloc.task_group)
@@ -162,17 +162,17 @@ class FakeNodes:
         self._played[alloc.id] = played
         if alloc.client_status == RUNNING:  # it was running before this process started
             played.status, played.started_at = RUNNING, now
-            self._plan_end(alloc.id, played, now)
+            self._plan_end(alloc.id, now, into=played)
             return
         fails = not part.starts or self.rng.randrange(MILLION) < self.script.failures
         played.then = FAILED if fails else RUNNING
         self._due.put(alloc.id, now + part.start_after)
 
-    def _join(self, alloc: Allocation, known: _Played, now: int) -> None:
+    def _join(self, alloc: Allocation, now: int, *, into: _Played) -> None:
         """The allocation was updated in place, and a new deployment waits for its health."""
-        known.deployment_id, known.healthy = alloc.deployment_id, None
-        if known.status == RUNNING and not known.is_stopping:
-            self._plan_next(alloc.id, known, now)
+        into.deployment_id, into.healthy = alloc.deployment_id, None
+        if into.status == RUNNING and not into.is_stopping:
+            self._plan_next(alloc.id, now, into=into)
 
     def _stop(self, alloc: Allocation, known: _Played | None, now: int) -> None:
         if known is None:  # the allocation never started here
@@ -202,7 +202,7 @@ class FakeNodes:
                 played.started_at = played.started_at or now
             found.append(_report(alloc_id, played, now))
             if played.status == RUNNING:
-                self._plan_next(alloc_id, played, now)
+                self._plan_next(alloc_id, now, into=played)
             else:
                 del self._played[alloc_id]
                 self._ended[alloc_id] = None
@@ -210,17 +210,17 @@ class FakeNodes:
                     del self._ended[next(iter(self._ended))]
         return tuple(found)
 
-    def _plan_next(self, alloc_id: str, played: _Played, now: int) -> None:
-        if played.deployment_id and played.healthy is None:
-            played.then = HEALTHY
-            self._due.put(alloc_id, now + played.part.healthy_after)
+    def _plan_next(self, alloc_id: str, now: int, *, into: _Played) -> None:
+        if into.deployment_id and into.healthy is None:
+            into.then = HEALTHY
+            self._due.put(alloc_id, now + into.part.healthy_after)
         else:
-            self._plan_end(alloc_id, played, now)
+            self._plan_end(alloc_id, now, into=into)
 
-    def _plan_end(self, alloc_id: str, played: _Played, now: int) -> None:
-        if played.part.run_for is not None:
-            played.then = COMPLETE if played.part.ends_well else FAILED
-            self._due.put(alloc_id, max(now, played.started_at + played.part.run_for))
+    def _plan_end(self, alloc_id: str, now: int, *, into: _Played) -> None:
+        if into.part.run_for is not None:
+            into.then = COMPLETE if into.part.ends_well else FAILED
+            self._due.put(alloc_id, max(now, into.started_at + into.part.run_for))
 
     def _part(self, job: Job, group_name: str) -> tuple[_Part, tuple[str, ...]]:
         key = (job.namespace, job.id, job.version, group_name)

@@ -90,8 +90,8 @@ def _from_bytes(kind: type, value: Any) -> Any:
         return _from_plain(kind, value)
     if kind is not Job or not value.get("TaskGroups"):
         return kind.trusted(value)
-    groups = _read_groups(value.pop("TaskGroups"))
-    return Job.trusted(value).changed(task_groups=groups)
+    groups = _read_groups(value["TaskGroups"])
+    return Job.trusted(value | {"TaskGroups": []}).changed(task_groups=groups)
 
 
 def _read_groups(plain: list[Any]) -> _DecodedGroups:

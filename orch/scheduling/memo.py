@@ -51,19 +51,20 @@ class Memo:
 
 
 def recall(
-    memos: dict[Hashable, Memo],
     key: Hashable,
     question: Callable[[Node], Hashable],
     nodes: list[Node | None],
     limit: int,
+    *,
+    into: dict[Hashable, Memo],
 ) -> Memo:
     """The memo stored under `key`. A new memo evicts the least recently used memo."""
-    memo = memos.pop(key, None)
+    memo = into.pop(key, None)
     if memo is None:
-        if len(memos) >= limit:
-            del memos[next(iter(memos))]
+        if len(into) >= limit:
+            del into[next(iter(into))]
         memo = Memo(question)
-    memos[key] = memo
+    into[key] = memo
     if memo.stale or len(memo.codes) < len(nodes):
         memo.refresh(nodes)
     return memo

@@ -163,11 +163,11 @@ class ClusterView:
 
     def ask_kinds(self, key: Hashable, question: Callable[[Node], Hashable]) -> Memo:
         """The cached results, by kind, of a check that `key` identifies."""
-        return recall(self._by_kind, key, question, self.kinds, MAX_KIND_MEMOS)
+        return recall(key, question, self.kinds, MAX_KIND_MEMOS, into=self._by_kind)
 
     def ask_rows(self, key: Hashable, question: Callable[[Node], Hashable]) -> Memo:
         """The cached results, by row, of a check of single nodes."""
-        return recall(self._by_row, key, question, self.nodes, MAX_ROW_MEMOS)
+        return recall(key, question, self.nodes, MAX_ROW_MEMOS, into=self._by_row)
 
     def target(self, target: str) -> tuple[Ints, list[str | None]]:
         """Value of a constraint target on every row, as codes into the list of values."""

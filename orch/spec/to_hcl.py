@@ -66,7 +66,7 @@ def _body(kind: BlockType, block: Json) -> Body:
         elif field.item == "any":
             body.blocks.append((field.hcl, _free(value)))
         elif field.shape == "map":
-            _strings(field, value, body)
+            _strings(field, value, into=body)
         else:
             body.attributes.append((field.hcl, duration(value) if field.item == "duration" else literal(value)))
     return body
@@ -83,15 +83,15 @@ def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _strings(field: Field, value: Json, body: Body) -> None:
+def _strings(field: Field, value: Json, *, into: Body) -> None:
     """Write `meta { a = "b" }`, or `meta = { "a.b" = "c" }` if a name needs quotes and the field allows that form."""
     odd = [name for name in value if not _NAME.fullmatch(name)]
     if field.is_attribute and (odd or not field.is_body):
-        body.attributes.append((field.hcl, literal(value)))
+        into.attributes.append((field.hcl, literal(value)))
         return
     plain = [(name, literal(one)) for name, one in value.items() if name not in odd]
     remarks = [f"{text(name)} = {literal(value[name])}" for name in odd]
-    body.blocks.append((field.hcl, Body(plain, [], remarks)))
+    into.blocks.append((field.hcl, Body(plain, [], remarks)))
 
 
 def _free(value: Json) -> Body:

@@ -291,7 +291,8 @@ class GarbageCollector:
             return ()  # or other writes would queue behind all the deletions
         name, keys = self._left[0]
         collector = COLLECTORS[name]
-        found = _take(keys, collector, snapshot)
+        found, number = _next_slice(keys, collector, snapshot)
+        del keys[:number]
         if not keys:
             del self._left[0]
         commands = tuple(collector.run(found, _Round(snapshot, self._keep, now, self._ids)))
@@ -299,8 +300,8 @@ class GarbageCollector:
         return commands
 
 
-def _take(keys: list[object], collector: Collector, snapshot: Snapshot) -> list[Any]:
-    """Remove the next slice's keys from the round, and return their records."""
+def _next_slice(keys: list[object], collector: Collector, snapshot: Snapshot) -> tuple[list[Any], int]:
+    """The records of the round's next slice, and how many keys the slice covers."""
     rows = snapshot.rows(collector.table)
     found: list[Any] = []
     allocs = number = 0
@@ -310,8 +311,7 @@ def _take(keys: list[object], collector: Collector, snapshot: Snapshot) -> list[
         if record is not None:
             found.append(record)
             allocs += len(collector.allocs(snapshot, record))
-    del keys[:number]
-    return found
+    return found, number
 
 
 def _last_of(commands: tuple[Command, ...]) -> tuple[str, str] | None:

@@ -8,18 +8,12 @@ from tests.tidy.mutation import written_parameters
 from tests.tidy.test_purity import PURE, ROOT
 
 KNOWN: Final = {
-    "lifecycle/fake_nodes.py": ("_join(known)", "_plan_end(played)", "_plan_next(played)"),
-    "model/codec.py": ("_from_bytes(value)",),
     "scheduling/explanation/trial.py": ("_changed(view)",),
     "scheduling/feasibility/property_set.py": ("__init__(overlay)",),
     "scheduling/in_place.py": ("stay(placer)",),
-    "scheduling/memo.py": ("recall(memos)",),
     "scheduling/ranking/buckets.py": ("_advance(group)", "_take(group)"),
     "scheduling/ranking/score.py": ("__init__(overlay)",),
-    "scheduling/system_rollout.py": ("_trim_canaries(counts)",),
-    "spec/to_hcl.py": ("_strings(body)",),
     "state/steps.py": ("finish(steps)",),
-    "watch/gc.py": ("_take(keys)",),
 }
 """The exceptions. Add none: name the parameter `into`, or return a new value."""
 
