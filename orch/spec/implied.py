@@ -30,10 +30,6 @@ BRIDGE: Final = tuple(
     _at_least(f"plugins.cni.version.{plugin}", "0.4.0")
     for plugin in ("bridge", "firewall", "host-local", "loopback", "portmap")
 )
-TRANSPARENT_PROXY: Final = (
-    _at_least("plugins.cni.version.consul-cni", "1.4.2"),
-    _at_least("nomad.version", "1.8.0-dev"),
-)
 
 
 def with_constraint(
@@ -99,16 +95,9 @@ def _implied(group: TaskGroup) -> Iterator[tuple[Constraint, bool]]:
             yield Constraint.model_construct(left_target=left, operand="=", right_target=partition), False
     if any(network.mode == "bridge" for network in group.networks):
         yield from ((constraint, True) for constraint in BRIDGE)
-    if any(_is_transparent(service) for service in group.services):
-        yield from ((constraint, True) for constraint in TRANSPARENT_PROXY)
     for provider in dict.fromkeys(secret.provider for task in group.tasks for secret in task.secrets):
         left = f"${{attr.plugins.secrets.{provider}.version}}"
         yield Constraint.model_construct(left_target=left, operand="is_set", right_target=""), False
-
-
-def _is_transparent(service: Service) -> bool:
-    sidecar = service.connect.sidecar_service if service.connect is not None else None
-    return sidecar is not None and sidecar.proxy is not None and sidecar.proxy.transparent_proxy is not None
 
 
 def _signals(task: Task) -> Iterator[str]:

@@ -6,7 +6,6 @@ import re
 from typing import Final
 
 from orch.model.constraint import Constraint
-from orch.model.gateway import BindAddress, Gateway, GatewayProxy
 from orch.model.job import Job, Lifecycle, Task, TaskGroup
 from orch.model.resources import NetworkResource, Port, Resources
 from orch.model.service import LogConfig, Service, SidecarTask
@@ -18,12 +17,8 @@ from orch.spec.server import own_identity
 
 PROXY: Final = "connect-proxy"
 NATIVE: Final = "connect-native"
-INGRESS: Final = "connect-ingress"
-TERMINATING: Final = "connect-terminating"
-MESH: Final = "connect-mesh"
 MAX_MESH_SERVICES: Final = 500
 """The limit for one group. Each service is compared with the tasks and ports that the others added."""
-_ANY: Final = BindAddress.model_construct(address="0.0.0.0", port=-1)
 _GRPC: Final = Constraint.model_construct(left_target="${attr.consul.grpc}", operand=">", right_target="0")
 _ARGS: Final = (
     *("-c", "${NOMAD_SECRETS_DIR}/envoy_bootstrap.json", "-l", "${meta.connect.log_level}"),
@@ -31,19 +26,9 @@ _ARGS: Final = (
 )
 
 
-def gateway_kind(service: Service) -> str:
-    """The service's gateway kind, which prefixes the proxy task's name; empty if the service is not a gateway."""
-    gateway = service.connect.gateway if service.connect is not None else None
-    if gateway is None:
-        return ""
-    if gateway.ingress is not None:
-        return INGRESS
-    return TERMINATING if gateway.terminating is not None else MESH if gateway.mesh is not None else ""
-
-
 def add_proxies(group: TaskGroup, job: Job, *, into: Faults) -> TaskGroup:
     """Add a proxy task and its ports to the group for each service in the mesh."""
-    if not group.networks or (not group.tasks and not any(gateway_kind(service) for service in group.services)):
+    if not group.networks or not group.tasks:
         return group  # validation reports what is missing
     in_mesh = [(at, service) for at, service in enumerate(group.services) if service.connect is not None]
     if len(in_mesh) > MAX_MESH_SERVICES:
@@ -59,8 +44,6 @@ def add_proxies(group: TaskGroup, job: Job, *, into: Faults) -> TaskGroup:
             group = _add_sidecar(group, service)
         elif service.connect is not None and service.connect.native:
             group, service = _mark_native(group, service, into=faults)
-        elif kind := gateway_kind(service):
-            group, service = _add_gateway(group, service, kind, into=faults)
         into.join(faults)
         group = group.changed(services=(*group.services[:at], service, *group.services[at + 1 :]))
     return group
@@ -86,48 +69,7 @@ def _at_submission(name: str, job: Job, group: TaskGroup) -> str:
 def _add_sidecar(group: TaskGroup, service: Service) -> TaskGroup:
     assert service.connect is not None and service.connect.sidecar_service is not None
     group = _with_port(group, service.connect.sidecar_service.port or f"{PROXY}-{service.name}")
-    lifecycle = Lifecycle.model_construct(hook="prestart", sidecar=True)
-    return _add_task(group, service, PROXY, lifecycle, "${meta.connect.sidecar_image}")
-
-
-def _add_gateway(group: TaskGroup, service: Service, kind: str, *, into: Faults) -> tuple[TaskGroup, Service]:
-    connect = service.connect
-    assert connect is not None and connect.gateway is not None
-    on_host = group.networks[0].mode == "host"
-    proxy = connect.gateway.proxy or GatewayProxy.model_construct(connect_timeout=5 * SECOND)
-    gateway = connect.gateway.changed(proxy=proxy if on_host else _bind_in_namespace(proxy, connect.gateway))
-    if kind == TERMINATING and not service.port_label:
-        service = service.changed(port_label=f"{kind}-{service.name}")
-        group = _with_port(group, service.port_label)
-    if kind == MESH:
-        if not service.port_label:
-            into.add(f'service "{service.name}" is a mesh gateway, so it needs a port', "PortLabel")
-        group = _with_port(group, f"{kind}-{service.name}-lan")
-    group = _add_task(group, service, kind, None, "${meta.connect.gateway_image}", on_host=on_host)
-    return group, service.changed(connect=connect.changed(gateway=gateway))
-
-
-def _bind_in_namespace(proxy: GatewayProxy, gateway: Gateway) -> GatewayProxy:
-    """Set the default bind addresses of a gateway in a network namespace, unless the job configures the binding."""
-    is_explicit = (
-        proxy.envoy_gateway_no_default_bind
-        or proxy.envoy_gateway_bind_tagged_addresses
-        or proxy.envoy_gateway_bind_addresses
-    )
-    if is_explicit:
-        return proxy
-    if gateway.ingress is not None:
-        addresses = {
-            service.name: BindAddress(address="0.0.0.0", port=listener.port)
-            for listener in gateway.ingress.listeners
-            for service in listener.services
-        }
-    else:
-        names = ("wan", "lan") if gateway.mesh is not None else ("default",)
-        addresses = dict.fromkeys(names, _ANY)
-    return proxy.changed(
-        envoy_gateway_no_default_bind=True, envoy_gateway_bind_addresses=FrozenMap[str, BindAddress](addresses)
-    )
+    return _add_task(group, service)
 
 
 def _mark_native(group: TaskGroup, service: Service, *, into: Faults) -> tuple[TaskGroup, Service]:
@@ -153,23 +95,21 @@ def _with_port(group: TaskGroup, label: str) -> TaskGroup:
     return group.changed(networks=(network, *group.networks[1:]))
 
 
-def _add_task(
-    group: TaskGroup, service: Service, prefix: str, lifecycle: Lifecycle | None, image: str, *, on_host: bool = False
-) -> TaskGroup:
+def _add_task(group: TaskGroup, service: Service) -> TaskGroup:
     """Add the service's proxy task to the group, or reuse the existing task, and apply `sidecar_task`."""
-    kind = f"{prefix}:{service.name}"
+    kind = f"{PROXY}:{service.name}"
     found = next((task for task in group.tasks if task.kind == kind), None)
     drivers = {task.driver for task in group.tasks}
     task = found or Task.model_construct(
-        name=f"{prefix}-{service.name}",
+        name=f"{PROXY}-{service.name}",
         kind=kind,
         driver="podman" if drivers == {"podman"} else "docker",
-        config=FrozenMap({"image": image, "args": _ARGS, **({"network_mode": "host"} if on_host else {})}),
+        config=FrozenMap({"image": "${meta.connect.sidecar_image}", "args": _ARGS}),
         shutdown_delay=5 * SECOND,
         kill_timeout=5 * SECOND,
         log_config=LogConfig.model_construct(max_files=2, max_file_size_mb=2),
         resources=Resources.model_construct(cpu=250, memory_mb=128),
-        lifecycle=lifecycle,
+        lifecycle=Lifecycle.model_construct(hook="prestart", sidecar=True),
         constraints=(CONSUL, _GRPC),
         restart_policy=group.restart_policy,
         identity=own_identity(),

@@ -49,8 +49,7 @@ class ServerSettings:
     consul_service_identity: Identity | None = None
     consul_task_identity: Identity | None = None
     vault_identity: Identity | None = None
-    has_mesh: bool = True
-    """Whether nodes run the gateways and transparent proxies of Consul's service mesh. orch's run only sidecars."""
+    has_mesh: bool = False
     is_known: bool = True
     """Whether the settings come from a real cluster. If not, everything that a job names is assumed to exist."""
 
@@ -72,5 +71,5 @@ class ServerSettings:
         return self.scheduler is not None and self.scheduler.memory_oversubscription_enabled
 
 
-ANY_CLUSTER: Final = ServerSettings(is_known=False, has_mesh=False)
+ANY_CLUSTER: Final = ServerSettings(is_known=False)
 """For validating a file without a cluster."""

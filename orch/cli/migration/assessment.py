@@ -74,7 +74,7 @@ def _group_blockers(group: Json) -> Iterator[str]:
     for service in group.get("Services") or ():
         connect = service.get("Connect") or {}
         proxy = (connect.get("SidecarService") or {}).get("Proxy") or {}
-        if not ANY_CLUSTER.has_mesh and (proxy.get("TransparentProxy") is not None or connect.get("Gateway")):
+        if proxy.get("TransparentProxy") is not None or connect.get("Gateway"):
             yield f'service "{service["Name"]}" needs a Consul gateway or transparent proxy, which orch does not run'
     for task in group.get("Tasks") or ():
         for name in _MISSING_FUNCTION.findall(_template_code(task)):

@@ -19,8 +19,7 @@ def check_cluster(job: Job, settings: ServerSettings, *, into: Faults) -> None:
     _check_consul(job, into=into)
     if settings.is_known:
         _check_place(job, settings, into=into)
-    if not settings.has_mesh:
-        _check_mesh(job, into=into)
+    _check_mesh(job, into=into)
     for at, task in _tasks(job):
         if task.schedule is not None:
             into.add("orch does not support task schedules", f"{at}.Schedule", "Use a periodic job.")

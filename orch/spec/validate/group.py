@@ -67,7 +67,8 @@ def _check_shape(group: TaskGroup, job: Job, *, into: Faults) -> None:
         into.add("the group's name must not have control characters", "Name")
     if group.count < 0:
         into.add("count must not be negative", "Count")
-    if not group.tasks:
+    has_gateway = any(service.connect and service.connect.gateway for service in group.services)  # its own error
+    if not group.tasks and not has_gateway:
         into.add("the group has no task", "Tasks")
     if group.disconnect is not None:
         inner = into.inside("Disconnect")

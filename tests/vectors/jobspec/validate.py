@@ -12,6 +12,10 @@ from tests.vectors.jobspec.wording import compare_messages
 from tests.vectors.support import Case, cases, check_cases, documents
 
 WARNED: Final = (*range(146, 154), 404, 405, 509, 590, 591, 592, 620, 699, 788)
+IN_MESH: Final = {f"val-{number}" for number in (
+    548, 550, 552, 555, 556, 558, 559, 560, 561, 563, 564, 565, 566, 568, 569, 571, 572, 574, 575,
+)}  # fmt: skip
+"""Jobs with a Consul gateway or a transparent proxy, which orch rejects whatever their settings are."""
 CONTROL: Final = "a name with a control character is refused: it would steer terminals and spoil logs"
 DIFFERS: Final[dict[str, str]] = {
     **dict.fromkeys(("val-013", "name-job_name-28", "name-group-27", "name-task-27"), CONTROL),
@@ -43,6 +47,8 @@ def check_job(document: dict[str, Any], case: Case) -> str | None:
     given, expected = case["in"], case["expect"]
     job = with_settings(document["bases"][given["base"]], given["set"])
     prepared = prepare(job, server(given.get("server")))
+    if case["id"] in IN_MESH:
+        return None if "which orch does not support" in prepared.error else f"not rejected: {prepared.error}"
     if "panic" in expected or "decode_error" in expected:
         return "a job that cannot be read was accepted" if prepared.is_accepted else None
     wanted = {key: expected[key] for key in ("error", "warnings") if key in expected}
