@@ -267,7 +267,7 @@ class TCPCheck(Check):
 
 
 class Template(Block):
-    """A file rendered from a template with"""
+    """A file rendered from a template before the task starts."""
 
     kind = "Template"
 
@@ -350,25 +350,10 @@ _WORDS: Final = {
     "OrchIdleGPU": "idle_gpu",
 }
 _ARGUMENTS: Final = {
-    "Job": (
-        "cron",
-        "time_zone",
-        "gang",
-        "gang_within",
-        "after",
-        "max_parallel",
-        "regions",
-        "nodes",
-        "min_run_duration",
-        "fail_on_exit_codes",
-        "requeue_on_exit_codes",
-        "notify",
-    ),
-    "TaskGroup": ("ports", "network_mode", "services"),
-    "Task": ("cpu", "cpus", "gpus", "gpu_memory", "cores", "memory", "memory_max", "devices", "idle_gpu"),
-    "Service": ("checks",),
+    kind: tuple(builder.__init__.__kwdefaults__ or ())
+    for kind, builder in (("Job", Job), ("TaskGroup", Group), ("Task", Task), ("Service", Service))
 }
-"""Constructor arguments in addition to the job file's attribute and block names."""
+"""The constructors' optional arguments, which are suggested besides the job file's attribute and block names."""
 
 
 def _block(kind: str, values: Mapping[str, Any], label: str | None = None) -> Block:

@@ -10,7 +10,7 @@ from typing import Any, Final, Union, get_args, get_origin
 
 from orch.model import gateway, job, resources, service, volume
 from orch.model.document import Document
-from orch.model.values import FrozenMap
+from orch.model.values import FrozenMap, json_name
 from orch.spec.diff_tree import (
     EDITED,
     NONE,
@@ -79,7 +79,8 @@ class Part:
     """
 
     field: str
-    name: str
+    name: str = ""
+    """Only where the diff does not use the field's JSON name."""
     match: Match | None = None
     ignored: frozenset[str] = frozenset()
     """JSON names of the primitive fields to omit from this part's diff."""
@@ -89,6 +90,9 @@ class Part:
     """Whether a contextual diff shows an unchanged string list."""
     shows_absence: bool = False
     """Whether the diff lists the block even if neither job has it, as in Nomad."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "name", self.name or json_name(self.field))
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,81 +119,79 @@ _EVERYTHING: Final = Rule()
 RULES: Final[Mapping[type[Document], Rule]] = {
     job.Job: Rule(
         (
-            Part("datacenters", "Datacenters", shows_equal=False),
+            Part("datacenters", shows_equal=False),
             *_CONSTRAINTS,
-            Part("periodic", "Periodic"),
-            Part("parameterized_job", "ParameterizedJob"),
-            Part("multiregion", "Multiregion"),
-            Part("ui", "UI"),
-            Part("orch", "Orch"),
+            Part("periodic"),
+            Part("parameterized_job"),
+            Part("multiregion"),
+            Part("ui"),
+            Part("orch"),
         ),
         _ignoring("id", "parent_id", "status", "status_description", "version", "stable", "create_index")
         | _ignoring("modify_index", "job_modify_index", "submit_time", "nomad_token_id", "dispatch_idempotency_token")
         | _ignoring("task_groups", "update", "payload", "version_tag"),
     ),
-    job.JobOptions: Rule((Part("after", "After", shows_equal=False),), joined=True),
+    job.JobOptions: Rule((Part("after", shows_equal=False),), joined=True),
     job.TaskOptions: Rule((Part("idle_gpu", "IdleGPU"),)),
-    job.PeriodicConfig: Rule((Part("specs", "Specs", shows_equal=False),)),
-    job.ParameterizedJobConfig: Rule((Part("meta_optional", "MetaOptional"), Part("meta_required", "MetaRequired"))),
-    job.Multiregion: Rule(
-        (Part("regions", "Region", by("name")), Part("strategy", "Strategy", absent=job.MultiregionStrategy()))
-    ),
-    job.MultiregionRegion: Rule((Part("datacenters", "Datacenters"),)),
+    job.PeriodicConfig: Rule((Part("specs", shows_equal=False),)),
+    job.ParameterizedJobConfig: Rule((Part("meta_optional"), Part("meta_required"))),
+    job.Multiregion: Rule((Part("regions", "Region", by("name")), Part("strategy", absent=job.MultiregionStrategy()))),
+    job.MultiregionRegion: Rule((Part("datacenters"),)),
     job.JobUI: Rule((Part("links", "Link", by("label")),)),
     job.TaskGroup: Rule(
         (
             *_CONSTRAINTS,
-            Part("restart_policy", "RestartPolicy"),
-            Part("migrate", "Migrate"),
-            Part("reschedule_policy", "ReschedulePolicy"),
-            Part("ephemeral_disk", "EphemeralDisk"),
-            Part("consul", "Consul"),
-            Part("update", "Update"),
-            Part("disconnect", "Disconnect"),
+            Part("restart_policy"),
+            Part("migrate"),
+            Part("reschedule_policy"),
+            Part("ephemeral_disk"),
+            Part("consul"),
+            Part("update"),
+            Part("disconnect"),
             Part("networks", "Network", as_set),
-            Part("scaling", "Scaling"),
+            Part("scaling"),
             Part("services", "Service", by_likeness),
             Part("volumes", "Volume", by("name")),
-            Part("orch", "Orch"),
+            Part("orch"),
         ),
         _ignoring("name", "tasks", "shutdown_delay"),
     ),
     job.UpdateStrategy: Rule(ignored=_ignoring("stagger")),
     job.DisconnectStrategy: Rule(optional=frozenset({"stop_on_client_after", "replace"}), shows_nil=True),
     job.ScalingPolicy: Rule(
-        (Part("policy", "Policy"),),
+        (Part("policy"),),
         _ignoring("id", "type", "target", "create_index", "modify_index"),
         shows_equal=False,
     ),
     job.Task: Rule(
         (
             *_CONSTRAINTS,
-            Part("config", "Config"),
-            Part("resources", "Resources"),
-            Part("log_config", "LogConfig"),
-            Part("dispatch_payload", "DispatchPayload"),
+            Part("config"),
+            Part("resources"),
+            Part("log_config"),
+            Part("dispatch_payload"),
             Part("artifacts", "Artifact", by("relative_dest")),
             Part("services", "Service", by_likeness),
-            Part("vault", "Vault"),
+            Part("vault"),
             Part("secrets", "Secret", by("name")),
-            Part("consul", "Consul"),
+            Part("consul"),
             Part("templates", "Template", by("dest_path")),
-            Part("identity", "Identity"),
+            Part("identity"),
             Part("identities", "Identity", by("name")),
             Part("actions", "Action", by("name")),
             Part("volume_mounts", "VolumeMount", by_place),
             Part("schedule.cron", "Schedule"),
-            Part("orch", "Orch"),
+            Part("orch"),
         ),
         _ignoring("name"),
     ),
-    job.Secret: Rule((Part("config", "Config"),)),
-    job.Action: Rule((Part("args", "Args"),)),
-    job.Template: Rule((Part("change_script", "ChangeScript"), Part("wait", "Template"))),
+    job.Secret: Rule((Part("config"),)),
+    job.Action: Rule((Part("args"),)),
+    job.Template: Rule((Part("change_script"), Part("wait", "Template"))),
     job.WaitConfig: Rule(optional=frozenset({"min", "max"}), shows_nil=True),
-    job.ChangeScript: Rule((Part("args", "Args"),)),
-    volume.VolumeRequest: Rule((Part("mount_options", "MountOptions"),)),
-    volume.MountOptions: Rule((Part("mount_flags", "MountFlags"),)),
+    job.ChangeScript: Rule((Part("args"),)),
+    volume.VolumeRequest: Rule((Part("mount_options"),)),
+    volume.MountOptions: Rule((Part("mount_flags"),)),
     resources.Resources: Rule(
         (Part("devices", "Device", by("name")), Part("networks", "Network", as_set), Part("numa", "NUMA"))
     ),
@@ -197,66 +199,53 @@ RULES: Final[Mapping[type[Document], Rule]] = {
         (
             Part("reserved_ports", "Static Port", as_set),
             Part("dynamic_ports", "Dynamic Port", as_set, frozenset({"Value", "IgnoreCollision"})),
-            Part("dns", "DNS"),
+            Part("dns"),
             Part("cni.args", "CNIConfig"),
         ),
         _ignoring("mbits", "device", "cidr", "ip"),
     ),
     resources.DNSConfig: Rule(joined=True, shows_equal=False),
-    service.Identity: Rule((Part("audience", "Audience"),)),
+    service.Identity: Rule((Part("audience"),)),
     service.Service: Rule(
         (
-            Part("canary_tags", "CanaryTags"),
-            Part("tags", "Tags"),
+            Part("canary_tags"),
+            Part("tags"),
             Part("checks", "Check", by("name")),
             Part("connect", "ConsulConnect"),
-            Part("identity", "Identity"),
-            Part("weights", "Weights"),
+            Part("identity"),
+            Part("weights"),
         )
     ),
-    service.ServiceCheck: Rule((Part("header", "Header"), Part("check_restart", "CheckRestart"))),
-    service.Connect: Rule(
-        (
-            Part("sidecar_service", "SidecarService"),
-            Part("sidecar_task", "SidecarTask"),
-            Part("gateway", "Gateway"),
-        )
-    ),
+    service.ServiceCheck: Rule((Part("header"), Part("check_restart"))),
+    service.Connect: Rule((Part("sidecar_service"), Part("sidecar_task"), Part("gateway"))),
     service.SidecarService: Rule((Part("proxy", "ConsulProxy"),)),
     service.SidecarProxy: Rule(
         (
             Part("upstreams", "ConsulUpstreams", by("destination_name", "destination_namespace", "datacenter")),
-            Part("expose", "Expose"),
-            Part("transparent_proxy", "TransparentProxy", shows_absence=True),
-            Part("config", "Config"),
+            Part("expose"),
+            Part("transparent_proxy", shows_absence=True),
+            Part("config"),
         )
     ),
-    service.Upstream: Rule((Part("mesh_gateway", "MeshGateway"), Part("config", "Config"))),
-    service.ExposeConfig: Rule((Part("paths", "Paths", as_set),)),
+    service.Upstream: Rule((Part("mesh_gateway"), Part("config"))),
+    service.ExposeConfig: Rule((Part("paths", match=as_set),)),
     service.TransparentProxy: Rule(
         (
-            Part("exclude_inbound_ports", "ExcludeInboundPorts"),
-            Part("exclude_outbound_ports", "ExcludeOutboundPorts"),
+            Part("exclude_inbound_ports"),
+            Part("exclude_outbound_ports"),
             Part("exclude_outbound_cidrs", "ExcludeOutboundCIDRs"),
             Part("exclude_uids", "ExcludeUIDs"),
         )
     ),
     service.SidecarTask: Rule(
-        (Part("config", "Config"), Part("resources", "Resources"), Part("log_config", "LogConfig")),
+        (Part("config"), Part("resources"), Part("log_config")),
         shows_equal=False,
     ),
-    gateway.Gateway: Rule(
-        (
-            Part("proxy", "Proxy"),
-            Part("ingress", "Ingress"),
-            Part("terminating", "Terminating"),
-            Part("mesh", "Mesh"),
-        )
-    ),
-    gateway.GatewayProxy: Rule((Part("config", "Config"),)),
-    gateway.IngressGateway: Rule((Part("tls", "TLS"), Part("listeners", "Listener", as_set))),
+    gateway.Gateway: Rule((Part("proxy"), Part("ingress"), Part("terminating"), Part("mesh"))),
+    gateway.GatewayProxy: Rule((Part("config"),)),
+    gateway.IngressGateway: Rule((Part("tls"), Part("listeners", "Listener", as_set))),
     gateway.IngressListener: Rule((Part("services", "ConsulIngressService", as_set),)),
-    gateway.IngressService: Rule((Part("hosts", "Hosts"),)),
+    gateway.IngressService: Rule((Part("hosts"),)),
     gateway.TerminatingGateway: Rule((Part("services", "LinkedService", as_set),)),
 }
 
