@@ -22,6 +22,7 @@ from orch.actors.tasks import end_tasks
 from orch.api.server.lists import in_time_slices
 from orch.api.summaries.health import degraded
 from orch.integrations.webhooks import Refused, body_of, send
+from orch.model.backoff import Backoff
 from orch.model.command_history import DegradedJobsUpdate, NotificationsSettle
 from orch.model.errors import OrchError, SystemFailure
 from orch.model.values import DAY
@@ -86,7 +87,7 @@ class Notifier:
 
     async def _deliver(self, key: Key) -> None:
         """Send the backlog, oldest first, until it is empty."""
-        backoff = FIRST_BACKOFF
+        backoff = Backoff(FIRST_BACKOFF, LONGEST_BACKOFF)
         with suppress(OrchError):  # no longer the leader
             async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as session:
                 while (hook := self._hook(key)) is not None:
@@ -97,10 +98,9 @@ class Notifier:
                     if result.delivered or result.dropped or result.error != hook.last_error:
                         await self._server.replica.propose(result)
                     if result.delivered or result.dropped:
-                        backoff = FIRST_BACKOFF
+                        backoff.reset()
                     else:
-                        await self._pause(hook, backoff)
-                        backoff = min(2 * backoff, LONGEST_BACKOFF)
+                        await self._pause(hook, backoff.take())
 
     async def _attempt(
         self, session: aiohttp.ClientSession, hook: Webhook, backlog: list[Notification]

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
+from orch.model.backoff import Backoff
 from orch.model.errors import NotFound, OrchError
 from orch.model.job import Secret, Task
 
@@ -25,7 +26,7 @@ def wait_for_secrets(
     task: Task, readers: Mapping[str, Reader], note: Callable[[TaskEvent], None], cancellation: threading.Event
 ) -> dict[str, str]:
     """All values by reference name. Retries while a secret cannot be read, and says why in a task event."""
-    delay, told = FIRST_DELAY, ""
+    backoff, told = Backoff(FIRST_DELAY, MAX_DELAY), ""
     while not cancellation.is_set():
         try:
             return read_secrets(task, readers)
@@ -33,8 +34,7 @@ def wait_for_secrets(
             if str(error) != told:
                 told = str(error)
                 note(events.hook_message(f"The task waits for {told}"))
-        cancellation.wait(delay)
-        delay = min(2 * delay, MAX_DELAY)
+        cancellation.wait(backoff.take())
     return {}
 
 

@@ -17,6 +17,7 @@ from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.messages import ClaimVolume
 from orch.model import csi
 from orch.model.alloc import Allocation
+from orch.model.backoff import Backoff
 from orch.model.codec import pack, unpack
 from orch.model.command import Event
 from orch.model.command_csi import CSIVolumeClaim
@@ -177,15 +178,14 @@ class CSIEndpoint:
             self._changed.set()
 
     async def _work_off(self, key: VolumeKey) -> None:
-        pause = PAUSE
+        backoff = Backoff(PAUSE, LONGEST_PAUSE)
         while due := self._due(key):
             problems = [problem for step in due if (problem := await self._try(step))]
             if not problems:
-                pause = PAUSE
+                backoff.reset()
                 continue
             log.warning("volume %s is not released yet: %s", key[1], "; ".join(problems))
-            await asyncio.sleep(pause)
-            pause = min(pause * 2, LONGEST_PAUSE)
+            await asyncio.sleep(backoff.take())
 
     def _due(self, key: VolumeKey) -> list[Step]:
         state = self._replica.store.snapshot()

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, Protocol, final
 
 from orch.actors.telemetry import Telemetry
+from orch.model.backoff import Backoff
 from orch.model.command import Command, Event
 from orch.model.values import MINUTE, SECOND
 from orch.state.snapshot import Snapshot
@@ -38,7 +39,7 @@ class Duty:
         self._telemetry = telemetry
         self._paused_until = 0
         self._rebuild_at: int | None = None
-        self._backoff = PAUSE
+        self._backoff = Backoff(PAUSE, LONGEST_BACKOFF)
         telemetry.expect_faults(name)
         self._guard(lambda: watcher.restore(snapshot, now=now), now)
 
@@ -80,8 +81,7 @@ class Duty:
         if is_paused:
             return
         if now > self._paused_until + LONGEST_BACKOFF:
-            self._backoff = PAUSE
+            self._backoff.reset()
         self._paused_until = now + PAUSE
         if self._rebuild_at is None:
-            self._rebuild_at = now + self._backoff
-            self._backoff = min(2 * self._backoff, LONGEST_BACKOFF)
+            self._rebuild_at = now + self._backoff.take()

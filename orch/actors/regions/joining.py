@@ -16,6 +16,7 @@ from orch.actors.regions.probe import parse_address
 from orch.actors.regions.wire import Broken, Caller, Hello, Open
 from orch.federation import membership
 from orch.federation.joining import Offer, agree, offer_of
+from orch.model.backoff import Backoff
 from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, Forbidden, OrchError, Timeout, UserError
 from orch.model.federation import PROTOCOL, Region, RegionUnreachable
@@ -221,7 +222,7 @@ async def settle(regions: LocalRegion) -> None:
 
 async def retry_join(regions: LocalRegion, address: str, *, into: dict[str, str]) -> None:
     """Join a configured address, with backoff. `into` holds the last error of each address that has not joined."""
-    pause = FIRST_RETRY_SECONDS
+    backoff = Backoff(FIRST_RETRY_SECONDS, LAST_RETRY_SECONDS)
     while True:
         try:
             if not _is_settled(regions, await regions.links.probe(parse_address(address))):
@@ -236,8 +237,7 @@ async def retry_join(regions: LocalRegion, address: str, *, into: dict[str, str]
         else:
             into.pop(address, None)
             return
-        await asyncio.sleep(pause)
-        pause = min(pause * 2, LAST_RETRY_SECONDS)
+        await asyncio.sleep(backoff.take())
 
 
 def _is_settled(regions: LocalRegion, hello: Hello) -> bool:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, final
 
 from orch.actors.tasks import end_tasks
+from orch.model.backoff import Backoff
 from orch.model.errors import OrchError
 
 log: Final = logging.getLogger("orch.regions")
@@ -31,13 +32,12 @@ Port = Callable[[], Awaitable[int]]
 
 async def is_grpc_handshake(connection: socket.socket) -> bool:
     """Whether the TLS ClientHello, which has begun to arrive, is gRPC's. Nothing is consumed. Raises: OSError."""
-    pause = 0.002
+    backoff = Backoff(0.002, 0.2)
     while True:
         data = connection.recv(MAX_RECORD, socket.MSG_PEEK)
         if len(data) >= min(RECORD_HEADER + int.from_bytes(data[3:RECORD_HEADER]), MAX_RECORD):
             return any(extension in data for extension in ALPN)
-        await asyncio.sleep(pause)  # the socket stays readable, so there is no event to wait for
-        pause = min(pause * 2, 0.2)
+        await asyncio.sleep(backoff.take())  # the socket stays readable, so there is no event to wait for
 
 
 @final

@@ -21,6 +21,7 @@ from typing import Any, Final, final
 from orch.api.server.connection_limits import ConnectionLimiter, HTTPConnection
 from orch.api.server.grpc_relay import Relays, is_grpc_handshake
 from orch.api.server.tls import Certificates, Files
+from orch.model.backoff import Backoff
 from orch.platform import WINDOWS
 
 log: Final = logging.getLogger("orch.api")
@@ -178,10 +179,9 @@ async def _protocol(connection: socket.socket) -> str:
 async def _readable(connection: socket.socket) -> None:
     """Wait until the socket has data or is closed."""
     if WINDOWS:  # its event loop reports only completed reads, which would consume the data
-        pause = 0.002
+        backoff = Backoff(0.002, 0.2)
         while not select.select([connection], [], [], 0)[0]:
-            await asyncio.sleep(pause)
-            pause = min(pause * 2, 0.2)
+            await asyncio.sleep(backoff.take())
         return
     loop = asyncio.get_running_loop()
     event = asyncio.Event()

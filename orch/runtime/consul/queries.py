@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, final
 
 from orch.interfaces import Consul
+from orch.model.backoff import Backoff
 from orch.model.errors import OrchError, SystemFailure
 from orch.runtime.workers import fault
 
@@ -131,22 +132,23 @@ class _Watch:
         self._stopped.set()
 
     def _run(self) -> None:
-        index, delay = 0, RETRY
+        index, backoff, has_failed = 0, Backoff(RETRY, MAX_RETRY), False
         while not self._stopped.is_set():
             try:
-                if delay > RETRY and self._has_value:
+                if has_failed and self._has_value:
                     self._consul.read("status/leader")
                     self._stopped.wait(SETTLE)
                 earliest = time.monotonic() + MIN_INTERVAL
-                index, delay = self._read(index), RETRY
+                index, has_failed = self._read(index), False
+                backoff.reset()
                 self._stopped.wait(earliest - time.monotonic())
             except Exception as error:
                 if not isinstance(error, OrchError):
                     fault("consul", f"the Consul query {self._query.path}")
                 self._error = str(error)
                 self._attempted.set()
-                self._stopped.wait(delay)
-                index, delay = 0, min(delay * 2, MAX_RETRY)  # Consul may return without its state
+                self._stopped.wait(backoff.take())
+                index, has_failed = 0, True  # Consul may return without its state
 
     def _read(self, index: int) -> int:
         """Query once and notify the subscribers of a change. Returns the index for the next blocking query.
