@@ -25,6 +25,7 @@ from orch.cli import tree
 from orch.cli.failure import Failure, said
 from orch.cli.flags import TRUE, Flag, Parsed, Rewrite
 from orch.cli.terminal import Output, control
+from orch.client.environment import variable
 from orch.model.errors import OrchError
 
 if TYPE_CHECKING:
@@ -190,7 +191,7 @@ class Call:
 
     def variable(self, name: str) -> str:
         """The environment variable ORCH_<name>, or else NOMAD_<name>."""
-        return self.environment.get(f"ORCH_{name}") or self.environment.get(f"NOMAD_{name}") or ""
+        return variable(self.environment, name)
 
     @contextmanager
     def trying(self, what: str) -> Iterator[None]:

@@ -10,9 +10,11 @@ import ssl
 import urllib.parse
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from http.client import BadStatusLine, responses
 from typing import Any, Final, NamedTuple, Protocol
 
+from orch.client.environment import variable
 from orch.model.errors import (
     BadRequest,
     Conflict,
@@ -26,6 +28,7 @@ from orch.model.errors import (
     Unavailable,
 )
 from orch.platform import WINDOWS
+from orch.platform.tls import client_context
 
 DEFAULT_ADDRESS: Final = "http://127.0.0.1:4646"
 DEFAULT_PORT: Final = 4646
@@ -87,13 +90,9 @@ class TLS:
     def context(self) -> ssl.SSLContext:
         """The settings as an `ssl` context. Raises: BadRequest for invalid files."""
         try:
-            context = ssl.create_default_context(cafile=self.ca or None, capath=self.ca_folder or None)
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
+            context = client_context(ca_file=self.ca, ca_path=self.ca_folder, verifies=self.verify)
         except OSError as error:
             raise BadRequest(f"{self.ca or self.ca_folder} contains no CA certificates: {error}") from None
-        if not self.verify:
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
         if self.cert:
             try:
                 context.load_cert_chain(self.cert, self.key or None)
@@ -104,11 +103,8 @@ class TLS:
 
 
 def tls_of(environment: Mapping[str, str]) -> TLS:
-    """The TLS settings from the environment. orch's own variables take precedence over Nomad's."""
-
-    def read(name: str) -> str:
-        return environment.get(f"ORCH_{name}") or environment.get(f"NOMAD_{name}") or ""
-
+    """The TLS settings from the environment."""
+    read = partial(variable, environment)
     return TLS(
         ca=read("CACERT"),
         ca_folder=read("CAPATH"),

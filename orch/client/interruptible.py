@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
-import io
 import math
 import queue
 import select
 import socket
 import threading
 import time
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from orch.platform import WINDOWS
+from orch.platform.http_reads import response_class
 
 T = TypeVar("T")
 SLICE: Final = 0.2 if WINDOWS else None
@@ -44,26 +43,5 @@ def wait_readable(connection: socket.socket) -> None:
             raise TimeoutError("timed out")
 
 
-class Response(http.client.HTTPResponse):
-    """An HTTP response that waits with `wait_readable`."""
-
-    def __init__(self, sock: socket.socket, *arguments: Any, **options: Any) -> None:
-        super().__init__(sock, *arguments, **options)
-        self.fp = io.BufferedReader(_Reader(sock, self.fp.detach()))
-
-
-class _Reader(io.RawIOBase):
-    def __init__(self, connection: socket.socket, raw: io.RawIOBase) -> None:
-        self._connection = connection
-        self._raw = raw
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any, /) -> int | None:
-        wait_readable(self._connection)
-        return self._raw.readinto(buffer)
-
-    def close(self) -> None:
-        super().close()
-        self._raw.close()
+Response: Final = response_class(wait_readable)
+"""An HTTP response that waits with `wait_readable`."""

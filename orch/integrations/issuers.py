@@ -20,6 +20,7 @@ from joserfc import jwk
 
 from orch.acl.identities import Head, LoginSettings, keys_of_set, keys_of_strings, suits
 from orch.model.errors import SystemFailure, Unauthorized
+from orch.platform.tls import client_context
 
 DEADLINE: Final = 8.0
 """Request timeout in seconds."""
@@ -123,7 +124,7 @@ async def ask(
     Raises: SystemFailure if it is unreachable, Unauthorized if it rejects a form.
     """
     try:
-        trust = await asyncio.to_thread(_tls_context, authorities) if authorities else True
+        trust = await asyncio.to_thread(client_context, ca_text=authorities) if authorities else True
         async with (
             asyncio.timeout(DEADLINE),
             aiohttp.ClientSession(trust_env=True) as session,
@@ -150,9 +151,3 @@ async def ask(
     if not isinstance(found, dict):
         raise SystemFailure(f"the response from {address} is not a JSON object; check the issuer's URL")
     return found
-
-
-def _tls_context(ca_certificates: str) -> ssl.SSLContext:
-    context = ssl.create_default_context(cadata=ca_certificates)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
-    return context

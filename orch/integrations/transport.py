@@ -17,6 +17,7 @@ from urllib3.connection import HTTPConnection
 
 from orch.model.errors import SystemFailure
 from orch.platform import sockets
+from orch.platform.tls import client_context
 
 CONNECT_TIMEOUT: Final = 10.0
 MAX_BODY: Final = 64 * 1024 * 1024
@@ -40,13 +41,9 @@ class TLSSettings(NamedTuple):
 
     def context(self) -> ssl.SSLContext:
         """A context from the files as they are now. Raises: OSError."""
-        context = ssl.create_default_context(cafile=self.ca_file or None, capath=self.ca_path or None)
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
+        context = client_context(ca_file=self.ca_file, ca_path=self.ca_path, verifies=self.verifies)
         if self.cert_file:
             context.load_cert_chain(self.cert_file, self.key_file or None)
-        if not self.verifies:
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
         return context
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from orch.client.base import DEFAULT_ADDRESS, NEEDS_TLS, TLS, tls_of
+from orch.client.environment import variable
 from orch.client.sync_client import Client
 from orch.jobfiles import host_at, read_text
 from orch.model.errors import BadRequest, JobFileError, OrchError, UserError
@@ -119,14 +120,13 @@ def connect(
     For an address with `https` the certificates are those of `tls`, else of the environment, as for the command line.
     Raises: OrchError when no server responds there.
     """
-    environment = os.environ
     cluster = Cluster(
         Client(
             address or _address(),
-            token=token or environment.get("ORCH_TOKEN") or environment.get("NOMAD_TOKEN", ""),
-            namespace=namespace or environment.get("ORCH_NAMESPACE") or environment.get("NOMAD_NAMESPACE", ""),
-            region=region or environment.get("ORCH_REGION") or environment.get("NOMAD_REGION", ""),
-            tls=tls or tls_of(environment),
+            token=token or variable(os.environ, "TOKEN"),
+            namespace=namespace or variable(os.environ, "NAMESPACE"),
+            region=region or variable(os.environ, "REGION"),
+            tls=tls or tls_of(os.environ),
         )
     )
     _greet(cluster.client)
@@ -141,8 +141,7 @@ def _greet(client: Client) -> None:
 
 
 def _address() -> str:
-    named = os.environ.get("ORCH_ADDR") or os.environ.get("NOMAD_ADDR")
-    return named or _through_ray() or DEFAULT_ADDRESS
+    return variable(os.environ, "ADDR") or _through_ray() or DEFAULT_ADDRESS
 
 
 def _through_ray() -> str:
@@ -164,7 +163,7 @@ def _through_ray() -> str:
 
 def is_named() -> bool:
     """Whether the program or its environment has named a cluster."""
-    return bool(_chosen or os.environ.get("ORCH_ADDR") or os.environ.get("NOMAD_ADDR"))
+    return bool(_chosen or variable(os.environ, "ADDR"))
 
 
 def current() -> Cluster:

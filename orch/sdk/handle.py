@@ -15,11 +15,12 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
+from orch.client.logs import follow_all
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout
 from orch.sdk import outputs, regions, results, threads
-from orch.sdk.logs import Source, follow_all, read_chunks, read_lines, stderr_tail
+from orch.sdk.logs import Source, read_chunks, read_lines, stderr_tail
 from orch.sdk.progress import GOALS, Json, Progress, failing_task, last_error, status_of
 from orch.sdk.sweeps import CallCounts, Sweep
 

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import base64
-import queue
-import threading
 from collections.abc import Iterator
 from typing import Any
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import path
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
 from orch.cli.terminal import Output
-from orch.client.interruptible import take
+from orch.client.logs import follow_all, log_chunks
 from orch.model.errors import OrchError
 
 LINE_BYTES = 120
@@ -59,10 +55,7 @@ def logs(call: Call) -> int:
 
 def log_parts(call: Call, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[bytes]:
     """The chunks of a task's log as they arrive."""
-    where = path("client", "fs", "logs", alloc_id)
-    for frame in call.client.stream(where, task=task, type=kind, **{"follow": False, "origin": "start", **params}):
-        if frame.get("Data"):
-            yield base64.b64decode(frame["Data"])
+    return log_chunks(call.client, alloc_id, task, kind, **params)
 
 
 def _tail(call: Call, alloc_id: str, task: str, kind: str) -> Iterator[bytes]:
@@ -82,27 +75,14 @@ def _tail(call: Call, alloc_id: str, task: str, kind: str) -> Iterator[bytes]:
 
 def _follow(call: Call, alloc_id: str, task: str, kinds: list[str]) -> int:
     """Follow the log streams until they end or the user interrupts."""
-    parts: queue.Queue[tuple[Output, bytes | OrchError | None]] = queue.Queue()
 
-    def pump(kind: str) -> None:
+    def read(kind: str) -> Iterator[tuple[Output, bytes]]:
         out = call.stdout if kind == "stdout" or len(kinds) == 1 else call.stderr
-        try:
-            first = b"".join(_tail(call, alloc_id, task, kind)) if call.on("tail") else b""
-            start = {"origin": "end", "offset": len(first)} if call.on("tail") else {}
-            for part in log_parts(call, alloc_id, task, kind, follow=True, **start):
-                parts.put((out, part))
-            parts.put((out, None))
-        except OrchError as error:
-            parts.put((out, error))
+        first = b"".join(_tail(call, alloc_id, task, kind)) if call.on("tail") else b""
+        start = {"origin": "end", "offset": len(first)} if call.on("tail") else {}
+        return ((out, part) for part in log_parts(call, alloc_id, task, kind, follow=True, **start))
 
-    for kind in kinds:
-        threading.Thread(target=pump, args=(kind,), daemon=True).start()
-    for _ in kinds:
-        while True:
-            out, part = take(parts)
-            if part is None:
-                break
-            if isinstance(part, OrchError):
-                raise Failure(f"Error: cannot read the logs: {said(part)}")
+    with call.trying("Error: cannot read the logs"):
+        for out, part in follow_all(lambda: (kinds, False), read):
             out.write_raw(part)
     return 0

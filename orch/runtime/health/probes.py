@@ -8,6 +8,7 @@ import ssl
 import string
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 from urllib.parse import quote, urljoin, urlsplit, urlunsplit
 
@@ -15,7 +16,8 @@ from orch.interfaces import ExecResult
 from orch.lifecycle.health import CheckStatus
 from orch.model.errors import DriverError
 from orch.model.service import ServiceCheck
-from orch.runtime.health.deadline import response_until
+from orch.platform.http_reads import response_class
+from orch.platform.tls import client_context
 
 Address = tuple[str, int]
 RunInTask = Callable[[Sequence[str], float], ExecResult]
@@ -72,7 +74,7 @@ def _ask_http(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
         target = url.hostname, url.port or DEFAULT_PORTS[url.scheme]
         sent = check if target == address else check.changed(header={}, tls_server_name="")
         connection = _connect(sent, url.scheme, target, max(deadline - time.monotonic(), 0.001))
-        connection.response_class = response_until(deadline)
+        connection.response_class = response_class(partial(_time_out_at, deadline))
         try:
             headers = {name: ", ".join(values) for name, values in sent.header.items()}
             path = quote(urlunsplit(("", "", url.path or "/", url.query, "")), safe=string.punctuation)
@@ -94,7 +96,7 @@ def _ask_http(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
 def _connect(check: ServiceCheck, scheme: str, address: Address, timeout: float) -> http.client.HTTPConnection:
     if scheme == "http":
         return http.client.HTTPConnection(*address, timeout=timeout)
-    trust = _trust(check)
+    trust = client_context(verifies=not check.tls_skip_verify)
     connection = http.client.HTTPSConnection(*address, timeout=timeout, context=trust)
     if check.tls_server_name:
         plain = socket.create_connection(address, timeout)
@@ -102,12 +104,11 @@ def _connect(check: ServiceCheck, scheme: str, address: Address, timeout: float)
     return connection
 
 
-def _trust(check: ServiceCheck) -> ssl.SSLContext:
-    context = ssl.create_default_context()
-    if check.tls_skip_verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    return context
+def _time_out_at(deadline: float, connection: socket.socket) -> None:
+    """Give all reads of a response one deadline. A socket's timeout starts again with every byte."""
+    if (left := deadline - time.monotonic()) <= 0:
+        raise TimeoutError("timed out")
+    connection.settimeout(left)
 
 
 def _run_script(check: ServiceCheck, run_in_task: RunInTask, timeout: float) -> Outcome:
