@@ -23,6 +23,7 @@ class Private(Enum):
     ACTORS = "ray._private.state:actors"
     GCS_ACCESSOR = "ray._private.state:state._connect_and_get_accessor"
     ACTOR_RECORD = "ray.core.generated.gcs_pb2:ActorTableData"
+    GROUP_RECORD = "ray.core.generated.gcs_pb2:PlacementGroupTableData"
     DASHBOARD_ADDRESS = "ray._private.services:get_webui_url_from_internal_kv"
     ACTOR_ID = "ray.actor:ActorHandle._actor_id"
     ACTOR_STATE = "ray.actor:ActorHandle._get_local_state"
@@ -43,6 +44,16 @@ class LiveActor(NamedTuple):
     pid: int
     start_ms: int
     instances: tuple[tuple[str, int], ...]
+
+
+class LiveGroup(NamedTuple):
+    """A placement group. `resources` are the sums of its bundles on one node."""
+
+    id: str
+    name: str
+    job_id: str
+    created_ms: int
+    resources: Mapping[str, float]
 
 
 @cache
@@ -117,6 +128,23 @@ def live_actors(node_id: str) -> list[LiveActor]:
         for one in map(record.FromString, accessor().get_actor_table(None, "ALIVE"))
         if one.address.node_id.hex() == node_id
     ]
+
+
+def live_groups(node_id: str) -> list[LiveGroup]:
+    """The placement groups with bundles on a Ray node. Falls back to none."""
+    accessor, record = find(Private.GCS_ACCESSOR), find(Private.GROUP_RECORD)
+    if accessor is None or record is None:
+        return []
+    found = []
+    for one in map(record.FromString, accessor().get_placement_group_table()):
+        here = [bundle.unit_resources for bundle in one.bundles if bundle.node_id.hex() == node_id]
+        if here and one.state != record.REMOVED:
+            resources = {name: sum(bundle.get(name, 0) for bundle in here) for bundle in here for name in bundle}
+            created = getattr(one, "placement_group_creation_timestamp_ms", 0)
+            found.append(
+                LiveGroup(one.placement_group_id.hex(), one.name, one.creator_job_id.hex(), created, resources)
+            )
+    return found
 
 
 def address_of(handle: Any) -> tuple[str, int]:

@@ -6,14 +6,16 @@ from collections.abc import Mapping
 from typing import Final
 
 from orch.model.command_base import Command
-from orch.model.job_history import HistoryKey, JobHistory
+from orch.model.job_history import HistoryKey, HistoryLoss, JobHistory
 from orch.model.webhook import DegradedJob, Webhook
 
 
 class HistoryUpdate(Command):
     """Change the index of job history. The first such command, even if empty, says that the servers keep history.
 
-    `added` has only what is new for each job. `archived` names the pieces that the archive has received.
+    `added` has only what is new for each job. `archived` names the pieces that the archive has received. `kept`
+    names the pieces that a node has copied, and `OUTPUT_PREFIX` for the outputs. A piece that waits for the archive is
+    `evicted` only if a node has a copy, or if its job is in `lost`.
     """
 
     added: tuple[JobHistory, ...] = ()
@@ -22,6 +24,8 @@ class HistoryUpdate(Command):
     evicted: tuple[HistoryKey, ...] = ()
     purged: tuple[HistoryKey, ...] = ()
     deleted: tuple[HistoryKey, ...] = ()
+    kept: tuple[tuple[HistoryKey, str, tuple[str, ...]], ...] = ()
+    lost: tuple[tuple[HistoryKey, HistoryLoss], ...] = ()
 
 
 class WebhookUpsert(Command):

@@ -6,15 +6,17 @@ one directory for each namespace, and in the archive if there is one.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from orch.model.alloc import Allocation
+from orch.model.calls import OutcomePage
 from orch.model.evaluation import Evaluation
 from orch.model.history import JobSummary, StoredSubmission
 from orch.model.holds import JobHold
 from orch.model.job import Job
 from orch.model.record import Record
-from orch.model.values import MINUTE
+from orch.model.values import DAY, MINUTE
 
 HISTORY: Final = "job_history"
 """The table of the index."""
@@ -23,7 +25,9 @@ DIRECTORY: Final = "\x00history"
 SHORT_ID: Final = 13
 """The index has this many characters of each allocation's ID."""
 HOLD: Final = MINUTE
-"""How long after an allocation has stopped its logs may delay a drain, or the removal of its directory."""
+"""How long after an allocation has stopped its logs may delay a drain."""
+LOSS_SHOWN: Final = DAY
+"""How long a loss of history needs attention."""
 OUTPUT_PREFIX: Final = "output-"
 FAKE_ATTRIBUTE: Final = "unique.orch.fake"
 """Marks a fake node, which has no logs."""
@@ -37,7 +41,7 @@ class HistoryPiece(Record):
 
     `name` is empty if the allocations had no output. `allocs` are their short IDs, separated by spaces. A piece that
     `is_partial` was read while its allocations ran. `size` is 0 once the blob has been evicted from the servers.
-    `is_cut`: the node had more of a log than the piece has.
+    `is_cut`: the node had more of a log than the piece has. `kept_on` is a node with a copy for the archive.
     """
 
     name: str = ""
@@ -48,13 +52,27 @@ class HistoryPiece(Record):
     awaits_archive: bool = False
     is_archived: bool = False
     is_cut: bool = False
+    kept_on: str = ""
+
+    @property
+    def is_readable(self) -> bool:
+        """Whether the servers, a node or the archive has the blob."""
+        return bool(self.size or self.is_archived or (self.awaits_archive and self.kept_on))
+
+
+class HistoryLoss(Record):
+    """When and why a part of a job's history was lost before it was stored or archived."""
+
+    time: int
+    reason: str
 
 
 class JobHistory(Record):
     """The index of one job's history. `logs` are oldest first.
 
     `record` shows the job at `record_index`. `output_bytes` is 0 once the outputs have been evicted from the servers.
-    A purged job keeps its row until the archive has deleted the job's objects.
+    A purged job keeps its row until the archive has deleted the job's objects. `outputs_kept_on` is a node with a copy
+    for the archive. `after` has the job's dependencies.
     """
 
     namespace: str
@@ -67,6 +85,9 @@ class JobHistory(Record):
     outcome: str = ""
     output_bytes: int = 0
     is_purged: bool = False
+    outputs_kept_on: str = ""
+    loss: HistoryLoss | None = None
+    after: tuple[str, ...] = ()
 
     @property
     def key(self) -> HistoryKey:
@@ -76,9 +97,22 @@ class JobHistory(Record):
     def pieces(self) -> tuple[HistoryPiece, ...]:
         return self.logs if self.record is None else (*self.logs, self.record)
 
+    @property
+    def awaits_archive(self) -> bool:
+        """Whether the archive has yet to receive a piece."""
+        return any(piece.awaits_archive for piece in self.pieces)
+
+    @property
+    def outputs_await_archive(self) -> bool:
+        """The outputs are uploaded together with the record."""
+        return self.record is not None and self.record.awaits_archive
+
 
 class FinalRecord(Record):
-    """A finished job's rows of the state, from which the API responds as it did before garbage collection."""
+    """A finished job's rows of the state, from which the API responds as it did before garbage collection.
+
+    `calls` has the counts and the failed calls of a function run. `token_names` are the submitters', by accessor ID.
+    """
 
     index: int
     versions: tuple[Job, ...]
@@ -88,6 +122,8 @@ class FinalRecord(Record):
     summary: JobSummary | None = None
     hold: JobHold | None = None
     submission: StoredSubmission | None = None
+    calls: OutcomePage | None = None
+    token_names: Mapping[str, str] = {}
 
 
 class LogTail(Record):
@@ -98,6 +134,41 @@ class LogTail(Record):
     kind: str
     data: bytes = b""
     is_cut: bool = False
+
+
+class SpoolEntry(Record):
+    """What a node keeps for history: an allocation's logs, or without `alloc_id`, blobs of the job.
+
+    `is_dropped`: a full disk has cost the content.
+    """
+
+    key: HistoryKey
+    time: int
+    alloc_id: str = ""
+    tasks: tuple[str, ...] = ()
+    is_dropped: bool = False
+
+
+class SpoolReport(Record):
+    """A node asks which entries history still needs."""
+
+    node_id: str
+    entries: tuple[SpoolEntry, ...] = ()
+    wants_to_park: bool = False
+
+
+class SpoolVerdict(Record):
+    """`needed` are positions in the report."""
+
+    needed: frozenset[int] = frozenset()
+    may_park: bool = True
+
+
+class ArchiveFailure(Record):
+    """The leader's last error in updating the archive, and since when updates fail; empty while they succeed."""
+
+    error: str = ""
+    since: int = 0
 
 
 def piece_name(now: float, unique: str) -> str:

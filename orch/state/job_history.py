@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import cache, partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -11,16 +12,20 @@ from orch.model.alloc import Allocation
 from orch.model.command import Command, JobDeregister, NamespaceDelete
 from orch.model.command_history import HistoryUpdate
 from orch.model.history import StoredSubmission
-from orch.model.job import BATCH, SYSBATCH, Job
+from orch.model.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.job_history import (
     FAKE_ATTRIBUTE,
     HISTORY,
     HOLD,
+    LOSS_SHOWN,
+    OUTPUT_PREFIX,
     SHORT_ID,
     FinalRecord,
     HistoryKey,
+    HistoryLoss,
     HistoryPiece,
     JobHistory,
+    SpoolEntry,
 )
 from orch.model.node import AGENT_ATTRIBUTE, DOWN
 from orch.model.values import DAY
@@ -28,8 +33,6 @@ from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
 
 MAX_EVALS: Final = 20
-UPLOAD_HOLD: Final = 3 * DAY
-"""How long a failing archive may delay the garbage collection of an allocation."""
 
 
 def update_history(command: HistoryUpdate, view: Snapshot, *, into: Tables) -> None:
@@ -41,24 +44,42 @@ def update_history(command: HistoryUpdate, view: Snapshot, *, into: Tables) -> N
             table.put(_merged(known, new))
     for key, names in command.archived:
         if (row := table.rows.get(key)) is not None:
-            logs = tuple(_archived(one, names) for one in row.logs)
-            table.put(replace(row, logs=logs, record=row.record and _archived(row.record, names)))
+            table.put(_with_pieces(row, partial(_archived, names)))
+    for key, node_id, names in command.kept:
+        if (row := table.rows.get(key)) is not None:
+            row = _with_pieces(row, partial(_kept, node_id, names))
+            table.put(replace(row, outputs_kept_on=node_id) if OUTPUT_PREFIX in names else row)
+    lost = dict(command.lost)
     for row in filter(None, map(table.rows.get, command.evicted_outputs)):
         table.put(replace(row, output_bytes=0))
     for row in filter(None, map(table.rows.get, command.evicted)):
-        table.put(replace(row, logs=tuple(map(_evicted, row.logs)), record=row.record and _evicted(row.record)))
+        table.put(_with_pieces(row, partial(_evicted, is_lost=row.key in lost)))
     _purge(command.purged, into=into)
+    for key, loss in lost.items():
+        if (row := table.rows.get(key)) is not None or is_in_state(view, key):
+            row = row or JobHistory(namespace=key[0], job_id=key[1], job_index=key[2], updated_at=loss.time)
+            table.put(replace(row, loss=loss))
     for key in command.deleted:
         table.delete(key)
     table.touch()
 
 
-def _archived(piece: HistoryPiece, names: tuple[str, ...]) -> HistoryPiece:
-    return replace(piece, awaits_archive=False, is_archived=True) if piece.name in names else piece
+def _with_pieces(row: JobHistory, change: Callable[[HistoryPiece], HistoryPiece]) -> JobHistory:
+    return replace(row, logs=tuple(map(change, row.logs)), record=row.record and change(row.record))
 
 
-def _evicted(piece: HistoryPiece) -> HistoryPiece:
-    return replace(piece, size=0, awaits_archive=False)
+def _archived(names: tuple[str, ...], piece: HistoryPiece) -> HistoryPiece:
+    return replace(piece, awaits_archive=False, is_archived=True, kept_on="") if piece.name in names else piece
+
+
+def _kept(node_id: str, names: tuple[str, ...], piece: HistoryPiece) -> HistoryPiece:
+    return replace(piece, kept_on=node_id) if piece.awaits_archive and piece.name in names else piece
+
+
+def _evicted(piece: HistoryPiece, *, is_lost: bool) -> HistoryPiece:
+    if piece.awaits_archive and not piece.kept_on:
+        return replace(piece, size=0, awaits_archive=False) if is_lost else piece
+    return replace(piece, size=0)
 
 
 def _merged(known: JobHistory | None, new: JobHistory) -> JobHistory:
@@ -75,7 +96,7 @@ def _merged(known: JobHistory | None, new: JobHistory) -> JobHistory:
             logs.append(piece)
         newer.update(allocs)
     base = known if new.record is None else new
-    return replace(base, logs=(*pieces[:first], *reversed(logs)), updated_at=new.updated_at)
+    return replace(base, logs=(*pieces[:first], *reversed(logs)), updated_at=new.updated_at, loss=known.loss)
 
 
 def follow_purges(command: Command, *, into: Tables) -> None:
@@ -130,8 +151,11 @@ def has_logs(state: Snapshot, alloc: Allocation) -> bool:
         or FAKE_ATTRIBUTE in node.attributes
     ):
         return False
-    has_started = any(one.started_at for one in alloc.task_states.values())
-    return has_started and has_history(state.job_of(alloc)) and is_in_state(state, key_of(alloc))
+    return _has_started(alloc) and has_history(state.job_of(alloc)) and is_in_state(state, key_of(alloc))
+
+
+def _has_started(alloc: Allocation) -> bool:
+    return any(one.started_at for one in alloc.task_states.values())
 
 
 def collected_job(state: Snapshot, namespace: str, job_id: str) -> JobHistory | None:
@@ -171,10 +195,55 @@ def awaits_history(state: Snapshot, node_id: str, now: int) -> bool:
     return any(one.id[:SHORT_ID] not in saved[key_of(one)] and has_logs(state, one) for one in recent)
 
 
+def needed_entries(state: Snapshot, entries: Iterable[SpoolEntry], *, has_archive: bool) -> frozenset[int]:
+    """The positions of the entries of a node's spool that have the only copy of something."""
+    rows = histories(state)
+
+    @cache
+    def allocs_of(key: HistoryKey) -> tuple[set[str], set[str]]:
+        row = rows.get(key)
+        waiting = (one for one in (row.logs if row and has_archive else ()) if one.awaits_archive and one.is_cut)
+        return saved_allocs(row), {short for one in waiting if not one.is_partial for short in one.allocs.split()}
+
+    def is_needed(entry: SpoolEntry) -> bool:
+        if not entry.alloc_id:
+            return has_archive and entry.key in rows and rows[entry.key].awaits_archive
+        (saved, waiting), short, alloc = allocs_of(entry.key), entry.alloc_id[:SHORT_ID], state.alloc(entry.alloc_id)
+        if short in saved:
+            return short in waiting
+        return alloc is not None and is_in_state(state, entry.key) and _has_started(alloc)
+
+    return frozenset(at for at, entry in enumerate(entries) if is_needed(entry))
+
+
+def archive_awaits_node(state: Snapshot, node_id: str) -> bool:
+    """Whether the node has the only copy of something that the archive has yet to receive."""
+    for row in histories(state).values():
+        if row.outputs_await_archive and row.outputs_kept_on == node_id and not row.output_bytes:
+            return True
+        for piece in (one for one in row.pieces if one.awaits_archive):
+            if piece.kept_on == node_id or (piece.node_id == node_id and piece.is_cut and not piece.is_partial):
+                return True
+    return False
+
+
+def pieces_to_upload(state: Snapshot, row: JobHistory) -> list[HistoryPiece]:
+    """The pieces to upload. The partial logs of a job that still runs will be replaced soon."""
+    job = state.job(row.namespace, row.job_id)
+    is_running = job is not None and job.create_index == row.job_index and job.status != DEAD
+    return [one for one in row.pieces if one.awaits_archive and not (is_running and one.is_partial)]
+
+
+def recent_losses(state: Snapshot, now: int) -> list[tuple[JobHistory, HistoryLoss]]:
+    """The jobs that have lost history within `LOSS_SHOWN`, newest first."""
+    found = ((row, row.loss) for row in histories(state).values() if row.loss and row.loss.time > now - LOSS_SHOWN)
+    return sorted(found, key=lambda one: -one[1].time)
+
+
 def awaiting_upload(state: Snapshot, job: Job, now: int) -> set[str]:
     """The short IDs of the job's allocations whose whole logs are on their nodes, and not yet in the archive."""
     row = histories(state).get((job.namespace, job.id, job.create_index))
-    if row is None or row.updated_at < now - UPLOAD_HOLD:
+    if row is None or row.updated_at < now - 3 * DAY:
         return set()
     pieces = (one for one in row.logs if one.awaits_archive and one.is_cut and not one.is_partial)
     return {short for one in pieces for short in one.allocs.split()}
@@ -189,6 +258,7 @@ def final_record(state: Snapshot, job: Job) -> FinalRecord:
     """The job's rows as they are now."""
     key = (job.namespace, job.id)
     submission: StoredSubmission | None = state.rows("job_submission").get((*key, job.version))
+    tokens = (state.acl_token(one.nomad_token_id) for one in (job, *state.job_versions(*key)))
     return FinalRecord(
         index=state.index,
         versions=(job, *(one for one in state.job_versions(*key) if one.version != job.version)),
@@ -198,4 +268,5 @@ def final_record(state: Snapshot, job: Job) -> FinalRecord:
         summary=state.job_summary(*key),
         hold=state.job_hold(*key),
         submission=submission,
+        token_names={one.accessor_id: one.name for one in tokens if one is not None},
     )

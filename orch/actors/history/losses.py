@@ -1,0 +1,25 @@
+"""History that is lost before it is stored or archived is recorded in the index, so that users are told."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from orch.actors.server import Server
+from orch.model.command_history import HistoryUpdate
+from orch.model.job_history import HistoryKey, HistoryLoss
+
+log: Final = logging.getLogger("orch.server")
+
+MAX_LOGGED: Final = 10
+
+
+async def record_losses(server: Server, reasons: Sequence[tuple[HistoryKey, str]], update: HistoryUpdate) -> None:
+    """Propose the update together with these losses, and log them."""
+    lost = tuple((key, HistoryLoss(time=server.clock.now(), reason=reason)) for key, reason in reasons)
+    await server.replica.propose(replace(update, lost=(*update.lost, *lost)))
+    for key, reason in reasons[:MAX_LOGGED]:
+        log.error('history of job "%s" in namespace "%s" was lost: %s', key[1], key[0], reason)

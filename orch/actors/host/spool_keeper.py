@@ -1,0 +1,57 @@
+"""Asks the servers which entries of the node's spool history still needs, and removes the others."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final, final
+
+from orch.actors.rpc.server_pool import Servers
+from orch.actors.rpc.transport import NoActor
+from orch.model.codec import pack, unpack
+from orch.model.errors import NotFound, OrchError
+from orch.model.job_history import SpoolReport, SpoolVerdict
+from orch.runtime.client import Client
+from orch.runtime.fs.spool import Spool
+
+ROUND_SECONDS = 2.0
+ENTRIES_PER_ROUND: Final = 500
+LONGEST_PAUSE: Final = 15
+"""A spool that has grown in an outage of the archive is checked less often, up to this many rounds."""
+MAX_ENTRIES: Final = 2000
+"""Entries in one report."""
+
+
+@final
+class SpoolKeeper:
+    """One for each node agent."""
+
+    def __init__(self, servers: Servers, client: Client) -> None:
+        self._servers, self._node_id, self._spool = servers, client.node_id, Spool(client.data_dir)
+        self._kept = 0
+
+    async def check(self) -> None:
+        """Wait for the next round, and remove the entries that are no longer needed."""
+        await asyncio.sleep(ROUND_SECONDS * min(1 + self._kept // ENTRIES_PER_ROUND, LONGEST_PAUSE))
+        with suppress(OrchError):  # without a response, everything stays
+            self._kept = await self._round()
+
+    async def _round(self) -> int:
+        """Returns how many entries remain."""
+        entries, kept = await asyncio.to_thread(self._spool.entries), 0
+        for start in range(0, len(entries), MAX_ENTRIES):
+            batch = tuple(entries[start : start + MAX_ENTRIES])
+            needed = (await self._ask(SpoolReport(node_id=self._node_id, entries=batch))).needed
+            await asyncio.to_thread(self._spool.release, [one for at, one in enumerate(batch) if at not in needed])
+            kept += len(needed)
+        return kept
+
+    async def may_park(self) -> bool:
+        """False while the archive waits for something on this node: the autoscaler would remove the host's disk."""
+        try:
+            return (await self._ask(SpoolReport(node_id=self._node_id, wants_to_park=True))).may_park
+        except OrchError as error:
+            return isinstance(error, NotFound) and not isinstance(error, NoActor)  # the server keeps no history
+
+    async def _ask(self, report: SpoolReport) -> SpoolVerdict:
+        return unpack(await self._servers.call("blob.spool", pack(report)), SpoolVerdict)

@@ -1,0 +1,165 @@
+"""The part of job history that a node keeps until the servers or the archive have it.
+
+    <data>/spool/<allocation ID>/alloc/logs/    the logs of a batch allocation whose directory was removed
+    <data>/spool/job-<digest>/blobs/            blobs of one job that wait for the archive
+
+Each entry has a file `entry` that describes it. The file is renamed to `dropped` when a full disk costs the content.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, final
+
+import msgspec
+from msgspec.structs import replace
+
+from orch.model.alloc import Allocation
+from orch.model.codec import pack, unpack
+from orch.model.errors import DiskFull, NotFound, OrchError, StorageError
+from orch.model.job_history import HistoryKey, SpoolEntry
+from orch.model.values import SECOND
+from orch.platform import disk
+from orch.runtime.fs.confined import Confined
+from orch.runtime.fs.files import AllocFiles
+from orch.runtime.fs.follow import LOGS, Piece, check_log_request, follow_logs
+
+log: Final = logging.getLogger("orch.runtime")
+
+NEARLY_FULL: Final = 95.0
+"""Above this disk usage in percent, even history that waits for the archive is removed."""
+GRACE = 10 * SECOND
+"""Even a full disk keeps an entry for this long, in which the leader usually fetches it."""
+ENTRY: Final = "entry"
+DROPPED: Final = "dropped"
+BLOBS: Final = "blobs"
+_LOCK: Final = threading.RLock()
+"""Held while an entry is created, read or removed."""
+
+
+def _name_of(key: HistoryKey, alloc_id: str = "") -> str:
+    return alloc_id or f"job-{hashlib.sha256(pack(key)).hexdigest()[:32]}"
+
+
+@final
+class Spool:
+    """All state is on the disk, so the entries outlive the agent. Thread-safe."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self._root = data_dir / "spool"
+
+    def _entry(self, name: str) -> SpoolEntry | None:
+        with _LOCK:
+            for file in (DROPPED, ENTRY):
+                with suppress(FileNotFoundError, msgspec.MsgspecError):
+                    entry = unpack((self._root / name / file).read_bytes(), SpoolEntry)
+                    return replace(entry, is_dropped=file == DROPPED)
+        return None
+
+    def entries(self) -> list[SpoolEntry]:
+        """Oldest first."""
+        found = []
+        for directory in self._root.glob("*"):
+            with _LOCK:
+                if (entry := self._entry(directory.name)) is None:  # the agent died while it created the entry
+                    self._remove(directory.name)
+                else:
+                    found.append(entry)
+        return sorted(found, key=lambda one: one.time)
+
+    def _add(self, entry: SpoolEntry, content: str) -> Path:
+        directory = self._root / _name_of(entry.key, entry.alloc_id)
+        self._root.mkdir(mode=0o700, exist_ok=True)
+        (directory / content).mkdir(parents=True, exist_ok=True)
+        if not (directory / ENTRY).exists():
+            (directory / ENTRY).write_bytes(pack(entry))
+        return directory
+
+    def _remove(self, path: str) -> None:
+        try:
+            Confined(self._root).remove(path)
+        except (OSError, OrchError) as error:
+            log.warning("cannot remove %s: %s", self._root / path, error)
+
+    def release(self, entries: Iterable[SpoolEntry]) -> None:
+        """Remove entries that history no longer needs."""
+        for entry in entries:
+            with _LOCK:
+                self._remove(_name_of(entry.key, entry.alloc_id))
+
+    def free_space(self, is_full: Callable[[], bool]) -> None:
+        """Drop the content of the oldest entries while the disk `is_full`."""
+        for entry in (one for one in (self.entries() if is_full() else ()) if not one.is_dropped):
+            if entry.time > time.time_ns() - GRACE or not is_full():
+                return
+            name = _name_of(entry.key, entry.alloc_id)
+            log.warning("the disk is nearly full: removing history of job %r that may not be archived", entry.key[1])
+            with _LOCK, suppress(FileNotFoundError):  # released meanwhile
+                (self._root / name / ENTRY).replace(self._root / name / DROPPED)
+                self._remove(f"{name}/{'alloc' if entry.alloc_id else BLOBS}")
+
+    # --- logs --------------------------------------------------------------------------------------------------------
+
+    def keep_logs(self, alloc: Allocation, tasks: Iterable[str], logs: Path) -> None:
+        """Move an allocation's log directory here, before the rest is removed."""
+        key = alloc.namespace, alloc.job_id, alloc.job_create_index
+        entry = SpoolEntry(key=key, alloc_id=alloc.id, tasks=tuple(tasks), time=time.time_ns())
+        with _LOCK:
+            if not logs.exists():
+                return
+            if (self._root / alloc.id).exists():  # a restored snapshot ran the allocation again
+                self._remove(alloc.id)
+            try:
+                logs.rename(self._add(entry, "alloc") / LOGS)
+            except OSError as error:
+                log.warning("cannot keep the logs of allocation %s for history: %s", alloc.id, error)
+
+    def tasks(self, alloc_id: str) -> tuple[str, ...]:
+        """The tasks of an allocation whose logs are here; empty for another allocation."""
+        entry = self._entry(alloc_id) if alloc_id.replace("-", "").isalnum() else None
+        return entry.tasks if entry and not entry.is_dropped and (self._root / alloc_id / LOGS).exists() else ()
+
+    def logs(self, alloc_id: str, task: str, kind: str, *, offset: int, origin: str) -> Iterator[Piece]:
+        """As `Client.logs`. Raises: NotFound, UserError."""
+        if not (tasks := self.tasks(alloc_id)):
+            raise NotFound(f'the node has removed the files of allocation "{alloc_id}"')
+        check_log_request(tasks, task, kind, origin)
+        files, name = AllocFiles(self._root / alloc_id), f"{task}.{kind}"
+        return follow_logs(files, name, offset=offset, origin="end" if origin == "end" else "start", follow=False)
+
+    # --- blobs -------------------------------------------------------------------------------------------------------
+
+    def put_blob(self, key: HistoryKey, name: str, data: bytes) -> None:
+        """Store a blob of a job durably. Raises: DiskFull, StorageError."""
+        try:
+            with _LOCK:
+                space, known = shutil.disk_usage(self._root.parent), self._entry(_name_of(key))
+                is_full = 100 * (space.used + len(data)) > NEARLY_FULL * (space.used + space.free)
+                if is_full or (known is not None and known.is_dropped):
+                    raise DiskFull("the node's disk is nearly full")
+                directory = self._add(SpoolEntry(key=key, time=time.time_ns()), BLOBS)
+            with (directory / f"{name}.new").open("wb") as file:
+                file.write(data)
+                file.flush()
+                disk.sync(file.fileno())
+            (directory / f"{name}.new").replace(directory / BLOBS / name)
+        except OSError as error:
+            raise StorageError(f"the node cannot store blob {name}: {error}") from error
+
+    def blob_names(self, key: HistoryKey) -> list[str]:
+        """The job's blobs."""
+        return sorted(one.name for one in (self._root / _name_of(key) / BLOBS).glob("*"))
+
+    def blob(self, key: HistoryKey, name: str) -> bytes:
+        """One of those blobs. Raises: NotFound."""
+        try:
+            return (self._root / _name_of(key) / BLOBS / name).read_bytes()
+        except FileNotFoundError:
+            raise NotFound(f"the node has no blob {name}") from None
