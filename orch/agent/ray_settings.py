@@ -3,8 +3,7 @@
 Ray's head declares a host dead after five failed health checks, and the host's raylet exits when it learns that. Ray
 restarts a host's actors only after that declaration, so a higher failure threshold would keep a restarted host without
 its server and its node agent. The long limits therefore raise only timeouts: a check of a partitioned host stays open,
-while checks of a raylet that has exited are refused and fail at once. gRPC still closes a connection whose ping stays
-unanswered for a minute, so a partition that begins during a ping is tolerated for only about 90 seconds.
+while checks of a raylet that has exited are refused and fail at once.
 """
 
 from __future__ import annotations
@@ -26,6 +25,12 @@ SHORT_LIMITS: Final[Mapping[str, int]] = {
     "grpc_client_keepalive_timeout_ms": 120_000,
 }
 """Ray's defaults. The keepalive limits count because checks fail at once when gRPC has closed the connection."""
+GRPC_INFINITE: Final = 2**31 - 1
+LONG_LIMITS: Final[Mapping[str, int]] = {
+    **dict.fromkeys(SHORT_LIMITS, LONG_MS),
+    "grpc_client_keepalive_time_ms": GRPC_INFINITE,
+}
+"""With any finite keepalive time, gRPC closes a connection whose flow-control ping stays unanswered for a minute."""
 
 
 def health_checks(text: str) -> str:
@@ -37,9 +42,9 @@ def health_checks(text: str) -> str:
 
 def ray_variables(limits: str = "long") -> dict[str, str]:
     """The variables to set before `ray start`. Short limits are explicit, so they replace earlier long limits."""
-    is_long = health_checks(limits) == "long"
+    chosen = LONG_LIMITS if health_checks(limits) == "long" else SHORT_LIMITS
     return {
         **REQUIRED,
         "RAY_gcs_rpc_server_reconnect_timeout_s": "3600",  # actors keep working until there is a new head
-        **{f"RAY_{name}": str(LONG_MS if is_long else short) for name, short in SHORT_LIMITS.items()},
+        **{f"RAY_{name}": str(value) for name, value in chosen.items()},
     }

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from orch.actors.supervisor import HOST_RESOURCE, Host
-from orch.agent.ray_settings import LONG_MS, SHORT_LIMITS
+from orch.agent.ray_settings import LONG_LIMITS, SHORT_LIMITS
 from orch.agent.survey import Report
 
 RECONNECT_SECONDS: Final = 600
@@ -74,7 +74,7 @@ def check_health_limits(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
     settings = {host: report.ray for host, report in reports.items() if report.ray}
 
     def is_short(ray: Mapping[str, str]) -> bool:
-        return any(_number(ray.get(name, "")) < LONG_MS for name in SHORT_LIMITS)
+        return any(_number(ray.get(name, "")) < limit for name, limit in LONG_LIMITS.items())
 
     if unset := _hosts_with(settings, lambda ray: not SHORT_LIMITS.keys() <= ray.keys()):
         yield RayCheck(
@@ -84,7 +84,7 @@ def check_health_limits(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
     elif short := _hosts_with(settings, is_short):
         yield RayCheck(f"Ray's health-check limits are set short on {short}: raylets exit after a long partition")
     elif settings:
-        yield RayCheck("Ray's health-check limits are long: raylets outlast a partition of a minute at least")
+        yield RayCheck("Ray's health-check limits are long: raylets outlast a partition of ten minutes")
 
 
 def _hosts_with(settings: Mapping[Host, Mapping[str, str]], is_wrong: Callable[[Mapping[str, str]], object]) -> str:

@@ -15,7 +15,7 @@ from orch.actors.supervisor import Host
 from orch.agent.config import load
 from orch.agent.host.ray_process import ray_environment
 from orch.agent.host.settings import agent_settings
-from orch.agent.ray_settings import LONG_MS, SHORT_LIMITS, ray_variables
+from orch.agent.ray_settings import LONG_LIMITS, LONG_MS, SHORT_LIMITS, ray_variables
 from orch.agent.survey import Report
 from orch.cluster.ray_checks import check_health_limits, check_ray
 from orch.model.errors import UserError
@@ -40,6 +40,11 @@ def test_a_long_check_timeout_without_the_keepalive_limits_is_reported() -> None
     assert "orch ray-env" in check.fix
 
 
+def test_a_finite_keepalive_time_counts_as_short() -> None:
+    (check,) = check_health_limits(reports(ray_variables() | {"RAY_grpc_client_keepalive_time_ms": str(LONG_MS)}))
+    assert "set short on a" in check.text
+
+
 @pytest.mark.slow
 def test_ray_reads_the_timeout_and_keeps_its_failure_threshold() -> None:
     script = "import ray; c = ray._config; print([c.health_check_timeout_ms(), c.health_check_failure_threshold()])"
@@ -60,7 +65,7 @@ def test_the_agent_starts_ray_with_the_chosen_limits(tmp_path: Path) -> None:
         environment = ray_environment(replace(settings, ray_dir=tmp_path))
         return [int(environment[f"RAY_{name}"]) for name in SHORT_LIMITS]
 
-    assert limits("") == [LONG_MS] * 3
+    assert limits("") == list(LONG_LIMITS.values())
     assert limits('health_checks = "short"') == list(SHORT_LIMITS.values())
     with pytest.raises(UserError, match="must be long or short"):
         limits('health_checks = "brief"')
