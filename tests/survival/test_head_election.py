@@ -156,3 +156,16 @@ def test_any_history_of_faults_ends_in_one_stable_head(servers: str) -> None:
         hosts.run(70)
         assert (hosts.head(), len(hosts.started)) == (head, started), f"seed {seed}"
         assert {one.host for one in hosts.started} <= set(servers), f"seed {seed}"
+
+
+@pytest.mark.parametrize(("last_resorts", "winner"), [("a", "c"), ("ac", "a")])
+def test_a_host_that_would_interrupt_its_server_starts_a_head_last(last_resorts: str, winner: str) -> None:
+    hosts = settled()
+    hosts.agents["a"].resign(now=hosts.now)
+    hosts.run(5)
+    assert hosts.head().host == "b"
+    for name in last_resorts:
+        hosts.agents[name].is_last_resort = True
+    hosts.isolate("b")
+    hosts.run(TIMEOUT + 15)
+    assert (hosts.head("acx").host, len(hosts.started)) == (winner, 3)

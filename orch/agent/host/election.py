@@ -9,6 +9,7 @@ Every agent polls the agents of the server hosts and applies the same rules:
 4. Otherwise the server hosts take turns by name. With a quorum of server hosts the first starts a head at once, in a
    new term. Without a quorum it waits twice the timeout and uses term 0, so an isolated host never outranks a head
    that a quorum started. Such a head accepts no writes, but lets orch supervise tasks and serve stale reads.
+   A host whose server still runs on the Ray of its own failed head goes last, because a new head there stops that Ray.
 5. A new head is a standby until its agent says otherwise. A host whose server still runs on an older head's Ray prefers
    that head to a standby, so a head that returns in time is not replaced.
 
@@ -68,6 +69,8 @@ class Election:
         """The head to run, if its host is this one, or to join. None: leave Ray as it is."""
         self.is_standby = False
         """Set when this host starts a head. The agent clears the flag once the hosts may stop their old Ray."""
+        self.is_last_resort = False
+        """Set by the agent while a head on this host would interrupt the host's server."""
         self._term = 0
         self._confirmed = 0.0
         self._vacant_since: float | None = None
@@ -76,7 +79,7 @@ class Election:
 
     def vote(self, *, now: float) -> Vote:
         """What to report to other agents."""
-        is_candidate = now >= self._backoff_until
+        is_candidate = now >= self._backoff_until and not self.is_last_resort
         return Vote(
             host=self._host, head=self.head, term=self._term, is_candidate=is_candidate, is_standby=self.is_standby
         )
@@ -129,7 +132,8 @@ class Election:
 
     def _term_to_start(self, others: Mapping[str, Vote], now: float) -> int | None:
         """The term in which to start a head now that none is known; None to keep waiting."""
-        delay = STAGGER_SECONDS * sum(vote.is_candidate and vote.host < self._host for vote in others.values())
+        turn = (self.is_last_resort, self._host)
+        delay = STAGGER_SECONDS * sum((not vote.is_candidate, vote.host) < turn for vote in others.values())
         if self._vacant_since is None:
             self._vacant_since = now
         if len(others) + 1 < self._quorum:
