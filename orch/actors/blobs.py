@@ -69,11 +69,15 @@ class Blobs:
         self._calls: set[asyncio.Task[bytes]] = set()
         self.flush_history: Callable[[str], Awaitable[bool]] | None = None
         """Set by the `HistoryKeeper`, if this server keeps history."""
+        self.history_calls: dict[str, Callable[[bytes], Awaitable[bytes]]] = {}
+        """The `blob.*` methods that the `Uploader` serves."""
 
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Serve another server's request from this server's disk."""
         if method == calls.METHOD:
             return await self.call_logs.serve(unpack(payload, calls.CallRequest))
+        if method in self.history_calls:
+            return await self.history_calls[method](payload)
         if method == "blob.flush":
             return pack(self.flush_history is not None and await self.flush_history(unpack(payload, str)))
         call, store = unpack(payload, BlobCall), self.store

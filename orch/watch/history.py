@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from orch.model.command_history import HistoryUpdate
-from orch.model.job_history import JobHistory
+from orch.model.job_history import LOSS_SHOWN, HistoryKey, HistoryLoss, JobHistory
 from orch.model.security import policy_of
 from orch.options.server import (
     ARCHIVE_MAX_PENDING_MB,
@@ -22,6 +22,7 @@ from orch.state.snapshot import Snapshot
 
 MAX_KEYS: Final = 2000
 """Jobs of each kind in one command."""
+NO_ARCHIVE: Final = "it was evicted while it waited for an archive that is no longer configured"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,51 +42,69 @@ def stored_bytes(row: JobHistory) -> int:
     return sum(piece.size for piece in row.pieces)
 
 
+class Excess(NamedTuple):
+    """A job's outputs, or else its pieces, which exceed a limit. `is_pending`: they wait for the archive."""
+
+    key: HistoryKey
+    is_outputs: bool
+    is_pending: bool
+
+
 def is_pending(row: JobHistory, policy: HistoryPolicy) -> bool:
     """Whether the archive has yet to receive a part of the job's history."""
-    return bool(policy.archive_url) and any(piece.awaits_archive for piece in row.pieces)
+    return bool(policy.archive_url) and row.awaits_archive
 
 
 def trim(state: Snapshot, policy: HistoryPolicy, run_data: Mapping[str, int], *, now: int) -> HistoryUpdate:
-    """Evict down to the budget, and to what `run_data` leaves of each namespace's limit.
-
-    The outputs of collected jobs go first, because they are large. What waits for the archive has a budget of its own,
-    and goes last at a namespace's limit.
-    """
+    """Evict what is `over_budget` and does not wait for the archive, and purge what has expired."""
     rows = [row for row in histories(state).values() if not row.is_purged]
     rows.sort(key=lambda row: (is_pending(row, policy), row.updated_at))
     collected = [row for row in rows if not is_in_state(state, row.key)]
-    sizes = [(row, row.output_bytes, True) for row in collected] + [(row, stored_bytes(row), False) for row in rows]
-    sizes.sort(key=lambda one: is_pending(one[0], policy))
-    evicted = _over_budget(state, [one for one in sizes if one[1]], policy, run_data)
+    evicted = [one for one in over_budget(state, policy, run_data) if not one.is_pending]
     excess = max(len(rows) - policy.max_jobs, 0)
     expired = collected[:excess] + [row for row in collected[excess:] if _has_expired(row, policy, now)]
+    keys = tuple(one.key for one in evicted if not one.is_outputs)[:MAX_KEYS]
+    unwanted = (key for key in keys if histories(state)[key].awaits_archive)  # an archive was configured earlier
     return HistoryUpdate(
-        evicted_outputs=tuple(row.key for row, is_output in evicted if is_output)[:MAX_KEYS],
-        evicted=tuple(row.key for row, is_output in evicted if not is_output)[:MAX_KEYS],
+        evicted_outputs=tuple(one.key for one in evicted if one.is_outputs)[:MAX_KEYS],
+        evicted=keys,
         purged=tuple(row.key for row in expired)[:MAX_KEYS],
+        lost=tuple((key, HistoryLoss(time=now, reason=NO_ARCHIVE)) for key in unwanted),
     )
 
 
 def _has_expired(row: JobHistory, policy: HistoryPolicy, now: int) -> bool:
     if policy.archive_url and row.updated_at < now - policy.retention:
-        return True
-    return not any(piece.size or piece.is_archived for piece in row.pieces)
+        return not row.awaits_archive
+    is_loss_shown = row.loss is not None and row.loss.time > now - LOSS_SHOWN
+    return not is_loss_shown and not any(piece.is_readable for piece in row.pieces)
 
 
-def _over_budget(
-    state: Snapshot, sizes: Sequence[tuple[JobHistory, int, bool]], policy: HistoryPolicy, run_data: Mapping[str, int]
-) -> list[tuple[JobHistory, bool]]:
+def over_budget(state: Snapshot, policy: HistoryPolicy, run_data: Mapping[str, int]) -> list[Excess]:
+    """What exceeds the budget, or what `run_data` leaves of a namespace's limit, oldest first.
+
+    The outputs of collected jobs go first, because they are large. What waits for the archive has a budget of its own,
+    and goes last at a namespace's limit.
+    """
+    rows = sorted(histories(state).values(), key=lambda row: row.updated_at)
+    sizes = [
+        (Excess(row.key, True, bool(policy.archive_url) and row.outputs_await_archive), row.output_bytes)
+        for row in rows
+        if row.output_bytes and not is_in_state(state, row.key)
+    ]
+    sizes += [(Excess(row.key, False, is_pending(row, policy)), size) for row in rows if (size := stored_bytes(row))]
+    sizes.sort(key=lambda one: one[0].is_pending)
     used: Counter[str] = Counter()
     free = {False: policy.max_mb << 20, True: policy.max_pending_mb << 20}
-    for row, size, _ in sizes:
-        used[row.namespace] += size
-        free[is_pending(row, policy)] -= size
-    evicted = []
-    for row, size, is_output in sizes:
-        limit, pool = policy_of(state.namespace(row.namespace)).max_stored_bytes, is_pending(row, policy)
-        if free[pool] < 0 or (limit and used[row.namespace] + run_data.get(row.namespace, 0) > limit):
-            evicted.append((row, is_output))
-            used[row.namespace] -= size
-            free[pool] += size
-    return evicted
+    for one, size in sizes:
+        used[one.key[0]] += size
+        free[one.is_pending] -= size
+    found = []
+    for one, size in sizes:
+        namespace = one.key[0]
+        limit = policy_of(state.namespace(namespace)).max_stored_bytes
+        if free[one.is_pending] < 0 or (limit and used[namespace] + run_data.get(namespace, 0) > limit):
+            found.append(one)
+            used[namespace] -= size
+            free[one.is_pending] += size
+    return found

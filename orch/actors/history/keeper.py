@@ -14,14 +14,18 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from orch.actors.calls import CallRequest
+from orch.actors.history.losses import record_losses
 from orch.actors.history.pieces import pieces_of
 from orch.actors.server import Server
 from orch.model.alloc import RUNNING, Allocation
+from orch.model.calls import CALLS_KEY, Outcome, OutcomePage
 from orch.model.codec import pack, unpack
 from orch.model.command import Event
 from orch.model.command_history import HistoryUpdate
-from orch.model.errors import OrchError
-from orch.model.job import DEAD
+from orch.model.errors import OrchError, StorageError, UserError
+from orch.model.holds import dependencies_of
+from orch.model.job import DEAD, Job
 from orch.model.job_history import HISTORY, OUTPUT_PREFIX, SHORT_ID, HistoryKey, HistoryPiece, JobHistory, LogTail
 from orch.state import job_history as index
 from orch.state.outcome import job_outcome
@@ -41,6 +45,9 @@ BATCH_BYTES: Final = 8 << 20
 MAX_NODES: Final = 8
 MAX_RECORDS: Final = 200
 """Final records in one command."""
+FAILURE_BYTES: Final = 4 << 20
+"""The tracebacks of failed calls in one record."""
+TOO_MANY: Final = "more jobs waited for the archive than history.max_jobs allows"
 
 
 @final
@@ -154,16 +161,8 @@ class HistoryKeeper:
         state, policy = self._server.state(), self._pieces.policy
         if (update := trim(state, policy, run_data, now=now)) == HistoryUpdate():
             return
-        keys = dict.fromkeys((*update.evicted_outputs, *update.evicted, *update.purged))
-        lost = [key for key in keys if is_pending(index.histories(state)[key], policy)]
-        await self._server.replica.propose(update)
-        if lost:
-            log.error(
-                'evicted history that the archive has not received, of %d job(s), such as "%s" in namespace "%s"',
-                len(lost),
-                lost[0][1],
-                lost[0][0],
-            )
+        lost = [(key, TOO_MANY) for key in update.purged if is_pending(index.histories(state)[key], policy)]
+        await record_losses(self._server, lost, update)
 
     async def _add(self, rows: list[JobHistory]) -> None:
         if rows:
@@ -182,14 +181,35 @@ class HistoryKeeper:
         if (known := index.histories(state).get(key)) is not None and known.record_index >= changed:
             return None
         row = replace(self._row(key), record_index=changed, outcome=job_outcome(state, job).status)
+        record = index.final_record(state, job)
         try:
-            piece = await self._pieces.write(job.namespace, index.final_record(state, job))
+            piece = await self._pieces.write(job.namespace, replace(record, calls=await self._calls(job)))
             size = await self._output_bytes(key) if index.has_outputs(job) else 0
         except OrchError as error:
             self._changed.add(job_key)
             self._report(error)
             return None
-        return replace(row, record=piece, output_bytes=size)
+        return replace(row, record=piece, output_bytes=size, after=dependencies_of(job))
+
+    async def _calls(self, job: Job) -> OutcomePage | None:
+        """The counts and the first failed calls of a function run. Raises: OrchError."""
+        if CALLS_KEY not in (job.meta or ()):
+            return None
+
+        async def read(cursor: str = "", *, counts_only: bool = False) -> OutcomePage:
+            request = CallRequest(job=(job.namespace, job.id), cursor=cursor, counts_only=counts_only)
+            return unpack(await self._server.blobs.call_logs.serve(request), OutcomePage)
+
+        failures: dict[int, Outcome] = {}
+        try:
+            page, size = await read(counts_only=True), 0
+            while page.has_more and len(failures) < page.failed and size < FAILURE_BYTES:
+                page = await read(page.cursor)
+                failures |= {one.call: one for one in page.outcomes if one.is_error}
+                size = sum(len(one.head) for one in failures.values())
+        except (UserError, StorageError):  # the job is no function run, or its call log is gone
+            return None
+        return replace(page, outcomes=tuple(failures.values()), cursor="", has_more=False, claimed=0, trouble="")
 
     async def _output_bytes(self, key: HistoryKey) -> int:
         """This server's copy may still be incomplete, so the size is at least 1."""
