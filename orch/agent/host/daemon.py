@@ -35,8 +35,8 @@ STANDBY_SECONDS: Final = 180.0
 """How long a head stays a standby at most."""
 NO_QUORUM_SECONDS: Final = 5.0
 """How long a head stays a standby while the old Ray lacks a quorum of servers."""
-RETURN_SECONDS: Final = 65.0
-"""A head that was away for longer may have declared hosts dead: gRPC gives up on an unanswered ping after a minute."""
+RETURN_SECONDS: Final = LONG_MS / 1000
+"""A head that was away for longer may have declared hosts dead."""
 HUNG_RAYLET_SECONDS: Final = 30.0
 STOP_SECONDS: Final = 5.0
 LAST_RETRY: Final = 30.0
@@ -146,8 +146,9 @@ class Agent:
         has_quorum = len({settings.name, *(one.vote.host for one in statuses)}) > settings.servers // 2
         self._quorum_at = now if has_quorum else self._quorum_at
         awaits_network = (
-            self._server_head and settings.health_checks == "long" and now < self._quorum_at + LONG_MS / 1000
+            self._server_head and settings.health_checks == "long" and now < self._quorum_at + RETURN_SECONDS
         )
+        self._election.is_last_resort = self._old is not None and self._old.is_head
         self._election.step(
             (one.vote for one in statuses),
             now=now,
@@ -289,7 +290,8 @@ class Agent:
         if not election.is_standby or self._up is None:
             return
         old_servers = sum(one.server_head not in (None, election.head) for one in (self._status(), *statuses))
-        if old_servers > self._settings.servers // 2:
+        is_cut_off = self._quorum_at < now and election.head is not None and election.head.term > 0
+        if is_cut_off or old_servers > self._settings.servers // 2:  # unreachable hosts may still serve on the old Ray
             self._old_quorum_at = now
         deadline = min(self._old_quorum_at + NO_QUORUM_SECONDS, self._ray_started + STANDBY_SECONDS)
         if self._up.has_started_actors or now > deadline:
