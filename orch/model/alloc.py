@@ -252,6 +252,11 @@ class Allocation(Record, gc=False):
         """Whether the desired status or the client status is terminal (R-130)."""
         return self.desired_status in _SERVER_TERMINAL or self.client_status in CLIENT_TERMINAL
 
+    @property
+    def is_canary(self) -> bool:
+        """Whether the allocation is an unpromoted canary."""
+        return self.deployment_status is not None and self.deployment_status.canary
+
 
 def alloc_name(job_id: str, group: str, index: int) -> str:
     """The name of the allocation with this index: `web.api[3]` (R-123)."""

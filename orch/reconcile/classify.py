@@ -20,7 +20,6 @@ from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.record import Record
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.facts import (
-    is_canary,
     is_expired,
     is_replaced_on_disconnect,
     lost_after,
@@ -100,7 +99,7 @@ RULES: Final = (
     Rule(
         MIGRATING,
         "it is a canary that is terminal and marked for migration",
-        lambda s: s.has_ended and is_canary(s.alloc) and bool(s.wish.migrate),
+        lambda s: s.has_ended and s.alloc.is_canary and bool(s.wish.migrate),
     ),
     Rule(UNTAINTED, "it is terminal on its node", lambda s: s.has_ended),
     # Disconnected nodes, and unknown allocations.

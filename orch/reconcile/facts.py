@@ -54,11 +54,6 @@ def is_older(alloc: Allocation, job: Job) -> bool:
     return alloc.job_version < job.version or alloc.job_create_index < job.create_index
 
 
-def is_canary(alloc: Allocation) -> bool:
-    """Whether the allocation is a canary."""
-    return alloc.deployment_status is not None and alloc.deployment_status.canary
-
-
 def is_asked_to_move(alloc: Allocation) -> bool:
     """Whether the allocation is marked for migration or rescheduling."""
     transition = alloc.desired_transition

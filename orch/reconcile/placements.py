@@ -12,7 +12,7 @@ from orch.reconcile import descriptions
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes, Placement, Replacement
-from orch.reconcile.facts import doubles_last, in_order, indexes_of, is_canary
+from orch.reconcile.facts import doubles_last, in_order, indexes_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
 from orch.reconcile.rollout import Progress, Rollout
@@ -60,7 +60,7 @@ def find_owed(view: GroupView) -> AllocSet:
     Canaries do not count, since missing canaries are placed anyway. The newest allocation of each name decides.
     """
     newest = {
-        alloc.name: alloc for alloc in sorted(view.allocs, key=lambda alloc: alloc.create_index) if not is_canary(alloc)
+        alloc.name: alloc for alloc in sorted(view.allocs, key=lambda alloc: alloc.create_index) if not alloc.is_canary
     }
     return AllocSet(
         [
@@ -108,10 +108,10 @@ def replacement_of(
         name=alloc.name,
         group=group,
         previous=alloc,
-        is_canary=is_canary(alloc),
+        is_canary=alloc.is_canary,
         is_reschedule=is_reschedule,
         is_lost=is_lost,
-        is_downgrade=is_canarying and not is_canary(alloc),
+        is_downgrade=is_canarying and not alloc.is_canary,
         min_job_version=alloc.job_version,
     )
 

@@ -12,7 +12,6 @@ from orch.model.alloc import Allocation
 from orch.model.deployment import INITIALIZING, PENDING, SUCCESSFUL, Deployment, DeploymentStatusUpdate, GroupDeployment
 from orch.model.job import Job, TaskGroup
 from orch.reconcile import descriptions
-from orch.reconcile.facts import is_canary
 from orch.scheduling.draft import PlanDraft
 
 
@@ -39,7 +38,7 @@ def roll_out(
             continue
         state = replace(state, desired_total=numbers["place"])
         if _is_canarying(job, group, state, numbers["destructive_update"]):
-            own = [alloc for alloc in kept if alloc.task_group == name and is_canary(alloc)]
+            own = [alloc for alloc in kept if alloc.task_group == name and alloc.is_canary]
             state = _trim_canaries(group, state, own, numbers["destructive_update"], into=into)
             canaries[name] = len(state.placed_canaries)
         groups[name] = state
@@ -73,7 +72,7 @@ def _trim_canaries(
     allowed = min(share, group.update.max_parallel)
     before = set(state.placed_canaries)
     new = sorted(
-        (alloc for alloc in into.new_allocs() if alloc.task_group == group.name and is_canary(alloc)),
+        (alloc for alloc in into.new_allocs() if alloc.task_group == group.name and alloc.is_canary),
         key=lambda alloc: alloc.previous_allocation not in before,  # replacements of canaries come first
     )
     budget = max(allowed - len(own), 0)

@@ -74,7 +74,6 @@ class TaskEnvironment(NamedTuple):
     variables: Mapping[str, str]
     host_variables: Mapping[str, str]
     """The variables with directories as the host sees them."""
-    device_variables: Mapping[str, str]
     node: Mapping[str, str]
     """`node.datacenter`, `attr.cpu.arch`, `meta.rack` ..."""
     secrets: Mapping[str, str]
@@ -122,11 +121,11 @@ class TaskEnvironment(NamedTuple):
 def build(workload: Workload) -> TaskEnvironment:
     """Build a task's environment."""
     node = node_names(workload.node, workload.region)
-    variables, devices = _variables(workload, workload.inside, node)
+    variables = _variables(workload, workload.inside, node)
     host_variables = variables
     if workload.inside != workload.outside:
-        host_variables, _ = _variables(workload, workload.outside, node)
-    return TaskEnvironment(variables, host_variables, devices, node, workload.secrets, workload.outside)
+        host_variables = _variables(workload, workload.outside, node)
+    return TaskEnvironment(variables, host_variables, node, workload.secrets, workload.outside)
 
 
 def node_names(node: Node, region: str) -> dict[str, str]:
@@ -143,7 +142,7 @@ def node_names(node: Node, region: str) -> dict[str, str]:
     }
 
 
-def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -> dict[str, str]:
     """Merge the variable sources. Later sources win, and may refer to variables from earlier sources."""
     variables = {name: value for name, value in _given(load, directories) if value}
     variables.update(_limits(load))
@@ -162,9 +161,8 @@ def _variables(load: Workload, directories: TaskDirs, node: Mapping[str, str]) -
     for more in (load.task.env if load.task else _NOTHING, *load.hooks, load.devices):
         for key, value in more.items():
             variables[key] = fill(value)
-    devices = {key: variables[key] for key in load.devices}
     variables.update(load.template)
-    return {_cleaned(key): value for key, value in variables.items()}, devices
+    return {_cleaned(key): value for key, value in variables.items()}
 
 
 def _cleaned(key: str) -> str:

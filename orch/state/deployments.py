@@ -163,11 +163,7 @@ def _count_changes(before: Allocation, after: Allocation) -> tuple[int, int, int
 def _with_canaries(group: GroupDeployment, allocs: Iterable[Allocation]) -> tuple[str, ...]:
     """The group's placed canaries plus the canaries among `allocs`."""
     known = group.placed_canaries
-    return known + tuple(
-        alloc.id
-        for alloc in allocs
-        if alloc.deployment_status is not None and alloc.deployment_status.canary and alloc.id not in known
-    )
+    return known + tuple(alloc.id for alloc in allocs if alloc.is_canary and alloc.id not in known)
 
 
 def _deadline(group: GroupDeployment, alloc: Allocation, placed: int, healthy: int) -> int:

@@ -59,7 +59,7 @@ def _predecessors(snapshot: Snapshot, alloc: Allocation) -> Iterator[Allocation]
 def _namesakes(snapshot: Snapshot, alloc: Allocation) -> Iterable[Allocation]:
     """Earlier allocations that may hold the place of `alloc`. No link remains after a preemption or a job's stop."""
     key = (alloc.namespace, alloc.job_id, alloc.name)
-    if not snapshot.has_stopping_allocs(*key) or (alloc.deployment_status and alloc.deployment_status.canary):
+    if not snapshot.has_stopping_allocs(*key) or alloc.is_canary:
         return ()
     job = snapshot.job_of(alloc)
     if job is not None and job.type in (SYSTEM, SYSBATCH):  # such a job has the same name on every node

@@ -31,7 +31,7 @@ def test_a_path_of_a_job_is_resolved_in_the_task_directory(
     path: str, inside: bool, found: str, leads_out: bool
 ) -> None:
     variables = {"NOMAD_SECRETS_DIR": f"{TASK}/secrets"}
-    environment = TaskEnvironment({}, variables, {}, {}, {}, TaskDirs(alloc="C:\\data\\a1\\alloc", task=TASK))
+    environment = TaskEnvironment({}, variables, {}, {}, TaskDirs(alloc="C:\\data\\a1\\alloc", task=TASK))
     assert environment.host_path(path, inside=inside) == (found, leads_out)
 
 

@@ -90,7 +90,7 @@ def alloc_row(alloc: Allocation, now: int) -> dict[str, Any]:
         "Status": health(alloc, now),
         "Task": task,
         "Cause": message,
-        "Canary": alloc.deployment_status is not None and alloc.deployment_status.canary,
+        "Canary": alloc.is_canary,
         "ModifyTime": alloc.modify_time,
     }
 

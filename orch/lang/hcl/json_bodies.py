@@ -72,7 +72,7 @@ def json_attributes(body: Body, *, into: Diagnostics) -> Mapping[str, Attribute]
 
 def _attribute(name: JsonText, value: Expression, body: Body) -> Attribute:
     expression = Bound(value.range, value, body.iterators) if body.iterators else value
-    return Attribute(name.range.to(value.range), name.text, expression, name.range, name.range)
+    return Attribute(name.range.to(value.range), name.text, expression, name.range)
 
 
 def _properties(value: Expression, label: str, *, into: Diagnostics) -> Iterator[Item]:

@@ -131,7 +131,8 @@ class BodyParser(ExpressionParser):
 
     def _attribute(self, name: int, *, alone: bool = False) -> Attribute:
         """`= value`, followed by a newline unless the attribute is `alone` between braces."""
-        equals, before = self.read(), self.errors
+        self.read()
+        before = self.errors
         expression = self.expression()
         last = self.last_read
         if self.lost(before):
@@ -146,7 +147,7 @@ class BodyParser(ExpressionParser):
                 problem = e.COMMA_AFTER_ARGUMENT if kind == "," else e.MISSING_NEWLINE
                 self.complain(problem, here, self.range(name).to(here))
                 self.recover_item()
-        return Attribute(self.between(name, last), self.text(name), expression, self.range(name), self.range(equals))
+        return Attribute(self.between(name, last), self.text(name), expression, self.range(name))
 
     def _block(self, name: int) -> Block:
         """`type "label" {`, the body, and the end of the line."""

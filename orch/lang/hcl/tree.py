@@ -213,7 +213,6 @@ class Attribute(Node, frozen=True, gc=False):
     name: str
     expression: Expression
     name_range: Range
-    equals_range: Range
 
 
 class Block(Node, frozen=True, gc=False):

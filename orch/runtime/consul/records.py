@@ -56,7 +56,7 @@ def is_canary(alloc: Allocation) -> bool:
 def service_body(alloc: Allocation, service: Service, service_id: str, place: Place) -> dict[str, Any]:
     """The body of a Consul service registration, without its checks."""
     address, port = place
-    canary = is_canary(alloc)
+    canary = alloc.is_canary
     meta = service.canary_meta if canary and service.canary_meta else service.meta
     body: dict[str, Any] = {
         "ID": service_id,

@@ -15,7 +15,7 @@ from orch.model.service import Service, ServiceRegistration
 from orch.options.integrations import CONSUL_STAND_IN
 from orch.runtime.config import Shared
 from orch.runtime.consul.alloc import AllocConsul
-from orch.runtime.consul.records import is_canary, service_id
+from orch.runtime.consul.records import service_id
 from orch.runtime.health.addresses import Addresses
 from orch.runtime.health.checks import AllocChecks, CheckResult, ServiceHooks
 
@@ -141,7 +141,7 @@ class AllocServices:
             datacenter=addresses.node.datacenter,
             job_id=alloc.job_id,
             alloc_id=alloc.id,
-            tags=service.canary_tags if is_canary(alloc) and service.canary_tags else service.tags,
+            tags=service.canary_tags if alloc.is_canary and service.canary_tags else service.tags,
             address=service.address or address,
             port=port,
         )

@@ -23,7 +23,7 @@ DIFFERS: Final[dict[str, str]] = {}
 def environment(variables: dict[str, str]) -> TaskEnvironment:
     """The one of the recording."""
     directories = TaskDirs(alloc="/d/A/alloc", local="/d/A/t/local", task="/d/A/t")
-    return TaskEnvironment(variables, variables, {}, {}, {}, directories)
+    return TaskEnvironment(variables, variables, {}, {}, directories)
 
 
 def answer(artifact: Artifact, env: TaskEnvironment) -> dict[str, Any]:

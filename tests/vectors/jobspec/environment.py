@@ -71,7 +71,7 @@ def answer(load: Workload, given: dict[str, Any]) -> dict[str, Any]:
             key: outside.get(key) for key in inside.keys() | outside.keys() if inside.get(key) != outside.get(key)
         },
         "node_attrs": env.node,
-        "device_env": env.device_variables,
+        "device_env": {name: task_env.build(load._replace(template={})).variables[name] for name in load.devices},
         "replace": {text: env.replace(text) for text in given.get("Replace") or ()},
         "client_paths": [
             {
