@@ -22,12 +22,10 @@ from orch.model.errors import UserError
 from orch.model.evaluation import Evaluation
 from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import BATCH, DEAD, SYSBATCH, Job
-from orch.model.job_history import SHORT_ID
 from orch.model.node import DOWN, Node
 from orch.model.security import ACLToken
 from orch.model.values import MILLISECOND, SECOND
 from orch.options.server import BATCH_EVAL_GC, DEPLOYMENT_GC, EVAL_GC, GC_INTERVAL, JOB_GC, NODE_GC, TOKEN_GC
-from orch.state.job_history import awaiting_upload
 from orch.state.snapshot import Snapshot
 from orch.watch.nodes import deregister
 
@@ -81,8 +79,6 @@ def old_evals(
         ]
     else:
         old = [alloc for alloc in allocs if is_old_alloc(alloc, job, cutoff=cutoff, now=now)]
-    if job is not None and old and (held := awaiting_upload(snapshot, job, now)):  # their nodes would delete the logs
-        old = [alloc for alloc in old if alloc.id[:SHORT_ID] not in held]
     return len(old) == len(allocs), tuple(alloc.id for alloc in old)
 
 
