@@ -131,6 +131,10 @@ class HostGroups:
         """The actors on this node."""
         return ray_internals.live_actors(self._node_id)
 
+    def foreign_groups(self) -> list[ray_internals.LiveGroup]:
+        """The placement groups on this node that orch has not created."""
+        return [one for one in ray_internals.live_groups(self._node_id) if not one.name.startswith(PREFIX)]
+
     def _name(self, slot: Slot) -> str:
         return f"{PREFIX}{self._node_id}/{slot.resource}/{slot.number}"
 

@@ -1,16 +1,18 @@
 """Names the work of Ray that holds a host's GPUs.
 
 Ray's head records the cards of actors, but not those of tasks. A task is found once its process uses GPU memory.
+Of a placement group, the head records only how many cards it has on each node.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Iterable, Iterator
+import math
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import psutil
 
-from orch.actors.ray_internals import LiveActor
+from orch.actors.ray_internals import LiveActor, LiveGroup
 from orch.agent.ledger.layout import Card, Layout
 from orch.interfaces import Device
 from orch.model.errors import OrchError
@@ -20,7 +22,10 @@ from orch.runtime.gpu.shares import MeasuresProcesses
 
 
 class RayHolder(Record):
-    """`kind` is `actor` or `task`. `job_id` is Ray's, and is known only for an actor."""
+    """`kind` is `actor`, `task` or `placement group`. `job_id` is Ray's, and is unknown for a task.
+
+    `is_certain` is false for a group that has this card or another card of the node.
+    """
 
     device_id: str
     kind: str
@@ -28,12 +33,17 @@ class RayHolder(Record):
     pid: int
     since: int
     job_id: str = ""
+    is_certain: bool = True
 
 
 def holders_of(
-    device_ids: Collection[str], layout: Layout, actors: Iterable[LiveActor], plugins: Iterable[Device]
+    device_ids: Collection[str],
+    layout: Layout,
+    actors: Sequence[LiveActor],
+    plugins: Iterable[Device],
+    groups: Sequence[LiveGroup] = (),
 ) -> list[RayHolder]:
-    """The actors and tasks on these devices."""
+    """The actors and tasks on these devices, and for each other device the placement groups that may have it."""
     found = [
         RayHolder(device_id=name, kind="actor", name=one.name, pid=one.pid, since=one.start_ms * MILLISECOND,
                   job_id=one.job_id)
@@ -50,7 +60,23 @@ def holders_of(
                 if (title := "".join(process.cmdline()[:1])).startswith("ray::"):
                     title, since = title.removeprefix("ray::").strip(), int(process.create_time() * SECOND)
                     found.append(RayHolder(device_id=name, kind="task", name=title, pid=pid, since=since))
+    named, has_tasks = {one.device_id for one in found}, any(one.kind == "task" for one in found)
+    unnamed = {name: layout.devices[name].resource for name in device_ids if name in layout.devices.keys() - named}
+    for name, resource in unnamed.items():
+        spare = [(one, count) for one in groups if (count := _spare(one, resource, actors)) > 0]
+        is_certain = not has_tasks and [count for _, count in spare] == [list(unnamed.values()).count(resource)]
+        found += [
+            RayHolder(device_id=name, kind="placement group", name=one.name or one.id, pid=0,
+                      since=one.created_ms * MILLISECOND, job_id=one.job_id, is_certain=is_certain)
+            for one, _ in spare
+        ]  # fmt: skip
     return found
+
+
+def _spare(group: LiveGroup, resource: str, actors: Iterable[LiveActor]) -> int:
+    """How many of the group's cards have no actor."""
+    used = {index for one in actors for name, index in one.instances if name == f"{resource}_group_{group.id}"}
+    return math.ceil(group.resources.get(resource, 0)) - len(used)
 
 
 def _cards(actor: LiveActor, layout: Layout) -> Iterator[Card]:

@@ -81,6 +81,7 @@ class Keeper:
         self._on_change, self._on_idle, self._idle_timeout = on_change, on_idle, idle_timeout
         self._core = Ledger()
         self._actors = HeadQuery(groups.actors)
+        self._foreign_groups = HeadQuery(groups.foreign_groups)
         self._lock = threading.Lock()
         self._runners: dict[str, AllocRunner] = {}
         self._starts: dict[str, Callable[[], None]] = {}
@@ -134,13 +135,13 @@ class Keeper:
             threading.Thread(target=self._decide_forever, name="ledger-timeouts", daemon=True).start()
 
     def holders(self, plugins: Sequence[Device]) -> list[RayHolder]:
-        """Ray's actors and tasks on the devices of `ray_usage`. Blocks. Raises: SystemFailure."""
+        """Ray's actors, tasks and groups on the devices of `ray_usage`. Blocks. Raises: SystemFailure."""
         from orch.agent.ledger.holders import holders_of  # it imports the runtime
 
         usage, layout = self.ray_usage, self._core.layout
         if usage is None or layout is None or not usage.device_ids:
             return []
-        return holders_of(usage.device_ids, layout, self._actors.get(), plugins)
+        return holders_of(usage.device_ids, layout, self._actors.get(), plugins, self._foreign_groups.get())
 
     def close(self) -> None:
         """Remove the groups that no running allocation needs, as far as Ray responds, and stop. Idempotent."""
