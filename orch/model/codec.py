@@ -6,8 +6,9 @@ with a clear error instead of being misread.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
+from itertools import islice
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -29,6 +30,8 @@ FORM_BYTES: Final = 32 << 20
 MAX_FORMS: Final = 16
 """The limits of the cache of newly encoded task groups."""
 PIECE_BYTES: Final = 256 << 10
+MAX_COMPARED: Final = 2
+"""The newest versions of a large job whose groups the next version may share."""
 _NUMBERS: Final = {kind: number for number, kind in CODES.items()}
 
 
@@ -187,27 +190,40 @@ class _DecodedParts(tuple[bytes, ...]):
     parts: tuple[Command, ...]
 
 
-def decode_ahead(data: bytes) -> Command:
+Versions = Callable[[str, str], Iterable[Job]]
+"""The stored versions of a job, by its namespace and ID."""
+
+
+def decode_ahead(data: bytes, versions: Versions = lambda namespace, job_id: ()) -> Command:
     """`decode_command` for a thread. It also does the slow work of later calls of `parts_of` and `pack`."""
-    command = _decode_registration(data) if CODES.get(data[1]) is JobRegister else decode_command(data)
+    command = _decode_registration(data, versions) if CODES.get(data[1]) is JobRegister else decode_command(data)
     if isinstance(command, Together):
         encoded = _DecodedParts(command.commands)
-        encoded.parts = tuple(map(decode_ahead, encoded))
+        encoded.parts = tuple(decode_ahead(part, versions) for part in encoded)
         return replace(command, commands=encoded)
     if isinstance(command, JobRegister):
         pack(command.job)  # schedulers and nodes will get these bytes
     return command
 
 
-def _decode_registration(data: bytes) -> Command:
-    """Decode the job's groups one at a time, and the rest of the command as usual."""
+def _decode_registration(data: bytes, versions: Versions) -> Command:
+    """Decode the job's groups one at a time, and the rest of the command as usual.
+
+    Later log entries wait meanwhile, so the groups that a scale or a revert leaves unchanged are not decoded again.
+    """
     fields = _items.decode(memoryview(data)[2:])
     job = _items.decode(fields["Job"])
     if (form := job.pop("TaskGroups", None)) is None or len(form) <= MAX_SHARED:
         return decode_command(data)
     command = decode_command(data[:2] + pack({**fields, "Job": job}))
     assert isinstance(command, JobRegister), "the caller checked the command's number"
-    groups = _DecodedGroups(TaskGroup.trusted(unpack_in_pieces(one)) for one in _items.decode(form))
+    known: dict[bytes, TaskGroup] = {}
+    for version in islice(versions(command.job.namespace, command.job.id), MAX_COMPARED):
+        if isinstance(stored := version.task_groups, _DecodedGroups):
+            known.update(zip(map(bytes, _items.decode(stored.form)), stored, strict=True))
+    groups = _DecodedGroups(
+        known.get(bytes(one)) or TaskGroup.trusted(unpack_in_pieces(one)) for one in _items.decode(form)
+    )
     groups.form = bytes(form)
     return replace(command, job=command.job.changed(task_groups=groups))
 
