@@ -22,6 +22,8 @@ class Private(Enum):
     AVAILABLE_RESOURCES = "ray._private.state:available_resources_per_node"
     ACTORS = "ray._private.state:actors"
     GCS_ACCESSOR = "ray._private.state:state._connect_and_get_accessor"
+    GCS_CLIENT = "ray.experimental.internal_kv:internal_kv_get_gcs_client"
+    RESOURCE_USAGE = "ray._raylet:InnerGcsClient.get_all_resource_usage"
     ACTOR_RECORD = "ray.core.generated.gcs_pb2:ActorTableData"
     GROUP_RECORD = "ray.core.generated.gcs_pb2:PlacementGroupTableData"
     DASHBOARD_ADDRESS = "ray._private.services:get_webui_url_from_internal_kv"
@@ -90,6 +92,20 @@ def requires_token() -> bool:
 def available_by_node() -> dict[str, dict[str, float]]:
     """The free resources of each live node. Raises: SystemFailure."""
     return dict(require(Private.AVAILABLE_RESOURCES)())
+
+
+def pending_requests() -> list[tuple[str, tuple[str, ...]]] | None:
+    """The resources that each queued kind of task or actor and each pending bundle asks for.
+
+    A bundle comes with the name of its placement group. Falls back to None.
+    """
+    client = find(Private.GCS_CLIENT)
+    if client is None or find(Private.RESOURCE_USAGE) is None:
+        return None
+    usage = client().get_all_resource_usage().resource_usage_data
+    queued = [("", tuple(demand.shape)) for demand in usage.resource_load_by_shape.resource_demands]
+    groups = usage.placement_group_load.placement_group_data
+    return queued + [(group.name, tuple(bundle.unit_resources)) for group in groups for bundle in group.bundles]
 
 
 def original_mask(resource: str) -> list[str]:
