@@ -70,20 +70,20 @@ class Cluster:
 
 
 def _document(source: Any, variables: Mapping[str, Any]) -> dict[str, Any]:
-    """The job in the API's JSON format."""
+    """The job in the API's JSON format. `Namespace` is empty unless the source sets one."""
     from orch.model.job import Job
     from orch.spec import builders
-    from orch.spec.load import load
+    from orch.spec.load import valid_job, written_job
 
     if isinstance(source, builders.Job):
-        source = source.checked()
+        return _with_own_namespace(source.checked().to_json(), source.to_json()["Job"])
     if isinstance(source, Job):
         return dict(source.to_json())
     if isinstance(source, Mapping):
         document = dict(source.get("Job", source))
         if not document.get("ID"):
             raise BadRequest("the job has no ID: give it one, such as {'ID': 'web', 'TaskGroups': [...]}")
-        return document
+        return _with_own_namespace(document, document)
     if not isinstance(source, str | Path):
         raise TypeError(f"a job is a path to a job file, a dict or an orch.Job(...), not {source!r:.60}")
     path = Path(source)
@@ -91,8 +91,14 @@ def _document(source: Any, variables: Mapping[str, Any]) -> dict[str, Any]:
         raise BadRequest(
             f"{path} is a Python script, not a job file: run it with `orch run {path}`, or use @orch.function"
         )
-    job = load(read_text(path), str(path), variables, host=host_at(path.parent))
-    return dict(job.to_json())
+    written = written_job(read_text(path), str(path), variables, host_at(path.parent))
+    return _with_own_namespace(valid_job(written, str(path)).to_json(), written)
+
+
+def _with_own_namespace(job: Mapping[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
+    """The job with the namespace that its source sets, in place of the default. The API reads keys in any case."""
+    own = [value for key, value in written.items() if key.lower() == "namespace"]
+    return {**job, "Namespace": own[-1] if own else ""}
 
 
 def _warn_of(job: Mapping[str, Any]) -> None:

@@ -36,11 +36,17 @@ RUNNER: Final = "orch_runner.py"
 
 
 def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
-    """Submit a job; also returns whether it made a new version. A retry carries the same idempotency token."""
+    """Submit a job; also returns whether it made a new version. A retry carries the same idempotency token.
+
+    A job without a namespace gets the client's. A client without a region follows the job to the job's region.
+    """
     token = secrets.token_hex(16)
+    namespace = job.get("Namespace") or ("default" if client.namespace in ("", "*") else client.namespace)
+    if not client.region and job.get("Region") not in (None, "", "global") and not regions.spans(job):
+        client = regions.in_region(client, job["Region"])
 
     def put() -> Any:
-        return client.put("/v1/jobs", {"Job": job}, namespace=job.get("Namespace"), idempotency_token=token).data
+        return client.put("/v1/jobs", {"Job": job}, namespace=namespace, idempotency_token=token).data
 
     response = None
     for _ in range(SUBMIT_TRIES - 1):
@@ -52,7 +58,7 @@ def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
         log.warning("job %r: %s", job["ID"], response["Warnings"])
     index, eval_id = response["JobModifyIndex"], response.get("EvalID") or ""
     home = client if regions.spans(job) else None
-    handle = JobHandle(client, job["ID"], job.get("Namespace") or "", eval_id, submitted_index=index, home=home)
+    handle = JobHandle(client, job["ID"], namespace, eval_id, submitted_index=index, home=home)
     return handle, not eval_id or index >= response["EvalCreateIndex"]
 
 

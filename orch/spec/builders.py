@@ -29,10 +29,9 @@ from typing import Any, ClassVar, Final, Protocol, final
 
 from orch.lang.hcl.suggest import did_you_mean
 from orch.model import job as model
-from orch.model.errors import JobFileError
 from orch.model.sizes import parse_mib
 from orch.spec.faults import Faults
-from orch.spec.load import check
+from orch.spec.load import valid_job
 from orch.spec.read_json import read_block
 from orch.spec.schema import SCHEMA, BlockType, Field
 from orch.spec.settings import ANY_CLUSTER, ServerSettings
@@ -127,10 +126,7 @@ class Job:
 
     def checked(self, settings: ServerSettings = ANY_CLUSTER) -> model.Job:
         """Validate the job and return it with defaults applied. Raises: JobFileError, which lists every error."""
-        found = check(self.to_json()["Job"], self._block["ID"], settings)
-        if found.errors:
-            raise JobFileError(found.errors)
-        return found.job
+        return valid_job(self.to_json()["Job"], self._block["ID"], settings)
 
     def __repr__(self) -> str:
         return self.to_hcl()

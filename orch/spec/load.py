@@ -47,6 +47,13 @@ def load(
     `variables` maps names to values, or is an `Inputs`. With `settings`, the job is also validated for that cluster.
     Raises: JobFileError, which lists every error with its position in the file.
     """
+    return valid_job(written_job(source, filename, variables, host), filename, settings)
+
+
+def written_job(
+    source: bytes | str, filename: str, variables: Mapping[str, Any] | Inputs | None, host: Host | None
+) -> Mapping[str, Any]:
+    """The fields that a job file sets, without defaults. Raises: JobFileError."""
     raw = source.encode("utf-8", "surrogateescape") if isinstance(source, str) else source
     document = api_document(raw)
     if document is None:
@@ -55,6 +62,11 @@ def load(
         if parsed.job is None or not parsed.is_valid:
             raise JobFileError(tuple(one for one in all_problems(parsed, filename) if not one.is_warning))
         document = parsed.job
+    return document
+
+
+def valid_job(document: Mapping[str, Any], filename: str, settings: ServerSettings = ANY_CLUSTER) -> Job:
+    """The job of a document, with defaults applied. Raises: JobFileError, which lists every error."""
     checked = check(document, filename, settings)
     if checked.errors:
         raise JobFileError(checked.errors)

@@ -134,3 +134,9 @@ def test_the_input_of_a_function_follows_the_job(federation: Federation) -> None
         return os.environ["NOMAD_REGION"], number + 1
 
     assert where.submit(1).result(TIMEOUT) == ("us", 2)
+
+
+def test_a_handle_follows_a_job_that_names_its_region(federation: Federation) -> None:
+    source = job(federation, "named", "echo $NOMAD_REGION", Orch=None, Region="us")
+    handle = Cluster(Client(federation.eu.address, token=federation.eu.token)).submit(source)
+    assert list(handle.wait("complete", TIMEOUT).logs()) == ["us"]

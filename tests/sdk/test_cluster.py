@@ -77,6 +77,22 @@ def test_waiting_for_a_failed_job_raises_with_the_reason(address: str) -> None:
         job.wait("complete", timeout=120)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("own", [None, "default"])
+@pytest.mark.parametrize("form", ["builder", "file", "dict"])
+def test_a_job_without_a_namespace_gets_the_connections(address: str, tmp_path: Path, form: str, own: str) -> None:
+    client = orch.Client(address, namespace="team")
+    client.put("/v1/namespace", {"Name": "team"})
+    task = orch.Task("t", orch.raw_exec("/bin/true"), cpu=20, memory=16)
+    job = orch.Job(f"where-{form}-{own}", task, type="batch", datacenters=["nowhere"], namespace=own)
+    text = job.to_hcl()  # which leaves out a value that is the default
+    (tmp_path / "job.hcl").write_text(text.replace("{\n", f'{{\nnamespace = "{own}"\n', 1) if own else text)
+    handle = orch.Cluster(client).submit({"builder": job, "file": tmp_path / "job.hcl", "dict": job.to_json()}[form])
+    listed = client.get("/v1/jobs", prefix=handle.id, namespace="*").data
+    assert [one["Namespace"] for one in listed] == [handle.namespace] == [own or "team"]
+    handle.stop(purge=True)
+
+
 def test_a_python_script_is_not_mistaken_for_a_job_file() -> None:
     with pytest.raises(orch.OrchError, match=r"orch run train\.py"):
         orch.submit("train.py")
