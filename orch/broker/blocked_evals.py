@@ -145,6 +145,10 @@ class BlockedEvals:
         """Unblock the system jobs that lacked capacity on this node."""
         return self._wake(lambda blocked: node_id in blocked.nodes)
 
+    def unblock_all_nodes(self) -> tuple[Woken, ...]:
+        """Unblock the system jobs that lacked capacity on any node."""
+        return self._wake(lambda blocked: bool(blocked.nodes))
+
     def unblock_job(self, job: JobKey) -> tuple[Woken, ...]:
         """Unblock one job, if it is blocked here."""
         known = self._jobs.get(job)

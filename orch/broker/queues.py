@@ -26,7 +26,7 @@ from orch.model import evaluation as words
 from orch.model.alloc import Allocation
 from orch.model.bundle import EvalBundle
 from orch.model.command import EvalUpdate, Event
-from orch.model.evaluation import Evaluation
+from orch.model.evaluation import Evaluation, PreemptionConfig
 from orch.model.job import CORE, SERVICE, SYSTEM
 from orch.model.node import Node
 from orch.model.quota import QuotaSpec
@@ -80,6 +80,7 @@ class LeaderQueues(Generic[B]):
         self._next_clean_up = 0
         self._next_retry = 0
         self._protections: TimerHeap[str] = TimerHeap()  # blocked evaluations, by `Waiting.retry_at`
+        self._preemption: PreemptionConfig | None = None
 
     # --- following the state --------------------------------------------------------------------------------
 
@@ -94,6 +95,7 @@ class LeaderQueues(Generic[B]):
         if config is not None and config.pause_eval_broker:
             return
         self.broker.set_enabled(True)
+        self._preemption = config and config.preemption_config
         for computed_class, index in _last_changes(snapshot).items():
             self.blocked.remember(computed_class, index=index, now=now)
             self.waiting.class_changed(computed_class, index)
@@ -118,6 +120,9 @@ class LeaderQueues(Generic[B]):
             self.restore(snapshot, now=now)
         if not self.broker.is_enabled:
             return
+        if config is not None and config.preemption_config != self._preemption:
+            self._preemption = config.preemption_config
+            self._all_nodes_have_capacity(snapshot, now)
         freed: dict[str, None] = {}
         keys: dict[str, None] = {}
         has_quotas, has_reservations = bool(snapshot.rows("quota_specs")), self.waiting.has_reservations
@@ -211,6 +216,12 @@ class LeaderQueues(Generic[B]):
         self.waiting.class_changed(node.computed_class, snapshot.index)
         self._wake(self.blocked.unblock_class(node.computed_class, index=snapshot.index, now=now), now)
         self._wake(self.blocked.unblock_node(node_id), now)
+
+    def _all_nodes_have_capacity(self, snapshot: Snapshot, now: int) -> None:
+        for computed_class in _last_changes(snapshot):
+            self.waiting.class_changed(computed_class, snapshot.index)
+            self._wake(self.blocked.unblock_class(computed_class, index=snapshot.index, now=now), now)
+        self._wake(self.blocked.unblock_all_nodes(), now)
 
     def _wake(self, woken: Iterable[Woken], now: int) -> None:
         for item in woken:
@@ -323,15 +334,16 @@ def _end(evaluation: Evaluation, status: str, description: str, now: int) -> Eva
 
 
 def _last_changes(snapshot: Snapshot) -> dict[str, int]:
-    """The latest index at which a node of each class changed or had an allocation become terminal.
+    """The latest index at which a node of each class changed, had an allocation end, or got other preemption rules.
 
     The previous leader may have unblocked an evaluation that no scheduler has finished, which the state does not show.
     These indexes unblock it again, at the cost of an occasional needless evaluation.
     """
     changes: dict[str, int] = {}
+    config = snapshot.scheduler_config()
     for node in snapshot.nodes():
         if node.is_ready:
-            index = max(node.modify_index, node.last_alloc_update_index)
+            index = max(node.modify_index, node.last_alloc_update_index, config.modify_index if config else 0)
             changes[node.computed_class] = max(changes.get(node.computed_class, 0), index)
     return changes
 

@@ -12,7 +12,7 @@ from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.broker.order import QueuedJob, list_queue
 from orch.model.alloc import FAILED
 from orch.model.command import SchedulerConfigUpdate
-from orch.model.evaluation import Plan, SchedulerConfig
+from orch.model.evaluation import Plan, PreemptionConfig, SchedulerConfig
 from orch.model.values import SECOND
 from orch.scheduling.evaluate import Evaluator
 from orch.scheduling.view import ClusterView
@@ -125,6 +125,19 @@ def test_failed_service_allocations_and_system_jobs_ignore_reservations() -> Non
     assert reasons(cluster) == {"large": "head", "small": "reserved"}
     cluster.submit(job("system", cpu=50, Type="system", Priority=10))
     assert {"system", "small"} <= cluster.started.keys(), "the large job no longer fits, so its reservation ends"
+
+
+@pytest.mark.parametrize("kind", ["batch", "service", "system"])
+def test_enabling_preemption_starts_a_waiting_job(kind: str) -> None:
+    cluster = cluster_of()
+    cluster.submit(job("low", cpu=900, seconds=1000, Priority=20))
+    cluster.submit(job("high", cpu=900, Priority=60, Type=kind))
+    cluster.run(1)
+    assert "high" not in cluster.started
+    preemption = PreemptionConfig(**{f"{kind}_scheduler_enabled": True})
+    cluster.write((SchedulerConfigUpdate(config=SchedulerConfig(preemption_config=preemption)),))
+    cluster.run(1)
+    assert "high" in cluster.started
 
 
 def test_a_higher_priority_takes_the_reservation() -> None:
