@@ -35,12 +35,18 @@ from tests.support.issuer import Issuer, new_key, signed
 from tests.support.secured import Secured, job_of, shell_task
 
 WRITERS: Final = range(3)
+AUDITED: Final = {"acl_enabled": "1", "audit.enabled": "1"}
 NOT_LOGGED: Final = (
     "/v1/client/", "/v1/agent/", "/v1/operator/raft/", "/v1/blob/", "/v1/volumes/snapshot", "/v1/system/gc",
     "/v1/validate/", "/v1/jobs/parse", "/v1/job/{job_id:.*}/plan", "/v1/acl/identity/", "/v1/acl/oidc/auth-url",
     "/v1/namespaces/plan", "/v1/queue/forecast",
 )  # fmt: skip
 """Routes that act on a node, a plugin or the peer set, or that change nothing."""
+WITHOUT_OBJECT: Final = {
+    "/v1/acl/token/onetime", "/v1/evaluations", "/v1/system/reconcile/summaries",
+    "/v1/operator/autopilot/configuration", "/v1/operator/scheduler/configuration",
+}  # fmt: skip
+"""Routes whose audit entries name no object, because they act on the caller, on many objects or on the cluster."""
 
 
 class Sent(NamedTuple):
@@ -108,7 +114,7 @@ async def bootstrapped() -> AsyncIterator[Writers]:
     """The writers of a new cluster, of whom one has won the ACL bootstrap."""
     with tempfile.TemporaryDirectory(prefix="w", dir="/tmp") as directory:  # the path of a plugin's socket is limited
         async with (
-            local_cluster(Path(directory), http=True, server_options={"acl_enabled": "1"}) as cluster,
+            local_cluster(Path(directory), http=True, server_options=AUDITED) as cluster,
             aiohttp.ClientSession(cluster.address) as session,
         ):
             writers = Writers(Secured(cluster, session))
@@ -148,7 +154,8 @@ async def write_settings(writers: Writers) -> None:
         index = known.get("SchedulerConfig", known)["ModifyIndex"]
         tried = await writers.all("PUT", f"{path}?cas={index}", body)
         assert [one if isinstance(one, bool) else one["Updated"] for one in tried].count(True) == 1, name
-    for kind in ("namespace", "node/pool", "quota"):
+    for kind, nameless in (("namespace", "namespace"), ("node/pool", "node/pools"), ("quota", "quota")):
+        await writers.all("PUT", nameless, lambda n: {"Name": f"w{n}"})
         await writers.all("PUT", lambda n, kind=kind: f"{kind}/w{n}", lambda n: {"Name": f"w{n}"})
         await writers.all("DELETE", lambda n, kind=kind: f"{kind}/w{n}")
     hooks = await writers.all("PUT", "webhook/team", {"URL": "http://127.0.0.1:1"})
@@ -341,6 +348,8 @@ async def test_every_write_gets_its_own_response_and_a_retry_gets_the_same(tmp_p
         assert changed == []
         assert len(api.state.rows("receipts")) == records, "a retry wrote again"
         assert unreached([sent for sent, _ in writers.applied]) == set()
+        unnamed = {one["route"] for one in api.audit() if one["outcome"] == "success" and not one["object"]}
+        assert unnamed == WITHOUT_OBJECT
 
 
 @pytest.mark.slow

@@ -62,7 +62,8 @@ def upsert_arguments(query: Query) -> dict[str, Any]:
     body = query.body if isinstance(query.body, dict) else {}
     given = {key.lower(): value for key, value in body.items() if value is not None}
     rest = {key: value for key, value in body.items() if key.lower() not in ("policy", "nodepoolconfiguration")}
-    wanted, name = read_body(rest, Namespace) if body else query.read(Namespace), query.path.get("name")
+    wanted = query.noted(read_body(rest, Namespace)) if body else query.read(Namespace)
+    name = query.path.get("name")
     if name and wanted.name != name:
         raise BadRequest("Name in the body differs from the path: make them equal")
     if "policy" in given:

@@ -145,7 +145,7 @@ def one_usage(state: Snapshot, query: Query) -> Found:
 @call("/v1/quota", "/v1/quota/{name}", gives=None, takes=QuotaSpec)
 async def upsert(server: Server, query: Query) -> Any:
     """Create or update a quota. Lowering a limit stops no allocation."""
-    quota, name = read_quota(query.body), query.path.get("name")
+    quota, name = query.noted(read_quota(query.body)), query.path.get("name")
     if name and quota.name != name:
         raise BadRequest("Name in the body differs from the path: make them equal")
     return written(await ask(server, "quota.upsert", {"Quota": to_json(quota)}))

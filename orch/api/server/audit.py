@@ -65,7 +65,7 @@ PARAMETERS: Final = (
 BODY_FIELDS: Final = (
     "Job.ID", "Job.Namespace", "Name", "Namespace", "NodeID", "AuthMethodName", "Volume.Name", "Volume.Namespace",
 )  # fmt: skip
-RESPONSE_FIELDS: Final = ("AccessorID", "Token.AccessorID", "DispatchedJobID", "EvalID", "Volume.ID", "ID")
+RESPONSE_FIELDS: Final = ("AccessorID", "Token.AccessorID", "DispatchedJobID", "EvalID", "Volume.ID", "Key.KeyID", "ID")
 MAX_TEXT: Final = 256
 MAX_MINOR_TEXT: Final = 128
 """Bytes of a value in the line of a request that had no effect."""

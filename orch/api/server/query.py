@@ -73,7 +73,10 @@ class Query:
             if optional:
                 return kind()
             raise BadRequest("the request needs a JSON body")
-        record = read_body(self.body, kind)
+        return self.noted(read_body(self.body, kind))
+
+    def noted(self, record: R) -> R:
+        """Report a decoded body to the audit log. A handler that does not use `read` must call this."""
         if self.on_read is not None:
             self.on_read(record)
         return record
