@@ -38,7 +38,19 @@ def _for_token(call: Call) -> str:
         return ""
     if token.get("Type") != "client":
         return ""
-    return f"The ACL token is valid, but does not permit this. `{call.program} acl token self` lists its policies."
+    denied = f"The ACL token is valid, but does not permit this. `{call.program} acl token self` lists its policies."
+    return denied + _for_namespace(call)
+
+
+def _for_namespace(call: Call) -> str:
+    """A line break and the token's namespaces, if the command used the default namespace and that is not among them."""
+    try:
+        names = [] if call.client.namespace else [one["Name"] for one in call.client.get("/v1/namespaces").data]
+    except OrchError:
+        return ""
+    if not names or "default" in names:
+        return ""
+    return f'\nThe token has no access to the namespace "default": add -namespace {" or ".join(names[:5])}'
 
 
 def for_missing_job(call: Call, name: str) -> str:

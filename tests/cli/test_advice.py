@@ -98,6 +98,10 @@ def check_advice(address: str, run: Run, patch: pytest.MonkeyPatch) -> None:
     assert run("status").err.startswith(piped + "No ACL token was sent. Set ORCH_TOKEN")
     assert "unknown or has expired" in run("status", "-token", "11111111-1111-1111-1111-111111111111").err
     assert "valid, but does not permit" in run("status", "-token", weak).err
+    client.put("/v1/acl/policy/team", {"Name": "team", "Rules": 'namespace "research" { policy = "write" }'})
+    team = client.put("/v1/acl/token", {"Type": "client", "Policies": ["team"]}).data["SecretID"]
+    assert run("job", "status", "-token", team).err.endswith(": add -namespace research\n")
+    assert "ablation" in run("job", "status", "-token", team, "-namespace", "research").out
     patch.setenv("ORCH_TOKEN", secret)
     assert run("job", "list") == run("job", "status")
     assert "add -namespace research" in run("job", "status", "ablation").err
