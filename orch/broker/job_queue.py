@@ -4,7 +4,7 @@ A change in the cluster makes the jobs that it might help *due*. A *pass* releas
 queue order (`order.py`), at first one at a time, so that freed capacity goes to the first job that fits. A job that
 fails again rules out the larger jobs of its kind (`similarity.py`) and the jobs that exceed the free capacity which its
 scheduler saw, so a pass costs a few evaluations however long the queue is.
- A pass tries each job once; changes during the pass start another pass.
+A pass tries each job once; changes during the pass start another pass.
 
 In each node pool, the first job whose scheduler finds a reservation becomes the *head*. The head keeps the reservation
 until the head is placed or outranked, even when shares change, because a reservation that moved between jobs would
@@ -71,7 +71,7 @@ class JobQueue:
         self._released: set[JobKey] = set()
         self._due_again: set[JobKey] = set()  # released jobs whose evaluation may be out of date already
         self._awaited: dict[JobKey, int] = {}  # the released jobs that hold up the pass, with their deadlines
-        self._pass_index = 0
+        self._pass_index, self._is_in_pass = 0, False
         self._streak = self._finished = self._placed = 0
         self._may_have_work = False
 
@@ -316,6 +316,8 @@ class JobQueue:
         exact order.
         """
         released: list[Evaluation] = []
+        if not self._is_in_pass:  # with the index of an earlier pass, jobs that failed since would lose their places
+            self._pass_index = snapshot.index
         while self._may_have_work and len(self._awaited) < self._width():
             if self._placed >= RESTART_AFTER:
                 self._pass_index, self._placed = snapshot.index, 0
@@ -324,10 +326,11 @@ class JobQueue:
                 self._pass_index = snapshot.index
                 self._streak = self._finished = self._placed = 0
                 row = self._first_due(snapshot, now)
+                self._is_in_pass = False
             if row is None:
                 self._may_have_work = False
                 break
-            key = self._jobs_by_row[row]
+            key, self._is_in_pass = self._jobs_by_row[row], True
             self._backlog.set_indexes(row, seen=NEVER)
             self._released.add(key)
             self._awaited[key] = now + RELEASE_TIMEOUT

@@ -36,6 +36,7 @@ from orch.model.values import MINUTE, SECOND, Rng
 from orch.model.volume import CSIVolume
 from orch.model.waiting import QUOTA_KEY
 from orch.state.bundles import eval_bundle
+from orch.state.events import PLANNED
 from orch.state.quotas import changes_entitlements, released_keys, share_of
 from orch.state.snapshot import Snapshot
 
@@ -133,7 +134,7 @@ class LeaderQueues(Generic[B]):
                 continue
             match event.payload:
                 case Evaluation() as evaluation:
-                    if not event.deleted:
+                    if not (event.deleted or _is_only_touched(event, snapshot)):
                         self._take(evaluation, snapshot, now)
                     continue
                 case Node() as node if node.is_ready and not event.deleted:
@@ -346,6 +347,12 @@ def _last_changes(snapshot: Snapshot) -> dict[str, int]:
             index = max(node.modify_index, node.last_alloc_update_index, config.modify_index if config else 0)
             changes[node.computed_class] = max(changes.get(node.computed_class, 0), index)
     return changes
+
+
+def _is_only_touched(event: Event, snapshot: Snapshot) -> bool:
+    """Whether a plan raised the index of a queued job's evaluation. The scheduler has yet to report the outcome."""
+    is_blocked = event.type == PLANNED and event.payload.status == words.BLOCKED
+    return is_blocked and queued_job(snapshot, event.payload) is not None
 
 
 def _may_add_capacity(event: Event) -> bool:

@@ -241,3 +241,19 @@ def test_every_job_starts_and_no_job_that_fits_is_skipped(seed: int) -> None:
 def test_the_trace_of_the_docs_meets_its_targets() -> None:
     outcome = play(gpus=512, hours=24, seed=1, is_fifo=False)
     assert outcome.allocated >= 0.9 and outcome.difference <= 0.05
+
+
+def test_a_raised_quota_goes_to_the_highest_priority_and_each_start_takes_one_evaluation() -> None:
+    def limit(cpu: int) -> None:
+        cluster.ask("quota.upsert", Quota={"Name": "q", "Limits": [{"RegionLimit": {"CPU": cpu}}]})
+
+    cluster = cluster_of()
+    limit(100)
+    cluster.ask("namespace.upsert", Namespace={"Name": "default", "Quota": "q"})
+    cluster.submit(job("running", seconds=100), job("low", seconds=10, Priority=10))
+    limit(150)  # a pass, after which the next job arrives
+    cluster.submit(job("high", seconds=10, Priority=90))
+    before = cluster.evaluations
+    limit(200)
+    assert list(cluster.started) == ["running", "high"]
+    assert cluster.evaluations - before == 2

@@ -58,13 +58,10 @@ def busy(seed: int) -> VirtualCluster:
 
 
 @pytest.mark.parametrize("change", ["nothing", "nodes", "quota"])
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.extended) for seed in range(2, 8))])
-def test_with_exact_run_times_the_forecast_is_what_happens(
-    seed: int, change: str, request: pytest.FixtureRequest
-) -> None:
-    if (seed, change) == (5, "quota"):
-        reason = "after a quota change, the real leader wakes jobs in another order than the forecast's new leader"
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.extended) for seed in (*range(2, 8), 24))]
+)
+def test_with_exact_run_times_the_forecast_is_what_happens(seed: int, change: str) -> None:
     cluster = busy(seed)
     before = digest(cluster.store)
     cluster.started.clear()  # some waiting jobs were preempted

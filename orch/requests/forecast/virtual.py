@@ -46,7 +46,7 @@ class VirtualTime:
         self.evaluations = 0
         self._run_time = run_time
         self._view = ClusterView()
-        self._reports: list[tuple[int, str, str]] = []
+        self._reports: list[tuple[int, tuple[str, str, str, int], str, str]] = []
         self.elect()
         for alloc in store.snapshot().allocs():
             if holds_capacity(alloc) and not (alloc.awaits_quota and not alloc.is_terminal):
@@ -95,14 +95,19 @@ class VirtualTime:
 
     def _plan_end(self, alloc: Allocation, *, since: int) -> None:
         if alloc.is_terminal:
-            heappush(self._reports, (self.now + 1, alloc.id, FAILED if alloc.client_status == FAILED else COMPLETE))
+            self._plan_report(alloc, self.now + 1, FAILED if alloc.client_status == FAILED else COMPLETE)
             return
         job = self.state.job_of(alloc)
         group = None if job is None else job.group(alloc.task_group)
         if group is not None and (run_time := self._run_time(group)):
-            heappush(self._reports, (max(since + run_time, self.now), alloc.id, COMPLETE))
+            self._plan_report(alloc, max(since + run_time, self.now), COMPLETE)
         elif alloc.client_status == PENDING:
-            heappush(self._reports, (self.now + 1, alloc.id, RUNNING))
+            self._plan_report(alloc, self.now + 1, RUNNING)
+
+    def _plan_report(self, alloc: Allocation, time: int, status: str) -> None:
+        """Reports of one instant go in the order of names, because IDs are random and would make the forecast vary."""
+        order = (alloc.namespace, alloc.job_id, alloc.name, alloc.create_index)
+        heappush(self._reports, (time, order, alloc.id, status))
 
     def report(self, alloc_id: str, status: str) -> None:
         """Have a node report an allocation's status, unless the node is unreachable."""
@@ -124,7 +129,7 @@ class VirtualTime:
         due = (end, self.queues.next_wake(), self._reports[0][0] if self._reports else None)
         self.now = max(self.now, min(time for time in due if time is not None))
         while self._reports and self._reports[0][0] <= self.now:
-            self.report(*heappop(self._reports)[1:])
+            self.report(*heappop(self._reports)[2:])
         if (ended := self.queues.tick(self.state, now=self.now)) is not None:
             self.write((ended,))
 
