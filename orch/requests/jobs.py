@@ -95,7 +95,7 @@ def check_large(document: Any, settings: ServerSettings) -> CheckedJob:
 def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
     """The job as it would be stored. `document`: its JSON, or a `CheckedJob`.
 
-    Raises: BadRequest when the document is no job; UserError with all validation errors.
+    Raises: BadRequest when the document is no job or breaks a policy; UserError with all validation errors.
     """
     settings = server_settings(snapshot, context)
     checked = document if isinstance(document, CheckedJob) else check_ahead(document, settings)
@@ -104,7 +104,7 @@ def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
     if prepared.unreadable:
         raise BadRequest(first_type_error(document) or prepared.error)
     if not prepared.is_accepted:
-        raise UserError(prepared.error)
+        raise prepared.rejection()
     check_webhooks(snapshot, prepared.job)
     return prepared
 

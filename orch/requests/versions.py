@@ -54,7 +54,7 @@ def revert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
         checked = check_version(old, settings)
     prepared = checked.prepared
     if not prepared.is_accepted:
-        raise UserError(prepared.error)
+        raise prepared.rejection()
     submission = snapshot.job_submission(namespace, job_id, version)
     sent = None
     if submission is not None:

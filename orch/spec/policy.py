@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from orch.lang.quoting import quoted
-from orch.model.errors import UserError
+from orch.model.errors import BadRequest
 from orch.model.glob import fits
 from orch.model.job import BATCH, SYSBATCH, Job, Task, TaskGroup
 from orch.model.job_options import IdleGPU, TaskOptions
@@ -23,14 +23,22 @@ from orch.spec.gpus import has_whole_gpus
 
 
 def admitted(job: Job, namespace: Namespace | None) -> Job:
-    """A stored job with its namespace's current defaults. Raises: UserError if the namespace rejects the job."""
+    """A stored job with its namespace's current defaults. Raises: BadRequest if the namespace rejects the job."""
     if namespace is None:
         return job
     job, found = with_defaults(job, namespace.policy), Faults()
     check_policy(job, namespace, into=found)
     if faults := found.freeze():
-        raise UserError("; ".join(fault.text for fault in faults))
+        raise BadRequest("; ".join(fault.text for fault in faults))
     return job
+
+
+def breaks_policy(job: Job, namespace: Namespace | None) -> bool:
+    """Whether the namespace's node pools or policy reject a job that has its defaults."""
+    found = Faults()
+    if namespace is not None:
+        check_policy(job, namespace, into=found)
+    return bool(found.freeze())
 
 
 def with_defaults(job: Job, policy: NamespacePolicy) -> Job:

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from orch.model.codec import pack
-from orch.model.errors import Problem
+from orch.model.errors import BadRequest, Problem, UserError
 from orch.model.job import Job
 from orch.spec.canonicalize import canonicalize
 from orch.spec.faults import Fault, Faults, describe, problems
 from orch.spec.mutate import mutate
+from orch.spec.policy import breaks_policy
 from orch.spec.read_json import read_job
 from orch.spec.server import to_job
 from orch.spec.settings import ServerSettings
@@ -34,6 +35,7 @@ class PreparedJob:
     faults: tuple[Fault, ...] = ()
     warned: tuple[Fault, ...] = ()
     unreadable: bool = False
+    breaks_policy: bool = False
 
     @property
     def is_accepted(self) -> bool:
@@ -42,6 +44,10 @@ class PreparedJob:
     @property
     def error(self) -> str:
         return describe(self.faults)
+
+    def rejection(self) -> UserError:
+        """The error for a job with faults. Nomad's clients expect status 500 for an invalid job, but know no policy."""
+        return BadRequest(self.error) if self.breaks_policy else UserError(self.error)
 
     @property
     def warnings(self) -> str:
@@ -85,4 +91,6 @@ def prepare_job(job: Job, settings: ServerSettings, written: Mapping[str, Any] |
         found.add(f"the job has {size} bytes, and at most {MAX_JOB_BYTES} are allowed: move data into artifacts")
     warn(job, settings, into=warned)
     warn_unsupported(written or {}, into=warned)
-    return PreparedJob(job, found.freeze(), warned.freeze())
+    faults = found.freeze()
+    is_denied = bool(faults) and breaks_policy(job, settings.namespaces.get(job.namespace))
+    return PreparedJob(job, faults, warned.freeze(), breaks_policy=is_denied)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import path
 from orch.cli.render import moment, nanoseconds, pairs, table
+from orch.model.errors import OrchError
 
 Json = Mapping[str, Any]
 
@@ -90,6 +92,20 @@ def _roles(call: Call) -> list[dict[str, str]]:
     return [{"Name": name} for name in call.texts("role-name")] + [{"ID": id} for id in call.texts("role-id")]
 
 
+def _warn_of_unknown_policies(call: Call) -> None:
+    """A token may name a policy that is created later, but a typo is more likely."""
+    if not (names := call.texts("policy")):
+        return
+    with suppress(OrchError):  # the token is stored, so the command has succeeded
+        known = {policy["Name"] for policy in call.client.get("/v1/acl/policies").data or ()}
+        for name in dict.fromkeys(names):
+            if name not in known:
+                call.warn(
+                    f'Warning: the ACL policy "{name}" does not exist, and grants nothing until `orch acl policy '
+                    "apply` creates it. `orch acl policy list` shows the policies."
+                )
+
+
 @command("[options] <token_accessor_id>", *_HOLDS, takes=(1, 1))
 def update(call: Call) -> None:
     """Change an ACL token's name, type, policies or roles.
@@ -106,6 +122,7 @@ def update(call: Call) -> None:
     with call.trying("Error: cannot update the token"):
         stored = call.client.put(path("acl", "token", call.args[0]), token).data
     call.say(token_text(stored))
+    _warn_of_unknown_policies(call)
 
 
 @command(
@@ -131,3 +148,4 @@ def create(call: Call) -> None:
         token = call.client.put("/v1/acl/token", request).data
     if not call.prints_data(token):
         call.say(token_text(token))
+    _warn_of_unknown_policies(call)

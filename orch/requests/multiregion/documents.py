@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from orch.acl.submitting import may_submit
 from orch.model.codec import unpack
-from orch.model.errors import Forbidden, UserError
+from orch.model.errors import BadRequest, Forbidden, UserError
 from orch.model.multiregion import FAILED, StopOptions
 from orch.requests.base import Context, Decision
 from orch.requests.jobs import deregister, register
@@ -21,6 +21,8 @@ Json = dict[str, Any]
 
 CHECK: Final = "multiregion.check"
 DENIED: Final = "denied"
+BAD_REQUEST: Final = "IsBadRequest"
+"""The detail of a rejection that has status 400, as it would have in the region itself."""
 _OF_ORIGIN: Final = ("EnforceIndex", "JobModifyIndex", "IdempotencyToken")
 """Arguments that apply once, in the region that receives the submission."""
 
@@ -159,12 +161,16 @@ def check(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
             return Outcome(Report(stamp=stamp))
         decision = register(snapshot, authorized_arguments(snapshot, message, context), context)
     except UserError as error:
-        return Outcome(Report(state=DENIED if isinstance(error, Forbidden) else FAILED, description=str(error)))
+        state, details = (
+            DENIED if isinstance(error, Forbidden) else FAILED,
+            {BAD_REQUEST: isinstance(error, BadRequest)},
+        )
+        return Outcome(Report(state=state, description=str(error), details=details))
     return Outcome(Report(stamp=stamp, description=response_of(decision, snapshot)["Warnings"]))
 
 
 def raise_rejection(region: str, report: Report) -> None:
     """Raises: Forbidden or UserError if the report of a check is a rejection."""
     if report.state in (DENIED, FAILED):
-        kind = Forbidden if report.state == DENIED else UserError
+        kind = Forbidden if report.state == DENIED else BadRequest if report.details.get(BAD_REQUEST) else UserError
         raise kind(f'region "{region}" rejected the request, and no region was changed: {report.description}')
