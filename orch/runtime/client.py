@@ -23,7 +23,7 @@ from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import ClientConfig, ConsulCluster, Shared
 from orch.runtime.consul.queries import Queries
 from orch.runtime.consul.upkeep import Upkeep
-from orch.runtime.contention import contend
+from orch.runtime.contention import Contention
 from orch.runtime.csi.plugins import CONTROLLER, NODE, Connect, StoragePlugins
 from orch.runtime.csi.volumes import StorageVolumes
 from orch.runtime.describe import DEFAULT_META, describe_node
@@ -107,6 +107,7 @@ class Client:
         self._is_complete = False
         """Whether the servers have sent the full list of this node's allocations."""
         self._removing: set[str] = set()
+        self._contention = Contention()
         self._removers = Workers(MAX_REMOVERS, "remover")
         self._earlier_starts = EarlierStarts(start_times or {})
         self._runners: dict[str, AllocRunner] = {}
@@ -317,8 +318,8 @@ class Client:
             self._recover(runner)
             return
         ending = [one for one in map(self._runners.get, _before(alloc)) if one and one.alloc.is_server_terminal]
-        purged = filter(None, map(self._runners.get, self.deleted_but_running()))
-        ending += [one for one in purged if one not in ending and contend(alloc, one.alloc)]
+        others = (one for one in self.runners() if one not in ending)
+        ending += self._contention.in_the_way(alloc, others, self.deleted_but_running(), self.node)
         admit = partial(self.admission.admit, runner) if self.admission else None
         with containing("sync"):
             self._collector.free_space()

@@ -2,12 +2,48 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Set
+from typing import final
+
 from orch.model.alloc import Allocation
+from orch.model.fit import NOTHING, capacity_of, usage_of
+from orch.model.node import Node
+from orch.runtime.alloc_runner import AllocRunner
 
 
-def contend(one: Allocation, other: Allocation) -> bool:
-    """Whether two allocations have a device, a reserved core or a host port in common."""
-    return not _named_resources(one).isdisjoint(_named_resources(other))
+@final
+class Contention:
+    """Remembers which purged allocations each new allocation waits for."""
+
+    def __init__(self) -> None:
+        self._waits: dict[str, frozenset[str]] = {}
+
+    def in_the_way(
+        self, alloc: Allocation, others: Iterable[AllocRunner], purged: Set[str], node: Node
+    ) -> list[AllocRunner]:
+        """The purged allocations that must exit before `alloc` starts.
+
+        Those are all of them if the node lacks the CPU, memory or disk, and else those with one of the allocation's
+        devices, reserved cores or host ports.
+        """
+        self._waits = {waiter: left for waiter, awaited in self._waits.items() if (left := awaited & purged)}
+        if not purged:
+            return []
+        holders = [one for one in others if not one.is_finished and one.alloc.id != alloc.id]
+        awaited = [one for one in holders if one.alloc.id in purged]
+        if all(self._fits(alloc, holders, gone, node) for gone in {frozenset[str](), *self._waits.values()}):
+            named = _named_resources(alloc)
+            awaited = [one for one in awaited if not named.isdisjoint(_named_resources(one.alloc))]
+        self._waits[alloc.id] = frozenset(one.alloc.id for one in awaited)
+        return awaited
+
+    def _fits(self, alloc: Allocation, holders: Iterable[AllocRunner], gone: frozenset[str], node: Node) -> bool:
+        """Whether the allocation fits when `gone` have exited, and those that waited only for them have started."""
+        running = (
+            one.alloc for one in holders if one.alloc.id not in gone and self._waits.get(one.alloc.id, gone) <= gone
+        )
+        used, has = sum((usage_of(one.allocated_resources) for one in (alloc, *running)), NOTHING), capacity_of(node)
+        return used.cpu <= has.cpu and used.memory <= has.memory and used.disk <= has.disk
 
 
 def _named_resources(alloc: Allocation) -> set[tuple[str, str | int]]:
