@@ -39,12 +39,13 @@ ORPHAN_SECONDS: Final = 3600.0
 
 
 class BlobCall(Record):
-    """The argument of each `blob.*` RPC. `limit` is the namespace's `max_stored_bytes`."""
+    """The argument of each `blob.*` RPC. `limit` is the namespace's `max_stored_bytes`, of which `cached` is taken."""
 
     owner: Identity = Identity()
     name: str = ""
     data: bytes = b""
     limit: int = 0
+    cached: int = 0
 
 
 def identity_of(state: Snapshot, job: JobKey) -> Identity:
@@ -94,7 +95,7 @@ class Blobs:
         return pack(await asyncio.to_thread(work[method]))
 
     def _put_here(self, call: BlobCall) -> str:
-        digest = self.store.put(call.owner, call.name, call.data, limit=call.limit)
+        digest = self.store.put(call.owner, call.name, call.data, limit=call.limit, cached=call.cached)
         if is_head(call.name):
             self._remove_superseded(call.owner)
         return digest
@@ -146,7 +147,8 @@ class Blobs:
         """As `put`."""
         namespace = self._server.state().namespace(owner.job[0])
         limit = 0 if namespace is None else namespace.policy.max_stored_bytes
-        if not await self._spread(BlobCall(owner=owner, name=name, data=data, limit=limit)):
+        cached = (await self._server.cached_bytes("in use")).get(owner.job[0], 0) if limit else 0
+        if not await self._spread(BlobCall(owner=owner, name=name, data=data, limit=limit, cached=cached)):
             raise Conflict(f"blob {name} of job {owner.job[1]!r} has other content, and a blob is written once")
 
     async def _spread(self, call: BlobCall) -> bool:

@@ -23,6 +23,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, DiskFull, NoLeader, NotFound, OrchError, StorageError
 from orch.model.job import Job
 from orch.model.record import Record
+from orch.model.run_data import CacheSum
 from orch.state.snapshot import Snapshot
 from orch.storage.blob_rules import Identity, JobKey
 from orch.storage.blobs import BlobStore
@@ -52,6 +53,8 @@ class Owner(Protocol):
     replica: Replica
 
     def state(self) -> Snapshot: ...
+
+    async def cached_bytes(self, which: CacheSum) -> dict[str, int]: ...
 
     async def ask_server(self, server_id: int, method: str, payload: bytes = b"", *, timeout: float = 2.0) -> bytes: ...
 

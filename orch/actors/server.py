@@ -71,6 +71,7 @@ from orch.model.command import (
 from orch.model.command_base import IdempotencyRecord
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout, UserError
 from orch.model.node import AGENT_ATTRIBUTE
+from orch.model.run_data import CacheSum
 from orch.raft.membership import members
 from orch.requests import Context, execute, subject
 from orch.requests.bootstrap import bootstrap
@@ -141,7 +142,7 @@ class Server:
             "node.poll": (PollNode, lambda m: self._leading.nodes.poll(m)),
             "node.report": (ReportAllocs, lambda m: self._leading.nodes.report(m)),
             "node.caches": (ReportCaches, lambda m: self._leading.caches.report(m, self.blobs.store)),
-            "caches.usage": (Nothing, lambda _: _done(self._leading.caches.usage())),
+            "caches.usage": (CacheSum, lambda which: _done(self._leading.caches.usage(which))),
             ENCRYPTED: (EncryptedCall, self._handle_encrypted),
             "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
@@ -412,9 +413,9 @@ class Server:
                 return request.server
         return unpack(await self.handle("group.change", pack(request)), int)
 
-    async def cached_bytes(self) -> dict[str, int]:
+    async def cached_bytes(self, which: CacheSum = "all") -> dict[str, int]:
         """What the nodes cache for each namespace, according to the leader. Raises: NoLeader."""
-        return unpack(await self.handle("caches.usage", pack(Nothing())), dict[str, int])
+        return unpack(await self.handle("caches.usage", pack(which)), dict[str, int])
 
     async def group_health(self) -> GroupHealth:
         """The health of all servers, according to the leader. Raises: NoLeader."""

@@ -10,6 +10,7 @@ from typing import cast
 from orch.actors.node import NodeAgent
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import Peers, RayPeers
+from orch.agent.caches import TaskCaches
 from orch.agent.host_networks import addresses_of
 from orch.agent.ledger.attach import attach_ledger
 from orch.agent.ledger.ray_driver import driver_environment
@@ -64,7 +65,7 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
             attach_ledger(agent, client, settings.actor, config.options)
         agent.start(client, lock)
         if isinstance(python := cast(object, client.drivers.get("python")), PythonDriver):
-            agent.report_caches(python.caches)
+            agent.report_caches(TaskCaches(python.caches, client))
         if settings.http_host:
             agent.answer_api(settings.http_host, settings.http_port)
     except BaseException:

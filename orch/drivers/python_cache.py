@@ -2,7 +2,7 @@
 
 Tasks write a cache as they like, and the node cannot know which files a running task needs. So a cache that exceeds its
 budget is retired as a whole: later tasks get an empty cache, and the old cache is removed when its last task has ended.
-The leader has a cache retired when its namespace is deleted or exceeds `max_stored_bytes`.
+The leader has a cache retired when its namespace is deleted or nears `max_stored_bytes`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import os
 import secrets
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
@@ -102,6 +102,7 @@ class PythonCaches:
                                 namespace_index=index,
                                 size=size,
                                 is_retired=is_retired,
+                                is_used=_is_used(cache),
                             )
                         )
         return tuple(found)
@@ -133,6 +134,11 @@ class PythonCaches:
                     log.warning("the namespace of the Python cache %s is gone or over its limit: retired", cache.name)
                     self._retire(cache)
 
+    def task_directories(self, names: Iterable[str]) -> set[Path]:
+        """The directories of the tasks that use these caches."""
+        with self._lock:
+            return {path for cache in self._caches("*") if cache.name in names for path in _task_directories(cache)}
+
     def _caches(self, pattern: str) -> list[Path]:
         return [path for path in self._root.glob(pattern) if path.suffix != ".tasks"]
 
@@ -150,7 +156,14 @@ def _is_retired(cache: Path) -> bool:
 
 def _is_used(cache: Path) -> bool:
     """The file of a task that was never released counts until the task's directory is collected."""
-    return any(Path(entry.read_text("utf-8")).exists() for entry in _tasks(cache).glob("*") if entry.is_file())
+    return any(path.exists() for path in _task_directories(cache))
+
+
+def _task_directories(cache: Path) -> Iterator[Path]:
+    for entry in _tasks(cache).glob("*"):
+        with suppress(FileNotFoundError):  # the task has just ended
+            if entry.is_file():
+                yield Path(entry.read_text("utf-8"))
 
 
 def _size(cache: Path) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -93,6 +93,20 @@ class NodeCache(Record):
     size: int
     is_retired: bool = False
     """No new task uses the cache, and it is deleted when its last task has ended."""
+    is_used: bool = False
+    has_grown: bool = False
+    """Since the node's report of a minute ago."""
+
+
+class CacheOrders(Record):
+    """The names of the caches that a node must retire, and of those whose tasks the node must fail."""
+
+    retire: tuple[str, ...] = ()
+    fail: tuple[str, ...] = ()
+
+
+CacheSum: TypeAlias = Literal["all", "kept", "in use"]
+"""Which caches to add up. `kept` and `in use` leave out the caches that are about to be deleted."""
 
 
 def read_archive(archive: Archive, head: Head, get: Callable[[str], bytes]) -> Iterator[bytes]:

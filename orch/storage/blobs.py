@@ -126,10 +126,12 @@ class BlobStore:
         self._directories[owner.job] = made
         return made
 
-    def put(self, owner: Identity, name: str, data: bytes, *, limit: int = 0, replace: bool = False) -> str:
+    def put(
+        self, owner: Identity, name: str, data: bytes, *, limit: int = 0, cached: int = 0, replace: bool = False
+    ) -> str:
         """Store a blob durably, unless it exists; returns the digest of the stored content.
 
-        `limit` is the namespace's, in bytes. Only a repair may `replace` a copy.
+        `limit` is the namespace's, of which caches in use take `cached` bytes. Only a repair may `replace` a copy.
         Raises: BadRequest past a limit, StorageError.
         """
         check_name(name)
@@ -141,7 +143,7 @@ class BlobStore:
                 held = ABSENT if directory is None else directory.digest(name)
                 if held == digest or (held != ABSENT and not replace):
                     return held
-                self._check_namespace(owner, len(data), limit)
+                self._check_namespace(owner, len(data), limit, cached)
                 directory = directory or self._create(owner)
                 self._check_space(directory, len(data))
                 directory.write(name, data, digest)
@@ -149,12 +151,13 @@ class BlobStore:
         except OSError as error:
             raise disk_error(f"cannot store blob {name}", error) from error
 
-    def _check_namespace(self, owner: Identity, more: int, limit: int) -> None:
-        """History makes way for run data, so history never causes a rejection."""
-        if limit and owner.job[1] != DIRECTORY and (used := self._usage(False)[owner.job[0]]) + more > limit:
+    def _check_namespace(self, owner: Identity, more: int, limit: int, cached: int) -> None:
+        """History and idle caches make way for run data, so they never cause a rejection."""
+        if limit and owner.job[1] != DIRECTORY and (used := self._usage(False)[owner.job[0]]) + cached + more > limit:
+            caches = f" and {cached} bytes of caches that running tasks use" if cached else ""
             raise BadRequest(
-                f"namespace {owner.job[0]!r} stores {used} bytes of run data, and {more} more would exceed its "
-                f"max_stored_bytes of {limit}; purge finished jobs with `orch job stop -purge`, which frees their "
+                f"namespace {owner.job[0]!r} stores {used} bytes of run data{caches}, and {more} more would exceed "
+                f"its max_stored_bytes of {limit}; purge finished jobs with `orch job stop -purge`, which frees their "
                 "data within a minute, or have the limit raised"
             )
 

@@ -28,9 +28,13 @@ class World:
         async def read_barrier():
             return None
 
+        async def cached_bytes(which):
+            return {}
+
         status = SimpleNamespace(term=1, conf=SimpleNamespace(voters=(1, 2, 3)))
         replica = SimpleNamespace(read_barrier=read_barrier, core=SimpleNamespace(status=lambda: status))
         server = SimpleNamespace(id=number, replica=replica, state=lambda: self, ask_server=self.ask_server)
+        server.cached_bytes = cached_bytes
         return Blobs(server, str(self.directory / str(number)))
 
     async def ask_server(self, number, method, payload, timeout):

@@ -10,10 +10,8 @@ from pathlib import Path
 import pytest
 
 from orch.model.bundle import NodeAllocs
-from orch.model.run_data import NodeCache
+from orch.model.fit import capacity_of
 from orch.state.quotas import namespace_quota
-from orch.watch.caches import EXPIRY, Caches
-from tests.quota.world import QuotaWorld
 from tests.support.cluster import until
 from tests.support.node import TestNode, job
 from tests.support.ports import free_port
@@ -49,6 +47,7 @@ def test_the_next_user_of_a_purged_allocations_port_waits_for_its_exit(tmp_path:
     script = f"trap '' INT TERM; touch {tmp_path}/ready; until [ -e {may_exit} ]; do sleep 0.05; done; touch {exited}"
     network = [{"ReservedPorts": [{"Label": "p", "Value": free_port()}]}]
     with closing(TestNode(tmp_path / "node")) as node:
+        node.client.fingerprint()
         old = node.submit(job({"script": script, "KillTimeout": 30 * 10**9}, Networks=network))
         wait_until((tmp_path / "ready").exists, "the first task")
         made = job({"script": f"test -e {exited}"}, type="batch", Networks=network)
@@ -58,6 +57,28 @@ def test_the_next_user_of_a_purged_allocations_port_waits_for_its_exit(tmp_path:
         assert node.client.deleted_but_running() == {old.id}
         may_exit.touch()
         node.wait(new, "complete")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("resource", ["CPU", "MemoryMB"])
+async def test_the_next_user_of_a_purged_tasks_capacity_waits_for_its_exit(tmp_path: Path, resource: str) -> None:
+    ready, may_exit, exited = (tmp_path / name for name in ("ready", "may_exit", "exited"))
+    script = f"trap '' INT TERM; touch {ready}; until [ -e {may_exit} ]; do sleep 0.05; done; touch {exited}"
+    async with secured(tmp_path / "cluster", nodes=1) as api:
+        await until(lambda: tuple(api.state.nodes()))
+        capacity = capacity_of(next(iter(api.state.nodes())))
+        most = {"CPU": capacity.cpu, "MemoryMB": capacity.memory}[resource] * 2 // 3
+        large = {"Resources": {"CPU": 10, "MemoryMB": 32, resource: most}, "KillTimeout": 30 * 10**9}
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("first", shell_task(script, **large))})
+        await until(ready.exists)
+        await api.ok("DELETE", "/v1/job/first?purge=true")
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("next", shell_task(f"test -e {exited}", **large), Type="batch")})
+        await until(lambda: api.state.allocs_by_job("default", "next"))
+        await api.ok("PUT", "/v1/jobs", {"Job": job_of("small", shell_task("true"), Type="batch")})
+        await api.alloc("small", "complete")
+        assert [one.client_status for one in api.state.allocs_by_job("default", "next")] == ["pending"]
+        may_exit.touch()
+        await api.alloc("next", "complete")
 
 
 async def test_caches_show_in_the_usage_keep_to_the_limit_and_end_with_their_namespace(tmp_path: Path) -> None:
@@ -88,14 +109,3 @@ async def test_caches_show_in_the_usage_keep_to_the_limit_and_end_with_their_nam
         await api.ok("DELETE", "/v1/namespace/team")
         assert await reported() == {}
         assert not small.exists()
-
-
-def test_caches_make_way_for_run_data_and_an_old_report_expires() -> None:
-    world, caches = QuotaWorld(), Caches()
-    world.act("namespace.upsert", Namespace={"Name": "team", "Policy": {"MaxStoredBytes": 1000}})
-    namespace = world.state.namespace("team")
-    assert namespace is not None
-    cache = NodeCache(name="c", namespace="team", namespace_index=namespace.create_index, size=600)
-    assert caches.report(world.state, "n", (cache,), {"team": 400}, now=0) == ()
-    assert caches.report(world.state, "n", (cache,), {"team": 401}, now=0) == ("c",)
-    assert [caches.usage(world.state, now=now) for now in (0, EXPIRY)] == [{"team": 600}, {}]

@@ -158,6 +158,7 @@ class HistoryKeeper:
     async def trim(self, now: int) -> None:
         """Evict what exceeds the limits."""
         run_data = await asyncio.to_thread(self._server.blobs.store.usage, with_history=False)
+        run_data.update(await self._server.cached_bytes("kept"))  # history also makes way for caches
         state, policy = self._server.state(), self._pieces.policy
         if (update := trim(state, policy, run_data, now=now)) == HistoryUpdate():
             return

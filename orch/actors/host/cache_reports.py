@@ -1,11 +1,10 @@
-"""Reports a node's caches of packages and models to the leader, and retires those that the leader names."""
+"""Reports a node's caches of packages and models to the leader, and follows the leader's orders."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import time
-from collections.abc import Iterable
 from typing import Final, Protocol, final
 
 from msgspec.structs import replace
@@ -14,7 +13,7 @@ from orch.actors.messages import ReportCaches
 from orch.actors.rpc.server_pool import Servers
 from orch.model.codec import pack, unpack
 from orch.model.errors import OrchError
-from orch.model.run_data import NodeCache
+from orch.model.run_data import CacheOrders, NodeCache
 from orch.runtime.workers import containing
 
 log: Final = logging.getLogger("orch.node")
@@ -28,8 +27,8 @@ class Caches(Protocol):
     def trim(self, now: float) -> tuple[NodeCache, ...]:
         """Remove the caches that are no longer needed, and return the others."""
 
-    def retire(self, names: Iterable[str]) -> None:
-        """Keep new tasks from using these caches."""
+    def follow(self, orders: CacheOrders) -> None:
+        """Retire caches, and fail tasks."""
 
 
 @final
@@ -38,7 +37,8 @@ class CacheReports:
 
     def __init__(self, servers: Servers, caches: Caches, proof: ReportCaches) -> None:
         self._servers, self._caches, self._proof = servers, caches, proof
-        self._reported: tuple[NodeCache, ...] = ()
+        self._sizes: dict[str, int] | None = None
+        """As last reported. What the agent finds at its start does not count as growth."""
 
     async def run(self, registered: asyncio.Event) -> None:
         """Report until cancelled."""
@@ -53,12 +53,16 @@ class CacheReports:
 
     async def report(self) -> None:
         """Report, and report again if caches were retired. A node without caches sends nothing."""
+        before = self._sizes
         for _ in range(2):
             found = await asyncio.to_thread(self._caches.trim, time.time())
-            if not (found or self._reported):
+            if before is not None:
+                found = tuple(replace(one, has_grown=one.size > before.get(one.name, 0)) for one in found)
+            orders = CacheOrders()
+            if found or self._sizes:
+                response = await self._servers.call("node.caches", pack(replace(self._proof, caches=found)))
+                orders = unpack(response, CacheOrders)
+            self._sizes = {one.name: one.size for one in found}
+            if orders == CacheOrders():
                 return
-            response = await self._servers.call("node.caches", pack(replace(self._proof, caches=found)))
-            self._reported = found
-            if not (names := unpack(response, tuple[str, ...])):
-                return
-            await asyncio.to_thread(self._caches.retire, names)
+            await asyncio.to_thread(self._caches.follow, orders)

@@ -1,0 +1,34 @@
+"""Connects the `python` driver's caches with the tasks that use them."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from orch.drivers.python_cache import PythonCaches
+from orch.lifecycle import events
+from orch.model.run_data import CacheOrders, NodeCache
+from orch.runtime.client import Client
+
+OVER_LIMIT: Final = (
+    "The cache of packages and models that the task uses grew past its namespace's max_stored_bytes: see `orch usage`, "
+    "and purge finished jobs, keep large files on a volume, or have the limit raised"
+)
+
+
+@final
+class TaskCaches:
+    """Implements `cache_reports.Caches`."""
+
+    def __init__(self, caches: PythonCaches, client: Client) -> None:
+        self._caches, self._client = caches, client
+
+    def trim(self, now: float) -> tuple[NodeCache, ...]:
+        return self._caches.trim(now)
+
+    def follow(self, orders: CacheOrders) -> None:
+        self._caches.retire(orders.retire)
+        directories = self._caches.task_directories(orders.fail)
+        for runner in self._client.runners() if directories else ():
+            for task in runner.running_tasks():
+                if runner.folders.task(task) in directories:
+                    runner.state.fail(task, events.killing_failed_task(OVER_LIMIT))
