@@ -32,6 +32,7 @@ from orch.watch.calls import CallQueue, Standing, standing
 METHOD: Final = "blob.calls"
 CALL_SECONDS: Final = 45.0
 PAGE_BYTES: Final = 4 << 20
+LOAD_AT_ONCE: Final = 50
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
 
@@ -86,6 +87,10 @@ class _Log:
     used: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     grown: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def reset(self) -> None:
+        """Discard what an interrupted load has replayed."""
+        self.queue, self.head, self.reports, self.positions = CallQueue(self.queue.total), "", [], {}
 
     def add(self, name: str, entry: LogEntry) -> None:
         self.queue.apply(entry)
@@ -173,6 +178,7 @@ class CallLogs:
         if not log.is_loaded:
             async with log.lock:
                 if not log.is_loaded:
+                    log.reset()
                     await self._load(log)
         log.queue.begin(_number(job, ROUND_KEY) or 0)
         return log, job
@@ -187,8 +193,10 @@ class CallLogs:
             entry = await self._entry(log, name)
             chain.append((name, replace(entry, outcomes=tuple(replace(one, head=b"") for one in entry.outcomes))))
             name = entry.previous
-        for name, entry in reversed(chain):
+        for number, (name, entry) in enumerate(reversed(chain), 1):
             log.add(name, entry)
+            if number % LOAD_AT_ONCE == 0:
+                await asyncio.sleep(0)  # a new leader replays up to 200,000 entries
         log.is_loaded = True
 
     async def _entry(self, log: _Log, name: str) -> LogEntry:

@@ -11,6 +11,8 @@ CALLS_KEY: Final = "orch_calls"
 ROUND_KEY: Final = "orch_round"
 """Job metadata: how often the failed calls were retried."""
 MAX_CALLS: Final = 100_000
+MAX_BATCH: Final = 4096
+"""The most calls that a worker claims in one exchange."""
 LOG_PREFIX: Final = "calls-"
 """Of the blobs that hold a run's call log."""
 

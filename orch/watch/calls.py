@@ -7,7 +7,7 @@ from itertools import chain, islice
 from typing import Literal, final
 
 from orch.model.alloc import Allocation
-from orch.model.calls import Exchange, Grant, LogEntry
+from orch.model.calls import MAX_BATCH, Exchange, Grant, LogEntry
 
 Standing = Literal["live", "stopping", "gone", "failed"]
 StandingOf = Callable[[str], Standing]
@@ -55,7 +55,7 @@ class CallQueue:
         kept = tuple(call for call in before if call in holding and call not in outcomes)
         # Batches shrink towards the end of a run, so that all workers finish together.
         share = (self.total - len(self.succeeded) - len(self.failed)) // (2 * max(workers, 1)) + 1
-        count = max(min(request.want, share), 0) if standing_of(request.worker) == "live" else 0
+        count = max(min(request.want, share, MAX_BATCH), 0) if standing_of(request.worker) == "live" else 0
         offered = chain((call for call in before if call not in holding), self._available(standing_of))
         claims = (*kept, *islice((call for call in offered if call not in outcomes), count))
         if not outcomes and claims == before:
