@@ -43,10 +43,12 @@ def make_server(config: bytes) -> Receiver:
     """
     from orch.actors.consensus.missing_disk import MissingDisk
     from orch.actors.consensus.server_status import ServerFacts
+    from orch.agent.collector import shorten_pauses
     from orch.agent.disks import DiskLost
 
     _log_to_stderr()
     calm_collector()
+    shorten_pauses()
     _come_first(SERVER_NICENESS)
     settings = unpack(config, ServerSettings)
     try:
