@@ -5,7 +5,9 @@
 The servers run in one other process, with ACLs, the audit log and fake nodes, but no scheduler: schedulers are
 processes of their own, and the tenant's plans run their code. The ordinary client reads, lists and registers a job in
 turn. `loop` is the most CPU time, threads included, between two turns of the server's event loop, and `gc_ms` the
-longest garbage collection. Exits 1 if a p99 is above 250 ms.
+longest garbage collection. `server_cpu_ms` is the p99 of the servers' CPU time during an ordinary request, which other
+load on the machine affects little. A kind runs until the tenant has completed two requests with the expected status.
+Exits 1 if a p99 is above 250 ms, or if a kind completes nothing.
 """
 
 from __future__ import annotations
@@ -19,18 +21,21 @@ import resource
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import count
+from math import inf
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import psutil
 
 from benchmarks.support import job, report, spread
-from benchmarks.tenant_inputs import ALLOC_ID, KINDS, LISTED, NAMESPACE, Kind, Request
+from benchmarks.tenant_inputs import ALLOC_ID, KINDS, LISTED, NAMESPACE, STORED, Kind, Request
+from orch.agent.collector import shorten_pauses
 from orch.client.sync_client import Client
 from orch.entry import calm_collector
 from orch.lifecycle.fake_nodes import fake_node
@@ -43,6 +48,9 @@ TARGET_SECONDS: Final = 0.25
 NODES: Final = 20
 GAP_SECONDS: Final = 0.005
 """The ordinary client's pause between two requests."""
+MIN_COMPLETED: Final = 2
+MAX_SECONDS: Final = 60.0
+"""How long a kind may take to complete its requests."""
 DRAIN_SECONDS: Final = 8.0
 """How long the server may finish the work of one kind, while the ordinary client is still measured."""
 
@@ -58,6 +66,7 @@ async def serve(folder: Path, port: int, servers: int) -> None:
     for number in range(1, NODES + 1):
         await cluster.server.replica.propose(NodeRegister(node=fake_node(number), create_node_pool=True))
     calm_collector()
+    shorten_pauses()
     loop = asyncio.get_running_loop()
 
     def tick(before: float) -> None:
@@ -86,7 +95,7 @@ async def serve(folder: Path, port: int, servers: int) -> None:
     http.cancel()
 
 
-async def repeat(port: int, token: str, requests: Iterator[Request], statuses: Counter[str]) -> None:
+async def repeat(port: int, token: str, requests: Iterable[Request], statuses: Counter[str]) -> None:
     """Send requests until cancelled, each on a connection of its own."""
     for request in requests:
         headers = {"X-Nomad-Token": token, "Content-Length": len(request.body), **request.headers}
@@ -97,45 +106,74 @@ async def repeat(port: int, token: str, requests: Iterator[Request], statuses: C
             writer.write(memoryview(request.body)[: -1 if request.is_unfinished else None])
             with suppress(ConnectionError):
                 status = (await reader.readline())[9:12].decode()
-                statuses[status] += 1
-                while status == "200" and await reader.read(1 << 20):
-                    pass
+                if status != "200" or await is_complete(reader, first_event=request.first_event):
+                    statuses[status] += 1
         finally:
             writer.transport.abort()
 
 
-def ordinary(client: Client, server: psutil.Process, seconds: float) -> list[float]:
-    """The latencies of an ordinary client, until the tenant has stopped and the server is no longer busy."""
-    latencies, end, cpu = [], time.monotonic() + seconds, (time.monotonic(), 0.0)
+async def is_complete(reader: asyncio.StreamReader, *, first_event: bool) -> bool:
+    """Read a response to its end, or a stream to the end of its first event. False if a stream ends before that."""
+    has_event, tail = False, b""
+    while data := await reader.read(1 << 20):
+        if first_event and not has_event:
+            _, found, rest = (tail + data).partition(b'"Events"')
+            has_event, tail, data = bool(found), data[-8:], rest
+        if has_event and b"\n" in data:
+            return True
+    return not first_event
+
+
+class Measured(NamedTuple):
+    """The seconds of each ordinary request, and of the servers' CPU time meanwhile; the tenant's statuses."""
+
+    latencies: list[float]
+    cpu_times: list[float]
+    statuses: Counter[str]
+
+
+def ordinary(client: Client, server: psutil.Process, has_stopped: threading.Event, *, into: Measured) -> None:
+    """Measure an ordinary client, until the tenant has stopped and the server is no longer busy."""
+    end, cpu = inf, (time.monotonic(), 0.0)
     for number in count():
-        began = time.monotonic()
+        used_before, began = sum(server.cpu_times()[:2]), time.monotonic()
         if number % 3:
             client.get("/v1/job/own" if number % 3 == 1 else "/v1/jobs")
         else:
             client.put("/v1/jobs", {"Job": job("own", count=0, Meta={"n": str(time.time())})})
-        latencies.append((now := time.monotonic()) - began)
+        into.latencies.append((now := time.monotonic()) - began)
+        into.cpu_times.append(sum(server.cpu_times()[:2]) - used_before)
+        end = min(end, now) if has_stopped.is_set() else inf
         if now - cpu[0] > 0.25:
             used = sum(one.user_time + one.system_time for one in server.threads()[1:])  # beside the loop's thread
             if now > end + DRAIN_SECONDS or (now > end and used - cpu[1] < (now - cpu[0]) / 10):
                 break
             cpu = now, used
         time.sleep(GAP_SECONDS)
-    return latencies
 
 
 async def beside(
     kind: Kind, client: Client, tenant: tuple[int, str], server: psutil.Process, seconds: float
-) -> tuple[list[float], Counter[str]]:
-    """The ordinary client's latencies, and the statuses of the tenant's responses."""
-    requests, statuses = kind.requests(), Counter[str]()
+) -> Measured:
+    """Run one kind, with the ordinary client beside the tenant."""
+    requests, measured, has_stopped = kind.requests(), Measured([], [], Counter()), threading.Event()
     next(requests)  # building a large request must not delay the ordinary client
-    measuring = asyncio.create_task(asyncio.to_thread(ordinary, client, server, seconds))
-    tasks = [asyncio.create_task(repeat(*tenant, requests, statuses)) for _ in range(kind.connections)]
+    measuring = asyncio.create_task(asyncio.to_thread(ordinary, client, server, has_stopped, into=measured))
+    tasks = [asyncio.create_task(repeat(*tenant, requests, measured.statuses)) for _ in range(kind.connections)]
+    if kind.beside is not None:
+        tasks.append(asyncio.create_task(repeat(*tenant, kind.beside(), Counter())))
+    deadline = time.monotonic() + MAX_SECONDS
     await asyncio.sleep(seconds)
+    while tasks and measured.statuses[str(kind.status)] < MIN_COMPLETED and time.monotonic() < deadline:
+        if measured.statuses.total() > 10 * kind.connections:
+            break
+        await asyncio.sleep(0.05)
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
-    return await measuring, statuses
+    has_stopped.set()
+    await measuring
+    return measured
 
 
 def set_up(address: str) -> tuple[Client, str]:
@@ -152,31 +190,41 @@ def set_up(address: str) -> tuple[Client, str]:
     return Client(address, secrets[0]), secrets[1]
 
 
-def measure(process: subprocess.Popen[str], port: int, wanted: argparse.Namespace) -> list[str]:
-    """Report each kind; returns the kinds that miss the target."""
+def p99(values: list[float]) -> float:
+    return sorted(values)[int(len(values) * 0.99)]
+
+
+def measure(process: subprocess.Popen[str], port: int, wanted: argparse.Namespace) -> dict[str, list[str]]:
+    """Report each kind; returns the kinds that miss the target, and the kinds that complete nothing."""
     assert process.stdin is not None and process.stdout is not None
     process.stdout.readline()
     client, token = set_up(f"http://127.0.0.1:{port}")
-    server, missed = psutil.Process(process.pid), []
-    print(file=process.stdin, flush=True)
-    process.stdout.readline()  # the set-up is not measured
+    server, absent = psutil.Process(process.pid), dict(STORED)
+    failed: dict[str, list[str]] = {"above_target": [], "completed_nothing": []}
     for name in ("alone", *(wanted.kinds or KINDS)):
         kind = KINDS.get(name) or KINDS["search"]._replace(connections=0)
-        latencies, statuses = asyncio.run(beside(kind, client, (port, token), server, wanted.seconds))
+        if kind.needs in absent:
+            asyncio.run(repeat(port, token, absent.pop(kind.needs)(), statuses := Counter[str]()))
+            assert set(statuses) == {"200"}, f"cannot store the job {kind.needs}: {statuses}"
+        print(file=process.stdin, flush=True)
+        process.stdout.readline()  # the set-up is not measured
+        latencies, cpu_times, statuses = asyncio.run(beside(kind, client, (port, token), server, wanted.seconds))
         print(file=process.stdin, flush=True)
         config = {"servers": wanted.servers, "requests": len(latencies), "tenant": dict(statuses)}
-        spread(f"tenants.{name}", latencies, **config)
+        spread(f"tenants.{name}", latencies, **config, server_cpu_ms=round(p99(cpu_times) * 1e3))
         turn, collection = (float(one) * 1e3 for one in process.stdout.readline().split())
         report(f"tenants.{name}.loop", turn, "ms", gc_ms=round(collection), rss_mib=server.memory_info().rss >> 20)
-        if sorted(latencies)[int(len(latencies) * 0.99)] > TARGET_SECONDS:
-            missed.append(name)
-    return missed
+        if p99(latencies) > TARGET_SECONDS:
+            failed["above_target"].append(name)
+        if kind.connections and not statuses[str(kind.status)]:
+            failed["completed_nothing"].append(name)
+    return failed
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("kinds", nargs="*", metavar="KIND", help=", ".join(KINDS))
-    parser.add_argument("--seconds", type=float, default=2.0, help="duration of each kind")
+    parser.add_argument("--seconds", type=float, default=2.0, help="minimum duration of each kind")
     parser.add_argument("--servers", type=int, default=1, help="servers, which share one event loop")
     parser.add_argument("--serve", nargs=2, help=argparse.SUPPRESS)
     wanted = parser.parse_args()
@@ -204,11 +252,11 @@ def main() -> int:
         ]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
             try:
-                missed = measure(process, port, wanted)
+                failed = measure(process, port, wanted)
             finally:
                 process.kill()
-    print(json.dumps({"above_target": missed}))
-    return int(bool(missed))
+    print(json.dumps(failed))
+    return int(any(failed.values()))
 
 
 if __name__ == "__main__":
