@@ -14,6 +14,7 @@ from typing import Final, final
 from orch.agent.host.election import Head
 from orch.agent.host.ray_process import client_environment, last_lines, ray_environment, spawn
 from orch.agent.host.settings import AgentSettings
+from orch.model.backoff import Backoff
 
 log: Final = logging.getLogger("orch.agent")
 
@@ -38,7 +39,7 @@ class BringUp:
         self._log = settings.ray_dir / "orch-up.log"
         self._seen: set[str] = set()
         self._due: float | None = None
-        self._retry = FIRST_RETRY
+        self._backoff = Backoff(FIRST_RETRY, LAST_RETRY)
         self._process: subprocess.Popen[bytes] | None = None
         self._started = 0.0
         self._error = ""
@@ -53,7 +54,8 @@ class BringUp:
         if runs - self._seen:
             self._seen |= runs
             self._due = now if is_complete and has_quorum else now + GATHER_SECONDS
-            self._retry, self._is_retry = FIRST_RETRY, False
+            self._backoff.reset()
+            self._is_retry = False
         if self._process is not None and now - self._started > RUN_SECONDS:
             self._process.kill()
         if self._process is not None and self._process.poll() is not None:
@@ -87,4 +89,4 @@ class BringUp:
         self._error = error
         if self._due is None:
             self._is_retry = True
-            self._due, self._retry = now + self._retry, min(2 * self._retry, LAST_RETRY)
+            self._due = now + self._backoff.take()
