@@ -299,6 +299,8 @@ class ReadVariables(Record):
     namespace: str
     path: str = ""
     prefix: str = ""
+    only_metadata: bool = False
+    """With `path`: the variable's indexes and times in place of its items."""
 
 
 class NodeBlob(Record):
