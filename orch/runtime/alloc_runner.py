@@ -30,7 +30,6 @@ from orch.runtime.alloc_hooks.chain import HookChain
 from orch.runtime.alloc_recovery import AllocRecovery
 from orch.runtime.alloc_state import AllocState
 from orch.runtime.config import Shared
-from orch.runtime.consul.records import is_canary
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.health.checks import CheckResult
 from orch.runtime.prepare_lock import hold_prepare_lock
@@ -114,7 +113,7 @@ class AllocRunner:
         with self.state.lock:
             # The node's own reports come back as updates. Stopping again would cause another report, forever.
             is_echo = self.alloc.is_terminal and alloc.alloc_modify_index == self.alloc.alloc_modify_index
-            is_promoted = is_canary(self.alloc) and not is_canary(alloc)  # its services change tags
+            is_promoted = self.alloc.is_canary and not alloc.is_canary  # its services change tags
             is_newer = alloc.job_version != self.alloc.job_version or is_promoted
             self.context.alloc = alloc
         if is_echo:
