@@ -12,8 +12,9 @@ from orch.actors.calls import CallRequest
 from orch.actors.server import Server
 from orch.api.endpoints.history import collected_blob, collected_blobs
 from orch.api.server.query import Query
+from orch.api.server.request_body import TooLarge
 from orch.api.server.routes import call, raw
-from orch.model.calls import LOG_PREFIX, Exchange, Grant, OutcomePage
+from orch.model.calls import LOG_PREFIX, MAX_BATCH, Exchange, Grant, OutcomePage
 from orch.model.codec import unpack
 from orch.model.errors import BadRequest, NotFound
 from orch.model.job_history import DIRECTORY
@@ -23,6 +24,8 @@ from orch.storage.blob_rules import JobKey, check_name
 
 JOB: Final = {"job": str}
 MAX_WAIT_SECONDS: Final = 10.0
+MAX_EXCHANGE_VALUES: Final = 5 * MAX_BATCH
+"""An outcome has four values."""
 
 
 def _job(query: Query) -> JobKey:
@@ -78,6 +81,11 @@ async def list_blobs(server: Server, query: Query) -> list[str]:
 @call("/v1/calls", is_json=False)
 async def exchange_calls(server: Server, query: Query) -> Any:
     """A worker of a function run reports outcomes and claims calls."""
+    if (query.body or b"").count(b",") > MAX_EXCHANGE_VALUES:  # the leader processes an exchange on its loop
+        raise TooLarge(
+            f"the exchange has more than {MAX_EXCHANGE_VALUES} values, which is the limit: report at most {MAX_BATCH} "
+            "calls at a time"
+        )
     try:
         exchange = msgspec.json.decode(query.body or b"", type=Exchange)
     except msgspec.DecodeError as error:
