@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from orch.cli.command import Call
 from orch.cli.commands.quotas import quota_request
-from orch.cli.render import duration, moment, table
+from orch.cli.render import duration, moment, table, wrapped
 
 Json = Mapping[str, Any]
 HEAD: Final = ("Position", "Job ID", "Namespace", "Expected Start", "In", "Details")
@@ -35,7 +35,7 @@ def show_forecast(call: Call) -> None:
         return
     call.say(table((HEAD, *(_row(entry, forecast) for entry in forecast["Jobs"]))))
     call.title("Assumptions")
-    call.say("\n".join(f"* {text}" for text in forecast["Assumptions"]))
+    call.say("\n".join(wrapped(f"* {text}", "  ") for text in forecast["Assumptions"]))
     if forecast["IsPartial"]:
         call.warn("\nWarning: the forecast used up its CPU time, so it covers only the jobs that start first")
 

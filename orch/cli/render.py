@@ -20,28 +20,30 @@ _UNITS: Final = ((60, "s"), (60, "m"), (24, "h"), (30, "d"), (12, "mo"), (1 << 6
 _SECOND: Final = 1_000_000_000
 
 
-def table(rows: Iterable[Sequence[object]], *, indent: int = 0, cut_at: int = 0) -> str:
+def table(rows: Iterable[Sequence[object]], *, indent: int = 0) -> str:
     """Rows in columns, with the first row as the heading. An empty cell shows `<none>`.
 
-    On a terminal the table fits the width, less the caller's `indent`. A screen that has one line for each row gives
-    its width as `cut_at`, and the widest column is cut first.
+    On a terminal the table fits the width, less the caller's `indent`.
     """
     cells = [[one_line(_cell(one)) for one in row] for row in rows]
-    if cut_at and cells:
-        widths = [min(max(map(len, column)), cut_at) for column in zip(*cells, strict=True)]
-        while sum(widths) + 2 * (len(widths) - 1) > cut_at and max(widths) > 1:
-            widths[widths.index(max(widths))] -= 1
-        cells = [
-            [cell if len(cell) <= most else cell[: most - 1] + "…" for cell, most in zip(row, widths, strict=True)]
-            for row in cells
-        ]
-    elif cells and Output(sys.stdout).isatty():
+    if cells and Output(sys.stdout).isatty():
         import shutil
 
         from orch.cli.columns import fitted
 
         return "\n".join(fitted(cells, max(shutil.get_terminal_size().columns - indent, NARROWEST), empty=NONE))
     return _aligned(cells, "  ")
+
+
+def wrapped(text: str, indent: str = "") -> str:
+    """On a terminal, prose in lines that fit the width; `indent` precedes every line but the first."""
+    if not Output(sys.stdout).isatty():
+        return text
+    import shutil
+    import textwrap
+
+    width = max(shutil.get_terminal_size().columns, NARROWEST)
+    return textwrap.fill(text, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
 
 
 def pairs(rows: Iterable[tuple[str, object]]) -> str:

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from orch.cli.completion import complete
-from orch.cli.render import table
 from orch.cli.tables import alloc_list
 from orch.cli.terminal import Output
 from orch.client.sync_client import Client
@@ -47,10 +46,6 @@ def test_down_does_not_advise_starting_a_cluster(run: Run) -> None:
     assert ran.code == 1
     assert "nothing was stopped" in ran.err
     assert "ray start" not in ran.err
-
-
-def test_the_widest_column_is_cut_first() -> None:
-    assert table([("A", "B"), ("x" * 30, "kept")], cut_at=12) == "A       B\nxxxxx…  kept"
 
 
 def test_allocations_of_one_node_name_their_job() -> None:

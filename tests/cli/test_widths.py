@@ -95,6 +95,7 @@ def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pyte
     deployment = world.client.get("/v1/deployments").data[0]["ID"]
     ids = {"alloc": alloc["ID"], "node": alloc["NodeID"], "eval": alloc["EvalID"], "deployment": deployment}
     use_terminal(monkeypatch)
+    monkeypatch.setenv("LINES", "50")
     for listing in LISTINGS:
         line = listing.format(**ids).split()
         monkeypatch.setattr(Output, "isatty", lambda _: False)
@@ -104,7 +105,11 @@ def test_every_listing_fits_80_columns(world: World, run: Run, monkeypatch: pyte
         assert (piped.code, shown.code) == (0, 0), (listing, shown.err)
         lines = SEQUENCE.sub("", shown.out).splitlines()
         assert not [one for one in lines if len(one) > 80 and IN_COLUMNS.search(one) and " = " not in one], listing
-        if not listing.startswith("top"):  # a screen cuts its rows
+        if listing.startswith(("top", "queue -forecast")):
+            assert not [one for one in lines if len(one) > 80 or "…" in one], listing
+        if listing.startswith("top"):  # the screen leaves out rows, and the queue's details
+            assert all(name in shown.out for name in (FAILED, WAITING))
+        else:
             assert words(piped.out) <= words(shown.out), listing
         if listing == "job list":
             assert [len(one) > 80 for one in piped.out.splitlines()] == [True] * 4

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import shutil
 import textwrap
 import time
@@ -21,7 +22,7 @@ from orch.cli.devices import HEAD, device_rows
 from orch.cli.failure import Failure
 from orch.cli.keys import QuitKey
 from orch.cli.problems import cluster_problems
-from orch.cli.render import age, short, table
+from orch.cli.render import age, short, table, wrapped
 from orch.cli.shapes import shaped
 from orch.cli.terminal import control
 from orch.model.errors import OrchError
@@ -30,6 +31,7 @@ Json = Mapping[str, Any]
 RECENT: Final = 10 * 60 * 10**9
 MOST_FAILURES: Final = 10
 MOST_NODES: Final = 10
+LABEL_WIDTH: Final = 13
 LIVE: Final = ("pending", "running")
 INTENDED: Final = ("success", "stopped", "superseded", "drained", "preempted", "displaced", "gang")
 """The termination reasons that are no failure of the allocation."""
@@ -163,7 +165,7 @@ def top(call: Call) -> None:
 
     Adds to the output of `overview` the allocated CPU, memory and GPUs, the job queue, the fullest nodes with their
     actual usage, and each GPU with its holder. Only the allocations that the token may read are counted. On a terminal
-    the tables are cut to fit, q quits, and a cluster that stops responding is retried.
+    the tables show the rows that fit, q quits, and a cluster that stops responding is retried.
     """
     try:
         interval = max(float(call.text("interval")), 0.1)
@@ -225,22 +227,33 @@ def _screen(call: Call, lines: list[str], seen: Json, loads: list[NodeLoad], rat
     if gpus := _gpu_rows(call, with_gpus, stats):
         sections.append(_Section("GPUs", ("Node", *HEAD), gpus, sum(one.capacity.gpus for one in loads)))
     lines = [*lines, *(("", rate) if rate else ())]
-    sizes, gap = [len(one.rows) for one in sections], [""]
-    if call.is_terminal:
-        height = shutil.get_terminal_size().lines - 1
-        if len(lines) + 4 * len(sections) > height:
-            lines, gap = [line for line in lines if line], []
-        while sizes and len(lines) + (2 + len(gap)) * len(sizes) + sum(sizes) > height:
-            if max(sizes) > 1:
-                sizes[sizes.index(max(sizes))] -= 1
-            else:
-                sizes.pop()
-    width = shutil.get_terminal_size().columns if call.is_terminal else 0
-    for section, shown in zip(sections, sizes, strict=False):
-        more = f" ({shown} of {section.total})" if shown < section.total else ""
-        rows = table((section.head, *section.rows[:shown]), cut_at=width).split("\n")
-        lines += [*gap, call.bold(section.title) + more, *rows]
-    return lines
+    if not call.is_terminal:
+        return lines + [line for one in sections for line in ("", *_lines_of(call, one, len(one.rows)))]
+    height, gap = shutil.get_terminal_size().lines - 1, [""]
+    lines = [part for line in lines for part in _within_width(line)]
+    if len(lines) + 5 * len(sections) > height:
+        lines, gap = [line for line in lines if line], []
+    sizes = [min(len(one.rows), max(height, 1)) for one in sections]
+    tables = [_lines_of(call, one, size) for one, size in zip(sections, sizes, strict=True)]
+    while tables and len(lines) + sum(len(gap) + len(one) for one in tables) > height:
+        at = max(range(len(tables)), key=lambda at: (sizes[at] > 1, len(tables[at])))
+        if sizes[at] > 1:
+            sizes[at] -= 1
+            tables[at] = _lines_of(call, sections[at], sizes[at])
+        else:
+            tables.pop()
+    return lines + [line for one in tables for line in (*gap, *one)]
+
+
+def _within_width(line: str) -> list[str]:
+    """A line of the summary, wrapped below its label. Colours take no space."""
+    is_short = len(re.sub(r"\x1b\[[\d;]*m", "", line)) <= shutil.get_terminal_size().columns
+    return [line] if is_short else wrapped(line, " " * LABEL_WIDTH).split("\n")
+
+
+def _lines_of(call: Call, section: _Section, shown: int) -> list[str]:
+    more = f" ({shown} of {section.total})" if shown < section.total else ""
+    return [call.bold(section.title) + more, *table((section.head, *section.rows[:shown])).split("\n")]
 
 
 def _queue(call: Call) -> _Section:
