@@ -5,7 +5,8 @@ from __future__ import annotations
 import queue
 import threading
 import time
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from orch.cli import outcome
@@ -38,8 +39,8 @@ Json = Mapping[str, Any]
 def logs(call: Call) -> None:
     """Print the logs of all of a job's allocations.
 
-    Each line is prefixed with its allocation and task. Exits 1 if some logs cannot be read, for example because the
-    node has garbage-collected the allocation.
+    Each line is prefixed with its allocation and task, and with the attempt if a batch job has run an allocation more
+    than once. Exits 1 if some logs cannot be read, for example because the node has garbage-collected the allocation.
     """
     job_id, call.client.namespace = find_job(call, call.args[0])
     kinds = tuple(kind for kind in ("stdout", "stderr") if call.on(kind)) or ("stdout", "stderr")
@@ -87,6 +88,22 @@ def _has_finished(call: Call, job_id: str) -> bool:
         return bool(job["Status"] == "dead")
     allocs = call.client.get(path("job", job_id, "allocations")).data
     return bool(allocs) and all(one["ClientStatus"] in TERMINAL for one in allocs)
+
+
+def _attempts(allocs: Sequence[Json]) -> list[tuple[Json, str]]:
+    """The allocations, oldest attempt first, each with its label. Labels are empty unless batch work ran again."""
+    runs: Counter[tuple[str, int]] = Counter()
+    numbered = []
+    for alloc in sorted(allocs, key=lambda one: one["CreateIndex"]):
+        runs[alloc["Name"], alloc["JobVersion"]] += 1
+        numbered.append((alloc["JobVersion"], runs[alloc["Name"], alloc["JobVersion"]], alloc))
+    if len({name for name, _ in runs}) == len(allocs) or allocs[0]["JobType"] != "batch":
+        return [(alloc, "") for _, _, alloc in numbered]
+    has_versions = len({version for _, version in runs}) > 1
+    return [
+        (alloc, f" (version {version}, attempt {number})" if has_versions else f" (attempt {number})")
+        for version, number, alloc in sorted(numbered, key=lambda one: one[:2])
+    ]
 
 
 class _Streams:
@@ -142,22 +159,28 @@ class _Streams:
         with self._call.trying("Error: cannot list the job allocations"):
             is_over = not follows or _has_finished(self._call, self._job_id)
             found = self._call.read("AllocationListStub", path("job", self._job_id, "allocations"))
-        for alloc in sorted(found, key=lambda one: one["CreateIndex"]):
-            if alloc["JobVersion"] < self._version or flags.get("group") not in (None, "", alloc["TaskGroup"]):
+        found = [one for one in found if one["JobVersion"] >= self._version]
+        shown = ""
+        for alloc, attempt in _attempts(found):
+            if flags.get("group") not in (None, "", alloc["TaskGroup"]):
                 continue
+            if attempt != shown and not follows:  # one attempt after the other
+                for thread in self._threads.values():
+                    thread.join()
+            shown = attempt
             for task, state in sorted((alloc["TaskStates"] or {}).items()):
                 if nanoseconds(state["StartedAt"]) and flags.get("task") in (None, "", task):
                     for kind in self._kinds:
-                        self._start(alloc, task, kind, follows and alloc["ClientStatus"] not in TERMINAL)
+                        self._start(alloc, task, kind, attempt, follows and alloc["ClientStatus"] not in TERMINAL)
         return is_over
 
-    def _start(self, alloc: Json, task: str, kind: str, follows: bool) -> None:
+    def _start(self, alloc: Json, task: str, kind: str, attempt: str, follows: bool) -> None:
         key = (alloc["ID"], task, kind)
         if key in self._threads:
             return
         colour = COLOURS[len(self._threads) // len(self._kinds) % len(COLOURS)]
         name = alloc["Name"].removeprefix(f"{self._job_id}.")
-        prefix = self._call.colour(f"{name} {task} |", colour) + " "
+        prefix = self._call.colour(f"{name} {task}{attempt} |", colour) + " "
         if not follows:
             self._slots.acquire()
         self._threads[key] = threading.Thread(target=self._pump, args=(key, prefix, follows), daemon=True)
