@@ -42,6 +42,21 @@ groups:
           summary: "The orch server on {{ $labels.host }} rejects writes because its disk is full"
           description: "Free space in its data directory; writes then resume."
 
+      - alert: OrchArchiveFailing
+        expr: max(nomad_orch_archive_failing) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "orch cannot upload job history to its archive"
+          description: "`orch status` shows the error. The servers and nodes keep the history while their disks allow."
+
+      - alert: OrchHistoryLost
+        expr: max(nomad_orch_history_lost_jobs) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} orch jobs lost logs or outputs in the last day"
+          description: "`orch status` names the jobs and the causes."
+
       - alert: OrchRaftCommitsSlow
         expr: nomad_raft_commitTime{quantile="0.9"} > 500
         for: 10m

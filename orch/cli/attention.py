@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from orch.cli.command import Call
 from orch.cli.lookup import path
 from orch.cli.quarantine import faults_of, summary_of
-from orch.cli.render import short
+from orch.cli.render import age, short, wrapped
 from orch.model.errors import OrchError
 
 Json = Mapping[str, Any]
@@ -60,7 +60,9 @@ def show_cluster(call: Call, jobs: Sequence[Json], degraded: Sequence[Json]) -> 
     failed.sort(key=lambda one: -one["ModifyIndex"])
     broken = [one for one in nodes or () if one["Status"] in ("down", "disconnected")]
     faulty = [one for one in nodes or () if one["Status"] != "down" and faults_of(one)]
+    history = _optional(call, "/v1/history/health") or {}
     items = [
+        *_history(history),
         *(Item(summary_of(one), ("node", "status", short(one["ID"]))) for one in faulty[:MOST_SHOWN]),
         *(_problem(one, one["Problems"][0], f"{one['JobID']} is degraded: ") for one in degraded[:MOST_SHOWN]),
         *_failures(call, failed[:MOST_SHOWN]),
@@ -71,7 +73,8 @@ def show_cluster(call: Call, jobs: Sequence[Json], degraded: Sequence[Json]) -> 
     ]
     if items:
         call.title("Needs attention")
-        _show(call, items, len(degraded) + len(failed) + len(broken) + len(faulty))
+        of_history = bool(history.get("FailingSince")) + history.get("LossCount", 0)
+        _show(call, items, len(degraded) + len(failed) + len(broken) + len(faulty) + of_history)
     call.say()
 
 
@@ -95,6 +98,16 @@ def _problem(health: Json, problem: Json, prefix: str = "") -> Item:
     return Item(f"{prefix}{problem['Name']} ({problem['Kind']}): {problem['Message']}", command)
 
 
+def _history(health: Json) -> Iterator[Item]:
+    if health.get("FailingSince"):
+        waiting = f"{health['PendingJobs']} job{'s' * (health['PendingJobs'] != 1)}"
+        text = f"uploads to the archive began to fail {age(health['FailingSince'])}; history of {waiting} is waiting"
+        yield Item(f"{text}: {health['Error']}" if health["Error"] else text, ("operator", "api", "/v1/history/health"))
+    for loss in (health.get("Losses") or ())[:MOST_SHOWN]:
+        command = ("job", "logs", *_space(loss["Namespace"]), loss["JobID"])
+        yield Item(f"{loss['JobID']} lost a part of its history {age(loss['Time'])}: {loss['Reason']}", command)
+
+
 def _failures(call: Call, jobs: Sequence[Json]) -> Iterator[Item]:
     for job in jobs:
         outcome = _optional(call, path("outcome", "job", job["ID"]), namespace=job["Namespace"]) or {}
@@ -105,7 +118,7 @@ def _failures(call: Call, jobs: Sequence[Json]) -> Iterator[Item]:
 
 def _show(call: Call, items: Sequence[Item], total: int) -> None:
     for text, command in items:
-        call.say(f"{' '.join(text.split())}\n    {shlex.join((call.program, *command))}")
+        call.say(f"{wrapped(' '.join(text.split()))}\n    {shlex.join((call.program, *command))}")
     if total > len(items):
         call.say(f"and {total - len(items)} more")
 

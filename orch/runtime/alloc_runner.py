@@ -24,13 +24,14 @@ from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.effects import Effect
 from orch.model.alloc import EVICT, Allocation, CheckState, NetworkStatus
 from orch.model.errors import NotFound
-from orch.model.job import Job
+from orch.model.job import BATCH, SYSBATCH, Job
 from orch.runtime.alloc_control import AllocControl
 from orch.runtime.alloc_hooks.chain import HookChain
 from orch.runtime.alloc_recovery import AllocRecovery
 from orch.runtime.alloc_state import AllocState
 from orch.runtime.config import Shared
 from orch.runtime.fs.alloc_dir import AllocDir
+from orch.runtime.fs.spool import Spool
 from orch.runtime.health.checks import CheckResult
 from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.run_state import RunState, job_key
@@ -155,10 +156,12 @@ class AllocRunner:
         self._finished.set_result(None)
 
     def destroy(self) -> None:
-        """Remove all of a terminal allocation's resources and state from this host."""
+        """Remove all of a terminal allocation's resources and state from this host. Batch logs move to the spool."""
         for task in self._runners.values():
             task.destroy()
         with hold_prepare_lock():
+            if self.job.type in (BATCH, SYSBATCH):
+                Spool(self._shared.config.data_dir).keep_logs(self.alloc, self.tasks, self.folders.logs)
             self.folders.destroy()
         self._shared.database.put_later(Write("alloc", self.alloc.id, None), Write("run", self.alloc.id, None))
 

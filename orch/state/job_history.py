@@ -28,7 +28,6 @@ from orch.model.job_history import (
     SpoolEntry,
 )
 from orch.model.node import AGENT_ATTRIBUTE, DOWN
-from orch.model.values import DAY
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
 
@@ -238,15 +237,6 @@ def recent_losses(state: Snapshot, now: int) -> list[tuple[JobHistory, HistoryLo
     """The jobs that have lost history within `LOSS_SHOWN`, newest first."""
     found = ((row, row.loss) for row in histories(state).values() if row.loss and row.loss.time > now - LOSS_SHOWN)
     return sorted(found, key=lambda one: -one[1].time)
-
-
-def awaiting_upload(state: Snapshot, job: Job, now: int) -> set[str]:
-    """The short IDs of the job's allocations whose whole logs are on their nodes, and not yet in the archive."""
-    row = histories(state).get((job.namespace, job.id, job.create_index))
-    if row is None or row.updated_at < now - 3 * DAY:
-        return set()
-    pieces = (one for one in row.logs if one.awaits_archive and one.is_cut and not one.is_partial)
-    return {short for one in pieces for short in one.allocs.split()}
 
 
 def last_change(state: Snapshot, job: Job) -> int:

@@ -15,6 +15,7 @@ SHORT = {
     "actors.history.keeper.ROUND_SECONDS": 0.05,
     "actors.history.keeper.RUNNING_SECONDS": 0.3,
     "actors.history.uploads.ROUND_SECONDS": 0.05,
+    "actors.host.spool_keeper.ROUND_SECONDS": 0.05,
     "api.notifier.POLL_SECONDS": 0.02,
     "api.notifier.HEALTH_SECONDS": 0.1,
     "api.notifier.FIRST_BACKOFF": 0.02,
@@ -87,8 +88,8 @@ class World:
 
 
 @contextmanager
-def world_of(directory, options, *, is_started=True, **settings):
-    node = {"cpu_total_compute": "20000", "network_interface": "lo", "gc_disk_usage_threshold": "100"}
+def world_of(directory, options, *, is_started=True, node=None, **settings):
+    node = {"cpu_total_compute": "20000", "network_interface": "lo", "gc_disk_usage_threshold": "100", **(node or {})}
     with threaded_cluster(directory, server_options=options, options=node, **settings) as cluster:
         world = World(cluster, "acl_enabled" in options)
         if is_started:

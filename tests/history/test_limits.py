@@ -7,7 +7,7 @@ import pytest
 
 from orch.model.errors import NotFound
 from orch.model.values import DAY, HOUR
-from orch.runtime.fs import gc
+from orch.runtime.fs import gc, spool
 from orch.state.job_history import saved_allocs
 from tests.history.conftest import batch, world_of
 from tests.history.test_history import LONG, OUTPUT, cli, maintain, stored
@@ -96,37 +96,23 @@ def test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable(tmp
         early = collected(world, "early", "seq 5000; echo weights > local/model", task=OUTPUT)
         wait_until(lambda: is_archived(world, "early"))
         with outage(archive):
-            [late] = world.finish(batch("long", "seq 5000"))
+            late = collected(world, "long", "seq 5000")
             collected(world, "late", MODEL, task=OUTPUT)
             trim(world)
             maintain(world, later=7200)
             assert world.client.get("/v1/outcome/job/late").data["Status"] == "complete"
             assert all(world.client.get("/v1/blobs", job=name).data for name in ("early", "late"))
-            assert world.log(late) == LONG, "garbage collection leaves the only whole copy on its node"
+            assert world.log(late) == LONG, "the node has the only whole copy"
             marker, _, rest = world.log(early).partition(b"\n")
             assert (marker, rest) == (
                 b"[orch: earlier output is in the archive, which cannot be read now]",
                 LONG[-4096:],
             )
-        world.collect("long")
         wait_until(lambda: is_archived(world, "late") and not world.row("late").output_bytes)
         maintain(world, later=7200)
         assert stored(world, "default")[0] < 1 << 20
         assert "1500000" in cli(world, "job", "outputs", "-list", "late")
         assert world.log(late) == world.log(early) == LONG
-
-
-def test_what_waits_for_the_archive_has_a_limit_and_its_loss_is_logged(tmp_path, caplog):
-    archive = tmp_path / "archive"
-    options = {"archive.url": str(archive), "archive.max_pending_mb": "1", "history.log_kb": "512"}
-    with world_of(tmp_path, options) as world:
-        with outage(archive):
-            allocs = [collected(world, name, NOISE) for name in ("first", "second", "third")]
-            trim(world)
-        wait_until(lambda: is_archived(world, "second") and is_archived(world, "third"))
-        assert [one["ID"] for one in world.client.get("/v1/history/jobs").data] == ["third", "second"]
-        assert len(world.log(allocs[1])) == 400_000
-        assert 'evicted history that the archive has not received, of 1 job(s), such as "first"' in caplog.text
 
 
 def test_a_job_that_runs_again_leaves_no_partial_logs_in_the_archive(tmp_path):
@@ -145,16 +131,14 @@ def test_a_job_that_runs_again_leaves_no_partial_logs_in_the_archive(tmp_path):
 
 def test_a_node_whose_disk_is_nearly_full_keeps_logs_until_they_are_stored(tmp_path, monkeypatch):
     monkeypatch.setattr(gc, "measure_disk", lambda _: gc.DiskUse(bytes=101, inodes=0))
+    monkeypatch.setattr(spool, "GRACE", HOUR)
     with world_of(tmp_path, {}, is_started=False) as world:
         [alloc] = world.finish(batch("full", "echo no space left"))
         client = world.parts.nodes["n1"].client
-        wait_until(lambda: (runner := client.runner(alloc)).is_finished and runner.alloc.is_client_terminal)
-        client._collector.collect()
+        wait_until(lambda: client._collector.collect() or not client.runners())
         world.do(world.start())
         wait_until(lambda: saved_allocs(world.row("full")))
-        monkeypatch.setattr(gc, "SHORT_GRACE", 0)
-        client._collector.collect()
-        assert not client.runners()
+        wait_until(lambda: not spool.Spool(client.data_dir).entries())
         assert world.log(alloc) == b"no space left\n"
 
         world.collect("full")

@@ -1,4 +1,4 @@
-"""Writes pieces of history to the blob store, and reads them from there or from the archive."""
+"""Writes pieces of history to the blob store, and reads them from there, from a node or from the archive."""
 
 from __future__ import annotations
 
@@ -7,12 +7,17 @@ import time
 import weakref
 import zlib
 from collections import OrderedDict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar, final
 
+from orch.actors.rpc.streams import Parts
+from orch.actors.rpc.transport import NoActor
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
-from orch.model.errors import NotFound, SystemFailure
-from orch.model.job_history import DIRECTORY, OUTPUT_PREFIX, FinalRecord, HistoryPiece, JobHistory, piece_name
+from orch.model.errors import NotFound, OrchError, SystemFailure
+from orch.model.job_history import DIRECTORY, OUTPUT_PREFIX, FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
+from orch.model.node import DOWN
 from orch.options.server import (
     ARCHIVE_MAX_PENDING_MB,
     ARCHIVE_RETENTION,
@@ -32,6 +37,10 @@ CACHE_BYTES: Final = 64 << 20
 """The logs of a job are read one stream at a time, and many streams share a piece."""
 EVICTED: Final = "evicted from the history of jobs: see the server option history.max_mb"
 _SHARED: Final[weakref.WeakKeyDictionary[Server, Pieces]] = weakref.WeakKeyDictionary()
+
+
+class NodeUnreachable(SystemFailure):
+    """The node with the only copy does not respond, and may return."""
 
 
 def pieces_of(server: Server) -> Pieces:
@@ -78,8 +87,49 @@ class Pieces:
         return HistoryPiece(name=name, size=len(data), awaits_archive=self.archive is not None)
 
     async def stored(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
-        """The piece as the servers store it; None if it was evicted. Raises: SystemFailure."""
-        return await self._server.blobs.read(self.owner(row.namespace), piece.name) if piece.size else None
+        """The piece as the servers or a node store it; None if neither does. Raises: SystemFailure."""
+        data = await self._server.blobs.read(self.owner(row.namespace), piece.name) if piece.size else None
+        return data or await self._ask(piece.kept_on, "host.blob", bytes, key=row.key, name=piece.name)
+
+    def check_reachable(self, node_id: str) -> None:
+        """Raises: NodeUnreachable if the node is down."""
+        if (node := self._server.state().node(node_id)) is not None and node.status == DOWN:
+            raise NodeUnreachable(f"node {node.name} is down, and has history that waits for the archive")
+
+    async def _ask(self, node_id: str, method: str, kind: type[T], /, **arguments: object) -> T | None:
+        """None if the node is gone for good, or lacks what is asked for. Raises: NodeUnreachable."""
+        if self._server.state().node(node_id) is None:
+            return None
+        self.check_reachable(node_id)
+        try:
+            return unpack(await self._server.ask_node(node_id, method, pack(arguments)), kind)
+        except OrchError as error:
+            if isinstance(error, NotFound) and not isinstance(error, NoActor):
+                return None
+            raise NodeUnreachable(f"cannot read history that a node keeps for the archive: {error}") from error
+
+    @asynccontextmanager
+    async def whole_log(
+        self, node_id: str, tail: LogTail, offset: int = 0, origin: str = "start"
+    ) -> AsyncIterator[AsyncIterator[bytes] | None]:
+        """A log from its node, in parts; None if the node no longer has the log. Raises: SystemFailure."""
+        wanted = {"alloc_id": tail.alloc_id, "task": tail.task, "kind": tail.kind, "offset": offset, "origin": origin}
+        flow = await self._ask(node_id, "host.logs", str, **wanted, follow=False, plain=True, with_spool=True)
+
+        async def content() -> AsyncIterator[bytes]:
+            while True:
+                request = pack({"flow": flow, "wait": 10.0})
+                parts = unpack(await self._server.ask_node(node_id, "host.read", request), Parts)
+                yield b"".join(parts.parts)
+                if parts.is_over:
+                    return
+
+        try:
+            yield None if flow is None else content()
+        finally:
+            if flow is not None:
+                with suppress(OrchError):
+                    await self._server.ask_node(node_id, "host.close", pack({"flow": flow}))
 
     async def read(self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
         """The content of a piece; None if it is gone. Raises: SystemFailure."""
@@ -101,10 +151,23 @@ class Pieces:
         """The job's final record; None if there is none. Raises: SystemFailure."""
         return None if row.record is None else await self.read(row, row.record, FinalRecord)
 
+    async def stored_outputs(self, row: JobHistory) -> list[str]:
+        """The blobs of the job's outputs on the servers, or else on a node. Raises: SystemFailure."""
+        names: list[str] = await self._server.blobs.listing(self.owner(*row.key)) if row.output_bytes else []
+        if not any(name.startswith(OUTPUT_PREFIX) for name in names) and row.outputs_await_archive:
+            names = await self._ask(row.outputs_kept_on, "host.blob_names", list[str], key=row.key) or []
+        return [name for name in names if name.startswith(OUTPUT_PREFIX)]
+
+    async def stored_output(self, row: JobHistory, name: str) -> bytes | None:
+        """One of those blobs. Raises: SystemFailure."""
+        data: bytes | None = await self._server.blobs.read(self.owner(*row.key), name) if row.output_bytes else None
+        if data is None and row.outputs_await_archive:
+            return await self._ask(row.outputs_kept_on, "host.blob", bytes, key=row.key, name=name)
+        return data
+
     async def output_names(self, row: JobHistory) -> list[str]:
         """The blobs of a collected job's outputs. Raises: NotFound if they were evicted, SystemFailure."""
-        names: list[str] = await self._server.blobs.listing(self.owner(*row.key)) if row.output_bytes else []
-        if names := [name for name in names if name.startswith(OUTPUT_PREFIX)]:
+        if names := await self.stored_outputs(row):
             return names
         if row.record is not None and row.record.is_archived and self.archive is not None:
             return await self.archive.names(f"{self.prefix(row)}/outputs")
@@ -114,10 +177,7 @@ class Pieces:
 
     async def output(self, row: JobHistory, name: str) -> bytes | None:
         """One of those blobs. Raises: SystemFailure."""
-        data: bytes | None = None
-        if row.output_bytes:
-            data = await self._server.blobs.read(self.owner(*row.key), name)
-        if data is None and self.archive is not None:
+        if (data := await self.stored_output(row, name)) is None and self.archive is not None:
             return await self.archive.get(f"{self.prefix(row)}/outputs/{name}")
         return data
 

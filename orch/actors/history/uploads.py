@@ -4,23 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
-from contextlib import suppress
-from itertools import compress
+import time
+from dataclasses import dataclass, field
 from typing import Final, final
 
-from orch.actors.history.pieces import pieces_of
-from orch.actors.rpc.streams import Parts
-from orch.actors.rpc.transport import NoActor
+from orch.actors.history.losses import record_losses
+from orch.actors.history.overflow import overflow
+from orch.actors.history.pieces import NodeUnreachable, pieces_of
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.command_history import HistoryUpdate
-from orch.model.errors import NotFound, OrchError
-from orch.model.job import DEAD
-from orch.model.job_history import HISTORY, OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail
-from orch.model.node import DOWN
-from orch.state.job_history import histories
-from orch.state.snapshot import Snapshot
+from orch.model.errors import NoLeader, OrchError
+from orch.model.job_history import (
+    HISTORY,
+    ArchiveFailure,
+    HistoryKey,
+    HistoryPiece,
+    JobHistory,
+    LogTail,
+    SpoolReport,
+    SpoolVerdict,
+)
+from orch.state.job_history import archive_awaits_node, histories, needed_entries, pieces_to_upload
 from orch.storage.archive import Archive
 
 log: Final = logging.getLogger("orch.server")
@@ -28,33 +33,83 @@ log: Final = logging.getLogger("orch.server")
 ROUND_SECONDS = 2.0
 LONGEST_PAUSE: Final = 15
 """In rounds. The pause grows while every upload fails."""
+OVERFLOW_ROUNDS: Final = 5
+"""What waits for the archive is checked against the limits at most once in this many `ROUND_SECONDS`."""
 MAX_JOBS: Final = 8
 """Jobs that are uploaded at the same time."""
+FAILING: Final = "nomad.orch.archive.failing"
 
 
-def _waiting(state: Snapshot, row: JobHistory) -> list[HistoryPiece]:
-    """The partial logs of a job that still runs will be replaced soon."""
-    job = state.job(row.namespace, row.job_id)
-    is_running = job is not None and job.create_index == row.job_index and job.status != DEAD
-    return [one for one in row.pieces if one.awaits_archive and not (is_running and one.is_partial)]
+@dataclass(slots=True)
+class _Progress:
+    """What one round has achieved for one job. `archived` are the names of pieces."""
+
+    key: HistoryKey
+    archived: list[str] = field(default_factory=list)
+    loss: str = ""
+    is_deleted: bool = False
+    is_complete: bool = True
+
+
+async def archive_failure(server: Server) -> ArchiveFailure:
+    """How the leader's uploads fail. Raises: OrchError."""
+    if pieces_of(server).archive is None:
+        return ArchiveFailure()
+    if not server.replica.leader:
+        raise NoLeader
+    return unpack(await server.ask_server(server.replica.leader, "blob.archive"), ArchiveFailure)
 
 
 @final
 class Uploader:
-    """A failed upload is repeated. The copies of the servers and of the node are not touched."""
+    """A failed upload is repeated. Meanwhile the servers and the nodes keep their copies."""
 
     def __init__(self, server: Server) -> None:
         self._server = server
         self._pieces = pieces_of(server)
-        self._error = ""
+        self._failure = ArchiveFailure()
+        self._has_failed = False
+        """Whether the archive has failed in this round."""
         self._failed_rounds = 0
+        self._next_overflow = 0.0
+        server.blobs.history_calls |= {"blob.archive": self._serve_failure, "blob.spool": self._serve_spool}
+
+    async def _serve_failure(self, _: bytes) -> bytes:
+        return pack(self._failure)
+
+    async def _serve_spool(self, payload: bytes) -> bytes:
+        """Tell a node what it must keep, and record what its full disk has cost."""
+        server, report = self._server, unpack(payload, SpoolReport)
+        await server.replica.read_barrier()
+        state, has_archive = server.state(), self._pieces.archive is not None
+        needed = needed_entries(state, report.entries, has_archive=has_archive)
+        is_held = report.wants_to_park and has_archive and archive_awaits_node(state, report.node_id)
+        dropped = {at for at in needed if report.entries[at].is_dropped}
+        if dropped and not server.replica.is_leader:
+            return await server.ask_server(server.replica.leader, "blob.spool", payload)
+        if dropped:
+            node = state.node(report.node_id)
+            reason = f"the disk of node {node.name if node else report.node_id} was nearly full"
+            keys = dict.fromkeys(report.entries[at].key for at in dropped)
+            await record_losses(server, [(key, reason) for key in keys], HistoryUpdate())
+        return pack(SpoolVerdict(needed=needed - dropped, may_park=not is_held))
+
+    def _set_failure(self, error: str) -> None:
+        if error and error != self._failure.error:
+            log.warning("cannot update the archive, and will try again: %s", error)
+        since = self._failure.since or self._server.clock.now()
+        self._failure = ArchiveFailure(error=error, since=since) if error else ArchiveFailure()
+        self._server.replica.telemetry.gauges[FAILING] = int(bool(error))
 
     async def run(self) -> None:
         """Work until cancelled."""
         settled = 0
         while True:
             await asyncio.sleep(ROUND_SECONDS * min(1 + self._failed_rounds, LONGEST_PAUSE))
-            if self._server.replica.is_leader and (seen := self._server.state().table_index(HISTORY)) != settled:
+            if not self._server.replica.is_leader:
+                settled = 0
+                self._set_failure("")
+            elif (seen := self._server.state().table_index(HISTORY)) != settled:
                 try:
                     settled = seen if await self._round() else 0
                 except OrchError:  # no longer the leader
@@ -66,74 +121,70 @@ class Uploader:
     async def _round(self) -> bool:
         """Returns whether nothing is left."""
         archive, state = self._pieces.archive, self._server.state()
-        found = ((row, _waiting(state, row) if archive else []) for row in histories(state).values())
-        work = [(row, pieces) for row, pieces in found if row.is_purged or pieces]
-        step, left = 1000 if archive is None else MAX_JOBS, len(work)
+        rows = histories(state).values()
+        work = [row.key for row in rows if row.is_purged or (archive and pieces_to_upload(state, row))]
+        step, left, self._has_failed = 1000 if archive is None else MAX_JOBS, len(work), False
         for start in range(0, len(work), step):
-            batch = work[start : start + step]
-            results = await asyncio.gather(*(self._settle(archive, *one) for one in batch))
-            if done := list(compress(batch, results)):
-                archived = tuple((row.key, tuple(one.name for one in pieces)) for row, pieces in done)
-                deleted = tuple(row.key for row, _ in done if row.is_purged)
-                await self._server.replica.propose(HistoryUpdate(archived=archived, deleted=deleted))
-                left -= len(done)
-        self._failed_rounds = self._failed_rounds + 1 if 0 < left == len(work) else 0
-        self._error = self._error if left else ""
+            results = await asyncio.gather(*(self._settle(archive, key) for key in work[start : start + step]))
+            update = HistoryUpdate(
+                archived=tuple((one.key, tuple(one.archived)) for one in results if one.archived),
+                deleted=tuple(one.key for one in results if one.is_deleted),
+            )
+            if update != HistoryUpdate():
+                await record_losses(self._server, [(one.key, one.loss) for one in results if one.loss], update)
+            left -= sum(one.is_complete for one in results)
+            if archive is not None and time.monotonic() >= self._next_overflow:
+                await overflow(self._server)
+                self._next_overflow = time.monotonic() + OVERFLOW_ROUNDS * ROUND_SECONDS
+        self._failed_rounds = self._failed_rounds + 1 if 0 < left == len(work) and self._has_failed else 0
+        if not self._has_failed:
+            self._set_failure("")
         return not left
 
-    async def _settle(self, archive: Archive | None, row: JobHistory, pieces: list[HistoryPiece]) -> bool:
+    async def _settle(self, archive: Archive | None, key: HistoryKey) -> _Progress:
+        state, progress = self._server.state(), _Progress(key)
+        if (row := histories(state).get(key)) is None:
+            return progress
         try:
-            if archive is not None and row.is_purged:
-                await archive.delete(self._pieces.prefix(row))
+            if row.is_purged:
+                if archive is not None:
+                    await archive.delete(self._pieces.prefix(row))
+                progress.is_deleted = True
             elif archive is not None:
-                for piece in pieces:
-                    await self._upload(archive, row, piece)
+                for piece in pieces_to_upload(state, row):
+                    try:
+                        loss = await self._upload(archive, row, piece)
+                    except NodeUnreachable:  # the piece waits until the node returns or is garbage-collected
+                        progress.is_complete = False
+                        continue
+                    progress.archived.append(piece.name)
+                    progress.loss = progress.loss or ("" if row.loss else loss)
         except OrchError as error:
-            if str(error) != self._error:
-                log.warning("cannot update the archive, and will try again: %s", error)
-            self._error = str(error)
-            return False
-        return True
+            self._set_failure(str(error))
+            self._has_failed, progress.is_complete = True, False
+        return progress
 
-    async def _upload(self, archive: Archive, row: JobHistory, piece: HistoryPiece) -> None:
-        prefix, blobs = self._pieces.prefix(row), self._server.blobs
-        if (data := await self._pieces.stored(row, piece)) is not None:
+    async def _upload(self, archive: Archive, row: JobHistory, piece: HistoryPiece) -> str:
+        """Returns what can no longer be uploaded; empty if the archive now has everything."""
+        prefix, pieces, loss = self._pieces.prefix(row), self._pieces, ""
+        if piece is not row.record and not piece.is_partial and piece.is_cut:
+            pieces.check_reachable(piece.node_id)
+        if (data := await pieces.stored(row, piece)) is not None:
             await archive.put(f"{prefix}/{piece.name}", data)
+        else:
+            loss = "the node that kept it for the archive no longer has it"
         if piece is not row.record and not piece.is_partial:
-            for tail in await self._pieces.read(row, piece, list[LogTail]) or ():
-                if tail.is_cut:
-                    await self._upload_log(archive, row, piece.node_id, tail)
-        if piece is row.record and row.output_bytes:
-            owner = self._pieces.owner(*row.key)
-            known = set(await archive.names(f"{prefix}/outputs"))
-            for name in await blobs.listing(owner):
-                is_new = name.startswith(OUTPUT_PREFIX) and name not in known
-                if is_new and (data := await blobs.read(owner, name)) is not None:
+            for tail in (one for one in await pieces.read(row, piece, list[LogTail]) or () if one.is_cut):
+                async with pieces.whole_log(piece.node_id, tail) as content:
+                    if content is None:
+                        loss = "the start of a log was only on a node that no longer has it"
+                    else:
+                        await archive.put(pieces.log_path(row, tail.alloc_id, tail.task, tail.kind), content)
+        if piece is row.record and (row.output_bytes or row.outputs_kept_on):
+            known, names = set(await archive.names(f"{prefix}/outputs")), await pieces.stored_outputs(row)
+            if not names and not known and row.output_bytes != 1:  # 1: the tasks may have written no outputs
+                loss = "neither the servers nor a node still have the outputs"
+            for name in (one for one in names if one not in known):
+                if (data := await pieces.stored_output(row, name)) is not None:
                     await archive.put(f"{prefix}/outputs/{name}", data)
-
-    async def _upload_log(self, archive: Archive, row: JobHistory, node_id: str, tail: LogTail) -> None:
-        """Copy a whole log from its node. If the node no longer has the log, the tail is all that is left."""
-        server = self._server
-        if (node := server.state().node(node_id)) is None or node.status == DOWN:
-            return
-        wanted = {"alloc_id": tail.alloc_id, "task": tail.task, "kind": tail.kind}
-        how = {"offset": 0, "origin": "start", "follow": False, "plain": True}
-        try:
-            flow = unpack(await server.ask_node(node_id, "host.logs", pack(wanted | how)), str)
-        except NotFound as error:
-            if isinstance(error, NoActor):  # the agent may be restarting
-                raise
-            return
-
-        async def content() -> AsyncIterator[bytes]:
-            while True:
-                parts = unpack(await server.ask_node(node_id, "host.read", pack({"flow": flow, "wait": 10.0})), Parts)
-                yield b"".join(parts.parts)
-                if parts.is_over:
-                    return
-
-        try:
-            await archive.put(self._pieces.log_path(row, tail.alloc_id, tail.task, tail.kind), content())
-        finally:
-            with suppress(OrchError):
-                await server.ask_node(node_id, "host.close", pack({"flow": flow}))
+        return loss

@@ -21,6 +21,7 @@ from orch.model.codec import pack, to_json, unpack
 from orch.model.errors import NotFound, SystemFailure
 from orch.runtime import usage_history
 from orch.runtime.client import Client
+from orch.runtime.fs.spool import Spool
 from orch.runtime.fs.volume_plugins import HostVolumeRequest
 from orch.runtime.operations import Operations
 from orch.runtime.workers import fault
@@ -47,6 +48,9 @@ CALLS: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
         a["alloc_id"], a["namespace"], a["volume_id"], a["least"]
     ),
     "host.tails": lambda does, client, a: log_tails(client, a["alloc_ids"], a["limit"]),
+    "host.put_blob": lambda does, client, a: Spool(client.data_dir).put_blob(a["key"], a["name"], a["data"]),
+    "host.blob_names": lambda does, client, a: Spool(client.data_dir).blob_names(a["key"]),
+    "host.blob": lambda does, client, a: Spool(client.data_dir).blob(a["key"], a["name"]),
     "host.measure": lambda does, client, a: does.metrics(),
     "host.history": lambda does, client, a: [to_json(point) for point in does.history.of_host()],
     "host.alloc_history": lambda does, client, a: does.alloc_history(a["alloc_id"]),

@@ -6,17 +6,19 @@ import json
 import os
 import threading
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
+from orch.actors.host.tails import spooled_tasks
 from orch.actors.rpc.streams import Flow
 from orch.interfaces import ExecSession
-from orch.model.errors import BadRequest, DriverError, NotFound
+from orch.model.errors import BadRequest, DriverError, NotFound, SystemFailure
 from orch.runtime.client import Client
 from orch.runtime.fs.follow import Piece, follow_file, to_frames
 from orch.runtime.fs.migrate import migrated_directories, pack_disk
+from orch.runtime.fs.spool import Spool
 from orch.runtime.operations import Operations
 
 NOTHING_NEW: Final = b""
@@ -25,19 +27,27 @@ NOT_STARTED: Final = "cannot run "
 
 
 def logs(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """Output of a task. Arguments: `alloc_id`, `task`, `kind`, `offset`, `origin`, `follow`, `plain`."""
-    runner = client.runner(arguments["alloc_id"])
-    if runner.is_finished and not runner.folders.root.exists():
-        raise NotFound(f'the node has removed the files of allocation "{runner.alloc.id}"')
-    pieces = client.logs(
-        arguments["alloc_id"],
-        arguments["task"],
-        arguments["kind"],
-        offset=arguments["offset"],
-        origin=arguments["origin"],
-        follow=arguments["follow"],
-    )
+    """Output of a task. Arguments: `alloc_id`, `task`, `kind`, `offset`, `origin`, `follow`, `plain`, `with_spool`."""
+    alloc_id, task, kind = arguments["alloc_id"], arguments["task"], arguments["kind"]
+    start = {"offset": arguments["offset"], "origin": arguments["origin"]}
+    if arguments.get("with_spool") and spooled_tasks(client, alloc_id):
+        spool = Spool(client.data_dir)
+        pieces = _whole(spool.logs(alloc_id, task, kind, **start), lambda: bool(spool.tasks(alloc_id)))
+    else:
+        runner = client.runner(alloc_id)
+        if runner.is_finished and not runner.folders.root.exists():
+            raise NotFound(f'the node has removed the files of allocation "{runner.alloc.id}"')
+        pieces = client.logs(alloc_id, task, kind, **start, follow=arguments["follow"])
+        if not arguments["follow"]:
+            pieces = _whole(pieces, lambda: not spooled_tasks(client, alloc_id))
     return Flow(_plain(pieces) if arguments["plain"] else _framed(pieces))
+
+
+def _whole(pieces: Iterator[Piece], is_in_place: Callable[[], bool]) -> Iterator[Piece]:
+    """A log whose files move during the read would end early, and pass for the whole log."""
+    yield from pieces
+    if not is_in_place():
+        raise SystemFailure("the node has moved the log during the read; try again")
 
 
 def file(client: Client, arguments: Mapping[str, Any]) -> Flow:

@@ -2,30 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
 from orch.model.errors import NotFound
 from orch.model.job_history import LogTail
 from orch.runtime.client import Client
+from orch.runtime.fs.follow import Piece
+from orch.runtime.fs.spool import Spool
+
+
+def spooled_tasks(client: Client, alloc_id: str) -> tuple[str, ...]:
+    """The tasks of an allocation whose logs have moved to the spool; empty for another allocation."""
+    with suppress(NotFound):
+        if client.runner(alloc_id).folders.logs.exists():
+            return ()
+    return Spool(client.data_dir).tasks(alloc_id)
 
 
 def log_tails(client: Client, alloc_ids: Iterable[str], limit: int) -> dict[str, list[LogTail]]:
-    """The last `limit` bytes of each log that is not empty, for the allocations that this node still has."""
+    """The last `limit` bytes of each log that is not empty, for the allocations whose logs this node still has."""
     found = {}
     for alloc_id in alloc_ids:
         with suppress(NotFound):
-            tails = list(_tails(client, alloc_id, limit))
+            tails = list(_tails(client.logs, alloc_id, client.runner(alloc_id).tasks, limit))
             if client.runner(alloc_id).folders.root.exists():  # or else the logs were removed, not empty
                 found[alloc_id] = tails
+        if tasks := spooled_tasks(client, alloc_id):  # checked last, because the logs may have moved during the read
+            with suppress(NotFound):
+                found[alloc_id] = list(_tails(Spool(client.data_dir).logs, alloc_id, tasks, limit))
     return found
 
 
-def _tails(client: Client, alloc_id: str, limit: int) -> Iterator[LogTail]:
-    for task in client.runner(alloc_id).tasks:
+def _tails(read: Callable[..., Iterator[Piece]], alloc_id: str, tasks: Iterable[str], limit: int) -> Iterator[LogTail]:
+    for task in tasks:
         for kind in ("stdout", "stderr"):
             data = bytearray()
-            for piece in client.logs(alloc_id, task, kind, offset=limit + 1, origin="end"):
+            for piece in read(alloc_id, task, kind, offset=limit + 1, origin="end"):
                 data += piece.data
                 if len(data) > 2 * limit:  # the task writes as fast as this reads
                     break

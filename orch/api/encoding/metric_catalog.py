@@ -66,6 +66,9 @@ LEADER: Final = {
     "nomad.orch.quota.{used,limit}": "a quota's use and limit of each limited resource, in MHz, cores, MiB or devices",
     "nomad.quota.utilization.{cpu,memory_mb}": "MHz or MiB held under a quota",
     "nomad.orch.namespace.{cores,memory,gpus}": "cores, MiB or GPUs that a namespace's allocations hold",
+    "nomad.orch.archive.failing": "1 while uploads to the archive fail",
+    "nomad.orch.archive.pending_jobs": "jobs with history that the archive has yet to receive",
+    "nomad.orch.history.lost_jobs": "jobs that lost history in the last day, before it was stored or archived",
     "nomad.variables.locks.{ttl_timer,delay_timer}.num": "variable locks within their TTL, or in their lock delay",
 }
 NODE: Final = {

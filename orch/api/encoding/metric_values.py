@@ -16,6 +16,7 @@ from orch.broker.demand import demand_of
 from orch.broker.order import QueuedJob, list_queue
 from orch.model.job import DEAD, Job
 from orch.model.values import SECOND
+from orch.state.job_history import histories, pieces_to_upload, recent_losses
 from orch.state.outcome import job_outcome
 from orch.state.quotas import held_under, quota_status, usage_now
 from orch.state.snapshot import Snapshot
@@ -69,6 +70,9 @@ def cluster_measures(state: Snapshot, now: int) -> Iterator[Measure]:
     yield from _health(state, now)
     yield from _queue(state, now)
     yield from _quotas(state)
+    waiting = sum(bool(pieces_to_upload(state, row)) for row in histories(state).values() if row.awaits_archive)
+    yield Measure("nomad.orch.archive.pending_jobs", waiting, {})
+    yield Measure("nomad.orch.history.lost_jobs", len(recent_losses(state, now)), {})
     for namespace in state.namespaces():
         rate = usage_now(state, namespace.name, now).rate
         for name, value in (("cores", rate.cpu), ("memory", rate.memory), ("gpus", rate.gpu)):

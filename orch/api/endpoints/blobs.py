@@ -7,10 +7,11 @@ from typing import Any, Final
 
 import msgspec
 from aiohttp import web
+from msgspec.structs import replace
 
 from orch.actors.calls import CallRequest
 from orch.actors.server import Server
-from orch.api.endpoints.history import collected_blob, collected_blobs
+from orch.api.endpoints.history import collected_blob, collected_blobs, collected_calls
 from orch.api.server.query import Query
 from orch.api.server.request_body import TooLarge
 from orch.api.server.routes import call, raw
@@ -96,7 +97,12 @@ async def exchange_calls(server: Server, query: Query) -> Any:
 
 @call("/v1/calls", methods=("GET",))
 async def read_outcomes(server: Server, query: Query) -> Any:
-    """The outcomes of a function run after `cursor`; `wait` blocks until there are some."""
+    """The outcomes of a function run after `cursor`; `wait` blocks until there are some.
+
+    With `collected`, history responds for a garbage-collected run: with its counts, and only its failed calls.
+    """
+    if query.flag("collected") and (page := await collected_calls(server, query)) is not None:
+        return msgspec.to_builtins(replace(page, outcomes=()) if query.flag("counts_only") else page)
     request = CallRequest(
         job=_job(query),
         cursor=query.text("cursor"),

@@ -21,6 +21,7 @@ from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, UserError
+from orch.model.job_history import HISTORY
 from orch.model.node import DOWN
 from orch.model.record import Record
 from orch.requests.preconditions import ALLOCATION
@@ -156,6 +157,7 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
     is_gone = node is None or node.status == DOWN
     if is_gone and (stored := await stored_logs(server, query, request, headers, wanted)) is not None:
         return stored
+    wanted["with_spool"] = bool(state.table_index(HISTORY))  # the spool is a part of history
     try:
         return await relay(server, request, node_of_alloc(server, alloc_id), "host.logs", headers, **wanted)
     except (NotFound, SystemFailure):

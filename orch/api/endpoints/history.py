@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Any, Final
 
 from aiohttp import web
 
 from orch.actors.history.pieces import EVICTED, pieces_of
+from orch.actors.history.uploads import archive_failure
 from orch.actors.server import Server
 from orch.api.server.node_proxy import Sender
 from orch.api.server.query import Query
 from orch.api.server.routes import call
+from orch.model.calls import OutcomePage
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.job_history import OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail
 from orch.model.record import Record
 from orch.runtime.fs.frames import FRAME_SIZE, Frame
-from orch.state.job_history import collected_job, histories, history_of_alloc, holds
+from orch.state.job_history import collected_job, histories, history_of_alloc, holds, pieces_to_upload, recent_losses
 from orch.state.prefixes import ID_LENGTH
 from orch.storage.blob_rules import check_name
 
 MAX_LISTED: Final = 1000
+MAX_LOSSES: Final = 20
 CUT: Final = b"[orch: earlier output was not kept]\n"
 NOT_UPLOADED: Final = b"[orch: earlier output is not in the archive yet]\n"
 UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
@@ -45,7 +49,7 @@ async def collected_jobs(server: Server, query: Query) -> Any:
         row.key[:2]: row
         for row in histories(state).values()
         if row.job_id.startswith(prefix) and query.namespaces in (None, row.namespace)
-        if row.record is not None and (row.record.size or row.record.is_archived)
+        if row.record is not None and row.record.is_readable
     }
     rows = [row for key, row in newest.items() if state.job(*key) is None and rights.allows(key[0], "list-jobs")]
     rows.sort(key=lambda row: (row.job_id != prefix, -row.updated_at))
@@ -53,6 +57,54 @@ async def collected_jobs(server: Server, query: Query) -> Any:
         {"ID": row.job_id, "Namespace": row.namespace, "Outcome": row.outcome, "FinishTime": row.updated_at}
         for row in rows[:MAX_LISTED]
     ]
+
+
+class LostHistory(Record):
+    """A job that has lost a part of its history. `time` is in ns."""
+
+    job_id: str
+    namespace: str
+    time: int
+    reason: str
+
+
+class HistoryHealth(Record):
+    """`failing_since` is in ns, and 0 while uploads succeed. `losses` are the newest 20 of `loss_count`."""
+
+    error: str
+    failing_since: int
+    pending_jobs: int
+    losses: list[LostHistory]
+    loss_count: int
+
+
+@call("/v1/history/health", methods=("GET",), gives=HistoryHealth)
+async def history_health(server: Server, query: Query) -> Any:
+    """Whether uploads to the archive fail, and the jobs that have lost history in the last day.
+
+    Only jobs that the token may list are counted. The error's text needs `operator:read`.
+    """
+    failure, state, rights = await archive_failure(server), server.state(), query.holder.rights
+    readable = {one.name for one in state.namespaces() if rights.allows(one.name, "list-jobs")}
+    rows = histories(state).values() if pieces_of(server).archive else ()
+    losses = [one for one in recent_losses(state, server.clock.now()) if one[0].namespace in readable]
+    return {
+        "Error": failure.error if rights.allows_level("operator", "read") else "",
+        "FailingSince": failure.since,
+        "PendingJobs": sum(row.namespace in readable and bool(pieces_to_upload(state, row)) for row in rows),
+        "Losses": [
+            {"JobID": row.job_id, "Namespace": row.namespace, "Time": loss.time, "Reason": loss.reason}
+            for row, loss in losses[:MAX_LOSSES]
+        ],
+        "LossCount": len(losses),
+    }
+
+
+async def collected_calls(server: Server, query: Query) -> OutcomePage | None:
+    """The counts and the failed calls of the request's job; None unless that job is a collected function run."""
+    row = collected_job(server.state(), query.namespace, query.text("job"))
+    record = None if row is None else await pieces_of(server).record(row)
+    return None if record is None else record.calls or OutcomePage()
 
 
 async def collected_blobs(server: Server, query: Query) -> list[str] | None:
@@ -88,15 +140,21 @@ async def stored_logs(
         await _check_task(server, row, alloc_id, task)
     empty = LogTail(alloc_id=alloc_id, task=task, kind=wanted["kind"])
     tail = next((one for one in tails if (one.alloc_id, one.task, one.kind) == (alloc_id, task, empty.kind)), empty)
-    parts = _content(server, row, piece, tail, wanted)
+    async with aclosing(_content(server, row, piece, tail, wanted)) as parts:
+        return await _send(Sender(request, {**headers, "X-Orch-History": "1"}), parts, tail, is_plain=wanted["plain"])
+
+
+async def _send(
+    sender: Sender, parts: AsyncGenerator[tuple[int, bytes]], tail: LogTail, *, is_plain: bool
+) -> web.StreamResponse:
     part = await anext(parts, None)  # an archive that fails gives an error status
-    sender, file = Sender(request, {**headers, "X-Orch-History": "1"}), f"alloc/logs/{task}.{tail.kind}.0"
+    file = f"alloc/logs/{tail.task}.{tail.kind}.0"
     await sender.begin()
     while part is not None:
         offset, data = part
         for at in range(0, len(data), FRAME_SIZE):
             frame = Frame(offset + min(at + FRAME_SIZE, len(data)), data[at : at + FRAME_SIZE], file)
-            await sender.send(frame.data if wanted["plain"] else json.dumps(frame.to_json()).encode())
+            await sender.send(frame.data if is_plain else json.dumps(frame.to_json()).encode())
         try:
             part = await anext(parts, None)
         except OrchError:
@@ -114,7 +172,7 @@ async def _check_task(server: Server, row: JobHistory, alloc_id: str, task: str)
 
 async def _content(
     server: Server, row: JobHistory, piece: HistoryPiece, tail: LogTail, wanted: Mapping[str, Any]
-) -> AsyncIterator[tuple[int, bytes]]:
+) -> AsyncGenerator[tuple[int, bytes]]:
     """The requested range of the log, in parts with their offsets. A log that is incomplete says so."""
 
     def start_in(size: int) -> int:
@@ -125,6 +183,19 @@ async def _content(
     path, archive = pieces.log_path(row, tail.alloc_id, tail.task, tail.kind), pieces.archive
     is_in_tail = wanted["origin"] == "end" and 0 < wanted["offset"] <= len(tail.data)
     size, marker = None, NOT_UPLOADED if archive and piece.awaits_archive and not piece.is_partial else CUT
+    if tail.is_cut and not is_in_tail and marker == NOT_UPLOADED:
+        async with AsyncExitStack() as stack:
+            content, at = None, wanted["offset"] * (wanted["origin"] != "end")
+            with suppress(SystemFailure):  # the tail is what can be read now
+                origin = wanted["origin"] if wanted["offset"] else "start"
+                content = await stack.enter_async_context(
+                    pieces.whole_log(piece.node_id, tail, wanted["offset"], origin)
+                )
+            if content is not None:
+                async for part in content:
+                    yield at, part
+                    at += len(part)
+                return
     if tail.is_cut and not is_in_tail and archive is not None and piece.is_archived:
         try:
             size = await archive.size(path)

@@ -28,6 +28,7 @@ from orch.model.record import Record
 from orch.spec.load import all_problems, check, parse_api
 from orch.spec.parse_file import api_document
 from orch.spec.to_hcl import to_hcl
+from orch.state.job_history import collected_job
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
 
@@ -88,13 +89,13 @@ def job_list(state: Snapshot, query: Query) -> Found:
 @read("/v1/ui/job")
 def job_detail(state: Snapshot, query: Query) -> Found:
     """The health of the `job`; with `dependencies`, its dependency graph; with `holders`, who has its GPUs."""
-    job = state.job(query.namespace, query.text("job"))
+    job = state.job(query.namespace, name := query.text("job"))
+    if query.flag("dependencies") and (job or collected_job(state, query.namespace, name)):
+        return Found(lambda: jobs.dependency_graph(state, query.namespace, name, time.time_ns()), state.index)
     if job is None:
         return Found(missing="job not found", index=state.index)
     if query.flag("holders"):
         return Found(lambda: gpu_holders(state, job), state.index)
-    if query.flag("dependencies"):
-        return Found(lambda: jobs.dependency_graph(state, job, time.time_ns()), state.index)
     return Found(lambda: jobs.job_detail(state, query, job, time.time_ns()), state.index)
 
 

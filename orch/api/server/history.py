@@ -15,6 +15,7 @@ from orch.api.server.auth import Authorizer
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, Route
 from orch.model.job_history import FinalRecord, JobHistory
+from orch.model.security import ACLToken
 from orch.state.job_history import collected_job, history_of_alloc, is_in_state
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
@@ -29,6 +30,8 @@ def _history_for(state: Snapshot, route: Route, query: Query) -> JobHistory | No
     """The collected job that a read is about."""
     is_asked = route.path.startswith(NOMAD_ROUTES) and query.is_set("history")
     if not (is_asked or route.path.startswith(OWN_ROUTES)) or route.path == "/v1/ui/jobs":
+        return None
+    if route.path == "/v1/ui/job" and query.is_set("dependencies"):  # the graph has jobs of both the state and history
         return None
     if job_id := query.path.get("job_id") or query.text("job"):
         return collected_job(state, query.namespace, job_id)
@@ -74,5 +77,8 @@ def _restored(record: FinalRecord) -> StateStore:
         "job_submission": (record.submission,) if record.submission else (),
         "evals": record.evals,
         "allocs": record.allocs,
+        "acl_token": tuple(
+            ACLToken(accessor_id=key, secret_id=key, name=name) for key, name in record.token_names.items()
+        ),
     }
     return StateStore.restore(record.index, dict.fromkeys(tables, record.index), tables)

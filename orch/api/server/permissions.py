@@ -129,6 +129,10 @@ def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     return _is_own_job(acl, query) or (is_input and acl.allows(query.namespace, "submit-job", "register-job"))
 
 
+def _may_read_history_health(acl: ACL, state: Snapshot, query: Query) -> bool:
+    return acl.allows("*", "list-jobs") or acl.allows_level("operator", "read")
+
+
 def _may_list_webhooks(acl: ACL, state: Snapshot, query: Query) -> bool:
     return acl.allows(query.namespace, "list-jobs") or acl.allows_level("operator", "read")
 
@@ -229,6 +233,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     **{f"GET /v1/{path}": READ_JOB for path in ("outcome/job/{job_id:.*}", "health/job/{job_id:.*}", "health/jobs")},
     "GET /v1/multiregion/job/{job_id:.*}": READ_JOB,
     "PUT /v1/multiregion/call": MANAGEMENT,
+    "GET /v1/history/health": Need(_may_read_history_health),
     "GET /v1/history/jobs": spaces("list-jobs"),
     "GET /v1/webhooks": Need(_may_list_webhooks),
     "* /v1/webhook/{name}": OPERATOR_WRITE,

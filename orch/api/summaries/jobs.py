@@ -20,6 +20,7 @@ from orch.model.job import DEAD, Job
 from orch.model.schedule import next_launch
 from orch.model.values import MINUTE
 from orch.model.waiting import INFEASIBLE, Waiting
+from orch.state.job_history import histories
 from orch.state.outcome import Outcome, job_outcome
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
@@ -246,7 +247,7 @@ def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[
         **job_row(state, one, now),
         **workload(state, query, job),
         "Submitters": {str(old.version): owner(state, query, old) for old in state.job_versions(job.namespace, job.id)},
-        "Gang": gang(state, job, now),
+        "Gang": gang(state, job, now, query.number("attempt") or 0),
         "NextLaunch": next_launch(job.periodic, now)
         if job.periodic and one.status == "periodic" and job.periodic.enabled and not job.is_parameterized
         else None,
@@ -259,17 +260,21 @@ def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[
     }
 
 
-def dependency_graph(state: Snapshot, job: Job, now: int) -> Steps[dict[str, Any]]:
-    """The jobs that `orch { after }` connects to this job in either direction, nearest first."""
-    after = {one.id: dependencies_of(one) for one in state.jobs(job.namespace)}
+def dependency_graph(state: Snapshot, namespace: str, job_id: str, now: int) -> Steps[dict[str, Any]]:
+    """The jobs that `orch { after }` connects to this job in either direction, nearest first, collected or not."""
+    past = {row.job_id: row for row in histories(state).values() if row.namespace == namespace and row.outcome}
+    after = {name: row.after for name, row in past.items()}
+    after |= {one.id: dependencies_of(one) for one in state.jobs(namespace)}
     dependants: dict[str, list[str]] = {}
     for name, earlier in after.items():
         for dependency in earlier:
             dependants.setdefault(dependency, []).append(name)
-    names, seen, shown = [job.id], {job.id}, []
+    names, seen, shown = [job_id], {job_id}, []
     for name in islice(names, MAX_GRAPH):  # breadth first: the list grows while it is read
-        found = state.job(job.namespace, name)
-        status = "not found" if found is None else (yield from job_health(state, found, now)).status
+        if (found := state.job(namespace, name)) is not None:
+            status = (yield from job_health(state, found, now)).status
+        else:
+            status = past[name].outcome if name in past else "no longer on record"
         shown.append({"ID": name, "Status": status, "After": after.get(name, ())})
         names += sorted({*after.get(name, ()), *dependants.get(name, ())} - seen)
         seen.update(names)

@@ -65,15 +65,22 @@ def owner(state: Snapshot, query: Query, job: Job) -> str:
     return (token.name if token else "") or accessor[:8]
 
 
-def gang(state: Snapshot, job: Job, now: int) -> dict[str, Any] | None:
-    """The latest attempt, with members by rank; None if the job is no gang or has not been placed."""
-    members = latest_attempt(state.allocs_by_job(job.namespace, job.id, any_create_index=False)) if job.is_gang else []
+def gang(state: Snapshot, job: Job, now: int, placed_at: int = 0) -> dict[str, Any] | None:
+    """The attempt with this create index or else the latest, with members by rank; None if no gang has been placed."""
+    allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False) if job.is_gang else ()
+    members = latest_attempt(one for one in allocs if one.create_index == placed_at) or latest_attempt(allocs)
     if not members or (attempt := members[0].gang) is None:
         return None
     placed = state.job_of(members[0]) or job
     ranks = {rank_of(placed, one.task_group, index_of(one)): one for one in members if placed.group(one.task_group)}
+    attempts = {one.create_index: (one.gang.number, one.job_version) for one in allocs if one.gang is not None}
     return {
         "Attempt": attempt.number,
+        "Index": members[0].create_index,
+        "Attempts": [
+            {"Index": index, "Number": number, "Version": version}
+            for index, (number, version) in sorted(attempts.items(), reverse=True)
+        ],
         "Size": attempt.size,
         "Members": [_member(state, ranks[rank], rank, now) for rank in sorted(ranks)[:MAX_MEMBERS]],
     }

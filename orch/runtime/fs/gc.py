@@ -14,14 +14,12 @@ from concurrent.futures import CancelledError, Executor
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar, final
 
-from orch.model.job import BATCH, SYSBATCH
-from orch.model.job_history import HOLD
-from orch.model.values import SECOND
 from orch.options.node import GC_DISK_PERCENT, GC_INODE_PERCENT, GC_MAX_AGE, GC_MAX_ALLOCS, GC_MAX_DISK_MB
 from orch.platform import disk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.fs.disk_watch import MIB, used_bytes
+from orch.runtime.fs.spool import NEARLY_FULL, Spool
 from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.repeat import repeat
 
@@ -34,9 +32,6 @@ TIMER: Final = "host/collect"
 NEWEST: Final = 50
 """This many allocations are exempt from the disk budget, so that a large result is not deleted as soon as written."""
 MEASURED_AT_ONCE: Final = 64
-SHORT_GRACE = 10 * SECOND
-NEARLY_FULL: Final = 95.0
-"""Above this disk usage in percent, logs wait for history only for `SHORT_GRACE`."""
 
 
 class Limits(NamedTuple):
@@ -130,13 +125,17 @@ class Collector:
         for at, runner in enumerate(known):
             age = time.time_ns() - runner.state.finished_at
             disk = measure_disk(self._shared.config.data_dir)
-            if runner.job.type in (BATCH, SYSBATCH) and age < (SHORT_GRACE if max(disk) > NEARLY_FULL else HOLD):
-                disk = DiskUse(0, 0)  # the leader has yet to store the logs as history
             reason = reason_to_go(self._limits, count=len(known) - at, age=age, disk=disk, used=used)
             if not reason:
-                return
+                break
             self._remove(runner, reason)
             used -= self._sizes.get(runner.alloc.id, 0)
+        Spool(self._shared.config.data_dir).free_space(self._is_nearly_full)
+
+    def _is_nearly_full(self) -> bool:
+        disk, limits = measure_disk(self._shared.config.data_dir), self._limits
+        most = DiskUse(max(NEARLY_FULL, limits.disk_percent), max(NEARLY_FULL, limits.inode_percent))
+        return disk.bytes > most.bytes or disk.inodes > most.inodes
 
     def _remove_excess(self) -> list[AllocRunner]:
         """Remove the terminal allocations beyond `max_allocs`, and return the others, oldest first."""

@@ -5,10 +5,15 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 import orch
-from tests.history.conftest import batch, world_of
+from orch.runtime.fs import gc, spool
+from tests.history.conftest import World, batch, world_of
+from tests.history.test_history import cli
 from tests.support.cluster import until
 from tests.support.secured import Secured, job_of, secured, shell_task
+from tests.support.wait import wait_until
 from tests.ui.chromium import CONTROL, Browser, Page
 from tests.ui.journeys.steps import JOURNEY, NO_GPUS, run, sign_in
 
@@ -129,6 +134,64 @@ async def test_a_quarantined_node_names_its_fault_and_can_be_released(browser: B
         await page.click("Release")
         await page.confirm("Release", "can get new allocations")
         await page.see_no("The host was quarantined")
+
+
+@pytest.mark.extended
+async def test_history_has_calls_owner_pipeline_and_attempts(browser: Browser, tmp_path: Path) -> None:
+    def score(item: int) -> int:
+        if item == 7:
+            raise ValueError(f"bad item {item}")
+        return item
+
+    def fill(world: World) -> str:
+        owner = world.client.put("/v1/acl/token", {"Type": "management", "Name": "night shift"}).data
+        cluster = orch.Cluster(orch.Client(world.address, token=owner["SecretID"]))
+        sweep = orch.function(cluster=cluster, cpu=50, memory="200MiB")(score).map(range(40), max_parallel=1)
+        sweep.results(return_errors=True)
+        script = "echo try $ORCH_GANG_ATTEMPT; test $ORCH_GANG_ATTEMPT = 2"
+        again = {"RestartPolicy": {"Attempts": 1, "Mode": "fail", "Delay": 10**8}}
+        world.finish(batch("gang", script, group=again, Orch={"Gang": True}))
+        world.finish(batch("report", "true", Orch={"After": ["gang"]}))
+        for name in (sweep.id, "gang", "report"):
+            world.collect(name)
+        world.client.delete(f"/v1/acl/token/{owner['AccessorID']}")
+        assert cli(world, "job", "logs", "gang") == "g[0] main (attempt 1) | try 1\ng[0] main (attempt 2) | try 2\n"
+        return str(sweep.id)
+
+    with world_of(tmp_path, {"acl_enabled": "1"}) as world:
+        sweep = await asyncio.to_thread(fill, world)
+        async with browser.page(world.address) as page:
+            await sign_in(page, world.token, f"jobs/{sweep}@default")
+            await page.see("From history", "night shift", "39 of 40 done, 1 failed", "Item 7 ValueError: bad item 7")
+            await page.audit("map-history")
+            await page.open("jobs/report@default")
+            await page.wait("document.querySelector('.graph')?.textContent.includes('gang complete')")
+            await page.audit("pipeline-history")
+            await page.open("jobs/gang@default/log")
+            await page.see("[0] try 2", "Attempt 2.")
+            await page.fill("Attempt", await page.evaluate("field('Attempt').options[0].value"))
+            await page.see("[0] try 1", "Attempt 1.")
+            await page.see_no("try 2")
+            await page.audit("gang-log-attempts")
+
+
+@pytest.mark.extended
+async def test_overview_reports_a_failing_archive_and_lost_history(
+    browser: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (archive := tmp_path / "archive").touch()
+    with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "1"}) as world:
+        await asyncio.to_thread(world.finish, batch("night", "seq 5000"))
+        await asyncio.to_thread(world.collect, "night")
+        monkeypatch.setattr(spool, "GRACE", 0)
+        monkeypatch.setattr(gc, "measure_disk", lambda _: gc.DiskUse(bytes=101, inodes=0))
+        await asyncio.to_thread(wait_until, lambda: world.client.get("/v1/history/health").data["Losses"])
+        async with browser.page(world.address) as page:
+            await page.open("")
+            await page.see("Uploads to the archive began to fail", "1 job is waiting", "1 job lost history")
+            await page.evaluate("document.querySelector('details').open = true")
+            await page.see("the disk of node n1 was nearly full")
+            await page.audit("overview-archive")
 
 
 async def test_a_collected_job_is_read_only(browser: Browser, tmp_path: Path) -> None:

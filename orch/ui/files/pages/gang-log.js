@@ -1,7 +1,7 @@
 // One log across the ranks of a gang.
-import { Denied, Select, optionsOf, toneOf } from "../components/basic.js";
+import { Denied, Load, Select, optionsOf, toneOf } from "../components/basic.js";
 import { LogView, MAX_LINES, REDRAW_MS, TAIL_BYTES, lineSplitter, parseLine } from "../components/logs.js";
-import { apiUrl, lacks, send, sleep } from "../lib/api.js";
+import { apiUrl, lacks, send, sleep, useApi } from "../lib/api.js";
 import { fromBase64 } from "../lib/format.js";
 import { html, useEffect, useState } from "../lib/html.js";
 import { param, setParams } from "../lib/state.js";
@@ -63,19 +63,34 @@ function Merged({ members, namespace, type, children }) {
   return html`<${LogView} log=${log} label="${type} of the gang" empty="No rank has written to ${type}.">${children}<//>`;
 }
 
-export function GangLog({ job, health }) {
-  const [initial] = useState(toneOf(health.Status) === "bad" ? "stderr" : "stdout");
-  const denied = lacks(job.Namespace, "read-logs", "read-fs");
-  if (denied) return html`<${Denied} reason=${denied} />`;
-  const all = health.Gang?.Members ?? [];
+function AttemptSelect({ gang: { Attempts, Index } }) {
+  const hasVersions = new Set(Attempts.map((one) => one.Version)).size > 1;
+  const label = (one, at) => `${one.Number}${hasVersions ? ` of v${one.Version}` : ""}${at ? "" : " (latest)"}`;
+  const options = Object.fromEntries(Attempts.map((one, at) => [at ? one.Index : "", label(one, at)]));
+  const value = Index === Attempts[0].Index ? "" : String(Index);
+  return html`<${Select} label="Attempt" value=${value} options=${options} onChange=${(attempt) => setParams({ attempt })} />`;
+}
+
+function AttemptLog({ job, gang, initial }) {
+  const all = gang?.Members ?? [];
   const pages = Array.from({ length: Math.ceil(all.length / RANKS_AT_ONCE) }, (_, at) => all.slice(at * RANKS_AT_ONCE, (at + 1) * RANKS_AT_ONCE));
   const choices = new Map([...pages.map((page) => [`${page[0].Rank} to ${page.at(-1).Rank}`, page]), ...all.map((one) => [`rank ${one.Rank}`, [one]])]);
   const [ranks, type] = [choices.has(param("ranks")) ? param("ranks") : [...choices.keys()][0], param("type") || initial];
   const members = (choices.get(ranks) ?? []).filter((one) => one.LogTask);
   const menus = html`
+    ${gang?.Attempts.length > 1 && html`<${AttemptSelect} gang=${gang} />`}
     <${Select} label="Ranks" value=${ranks} options=${optionsOf([...choices.keys()])} onChange=${(value) => setParams({ ranks: value })} />
     <${Select} label="Stream" value=${type} options=${optionsOf(["stdout", "stderr"])} onChange=${(value) => setParams({ type: value })} />`;
   if (!members.length) return html`${all.length > 0 && html`<div class="toolbar">${menus}</div>`}<p class="empty">No rank has started, so there is no log.</p>`;
   return html`<${Merged} members=${members} namespace=${job.Namespace} type=${type}>${menus}<//>
-    <p class="muted">Attempt ${health.Gang.Attempt}. Earlier lines are grouped by rank, and new lines appear as they arrive.</p>`;
+    <p class="muted">Attempt ${gang.Attempt}. Earlier lines are grouped by rank, and new lines appear as they arrive.</p>`;
+}
+
+export function GangLog({ job, health }) {
+  const [initial] = useState(toneOf(health.Status) === "bad" ? "stderr" : "stdout");
+  const denied = lacks(job.Namespace, "read-logs", "read-fs");
+  const earlier = useApi(!denied && param("attempt") && "ui/job", { job: job.ID, namespace: job.Namespace, attempt: param("attempt") });
+  if (denied) return html`<${Denied} reason=${denied} />`;
+  const log = ({ Gang: gang }) => html`<${AttemptLog} key=${gang?.Index} job=${job} gang=${gang} initial=${initial} />`;
+  return param("attempt") ? html`<${Load} from=${earlier}>${log}<//>` : log(health);
 }

@@ -29,20 +29,20 @@ function exceptionOf(traceback) {
 }
 
 /** Reads on through the call log until it has found all failed calls, or has used up its allowance. */
-function Failures({ job, failed }) {
+function Failures({ job, failed, collected }) {
   const [read, setRead] = useState({ found: {}, cursor: "", pages: 0 });
   const [allowance, setAllowance] = useState(1);
   const calls = Object.keys(read.found);
   const limit = allowance * FAILURES_AT_ONCE;
-  const isWanted = calls.length < Math.min(failed, limit) && read.pages < allowance * PAGES_AT_ONCE && !read.error;
+  const isWanted = calls.length < Math.min(failed, limit) && read.pages < allowance * PAGES_AT_ONCE && !read.error && !read.isAll;
   useEffect(() => {
     if (!isWanted) return;
     const stop = new AbortController();
-    get("calls", { job: job.ID, namespace: job.Namespace, cursor: read.cursor }, { signal: stop.signal }).then(
+    get("calls", { job: job.ID, namespace: job.Namespace, cursor: read.cursor, collected }, { signal: stop.signal }).then(
       ({ Outcomes = [], Cursor, HasMore }) => {
         const errors = Outcomes.filter((one) => one.IsError).map((one) => [one.Call ?? 0, tracebackOf(one)]);
         const pages = read.pages + (HasMore || !errors.length ? 1 : 0);
-        setRead({ found: { ...read.found, ...Object.fromEntries(errors) }, cursor: Cursor, pages });
+        setRead({ found: { ...read.found, ...Object.fromEntries(errors) }, cursor: Cursor, pages, isAll: Boolean(collected) });
       },
       (error) => stop.signal.aborted || setRead({ ...read, error }),
     );
@@ -56,7 +56,7 @@ function Failures({ job, failed }) {
       <summary class="wrap"><b>Item ${call}</b> <span class="bad">${exceptionOf(read.found[call])}</span></summary>
       <${Code} label="Traceback of item ${call}">${read.found[call]}<//>
     </details>`)}
-    ${!isWanted && shown.length < failed && html`<p>${number(shown.length)} of ${number(failed)} failed items are shown. <button onClick=${more}>Load more</button></p>`}`;
+    ${!isWanted && shown.length < failed && html`<p>${number(shown.length)} of ${number(failed)} failed items are shown. ${read.isAll && shown.length === calls.length ? "History has no more." : html`<button onClick=${more}>Load more</button>`}</p>`}`;
 }
 
 function perTime(perSecond) {
@@ -82,9 +82,10 @@ function Rate({ job, health, finished }) {
   }} />`;
 }
 
-export function Calls({ job, health }) {
+export function Calls({ job, health, isCollected }) {
+  const collected = isCollected ? "true" : "";
   const isOver = job.Status === "dead";
-  const params = { job: job.ID, namespace: job.Namespace, counts_only: "true" };
+  const params = { job: job.ID, namespace: job.Namespace, counts_only: "true", collected };
   const counts = useApi("calls", params, { every: isOver ? 0 : POLL_MS });
   return html`<section class="card"><h2>Calls</h2>
     <${Load} from=${counts}>${({ IsLogged, Succeeded: done = 0, Failed: failed = 0, Claimed = 0, Trouble }) => {
@@ -95,7 +96,7 @@ export function Calls({ job, health }) {
         <${Counts} counts=${{ successful: done, failed, "in progress": running, [isOver ? "unfinished" : "queued"]: callsOf(job) - done - failed - running }} />
         <${Rate} job=${job} health=${health} finished=${done + failed} />
         ${Trouble && html`<p class="callout bad">${Trouble}</p>`}
-        ${failed > 0 && html`<${Failures} key=${job.Meta.orch_round} job=${job} failed=${failed} />`}`;
+        ${failed > 0 && html`<${Failures} key=${job.Meta.orch_round} job=${job} failed=${failed} collected=${collected} />`}`;
     }}<//>
   </section>`;
 }

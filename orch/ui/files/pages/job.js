@@ -51,9 +51,9 @@ function Summary({ job, health, isCollected }) {
       Allocations: !isParent(job) && html`<${Counts} counts=${health.Allocations} />`,
     }} />
     ${isDeploying && html`<${Deployment} job=${job} deployment=${health.Deployment} health=${health} />`}
-    ${callsOf(job) > 0 && !job.Orch?.Gang && isCollected === false && html`<${Calls} key=${job.Version} job=${job} health=${health} />`}
+    ${callsOf(job) > 0 && !job.Orch?.Gang && isCollected !== undefined && html`<${Calls} key="${job.Version} ${isCollected}" job=${job} health=${health} isCollected=${isCollected} />`}
     ${health.Gang && html`<${Gang} job=${job} gang=${health.Gang} />`}
-    ${!isCollected && (job.Type.endsWith("batch") || job.Orch?.After?.length > 0) && html`<${Pipeline} job=${job} />`}
+    ${(job.Type.endsWith("batch") || job.Orch?.After?.length > 0) && html`<${Pipeline} job=${job} />`}
     <h2>Task groups</h2>
     <${Table} label="Task groups" rows=${job.TaskGroups} rowKey=${(group) => group.Name} columns=${{
       Group: (group) => group.Name,

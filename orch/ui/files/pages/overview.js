@@ -84,11 +84,24 @@ function Summary({ data }) {
   </div>`;
 }
 
+/** Failing uploads to the archive, and the jobs that have lost history. */
+function HistoryHealth() {
+  const mayRead = !lacks("*", "list-jobs") || !lacksLevel("operator:read");
+  const { FailingSince, PendingJobs, Error: error, Losses = [], LossCount } = useApi(mayRead && "history/health", {}, { every: 10000 }).data ?? {};
+  return html`
+    ${FailingSince > 0 && html`<p class="callout warn">Uploads to the archive began to fail ${ago(FailingSince)}; history of ${count(PendingJobs, "job")} is waiting${error ? `: ${error}` : "."}</p>`}
+    ${Losses.length > 0 && html`<details class="callout bad">
+      <summary>${count(LossCount, "job")} lost history in the last day</summary>
+      <ul>${Losses.map((one) => html`<li>${jobLink(one.JobID, one.Namespace)} in ${one.Namespace}, ${ago(one.Time)}: ${one.Reason}</li>`)}</ul>
+    </details>`}`;
+}
+
 export function Overview() {
   const health = useApi(!lacksLevel("operator:read") && "operator/autopilot/health", {}, { every: 5000, accept: [429] }).data;
   const unhealthy = health?.Servers.filter((server) => !server.Healthy) ?? [];
   return html`
     <${Header} title="Overview" />
     ${unhealthy.length > 0 && html`<p class="callout bad">${unhealthy.length} of ${count(health.Servers.length, "server")} unhealthy. <a href=${href("servers")}>Servers</a></p>`}
+    <${HistoryHealth} />
     <${Load} from=${useApi("ui/overview")}>${(data) => html`<${Summary} data=${data} />`}<//>`;
 }

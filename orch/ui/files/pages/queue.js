@@ -32,7 +32,7 @@ export function Queue() {
   return html`
     <${Header} title="Queue"><${NamespaceSelect} /><//>
     <${Load} from=${list} denied=${denied}>${(rows) => html`
-      <${Table} label="Queue" rows=${rows.slice(0, PAGE_SIZE)} rowKey=${(row) => `${row.JobID}@${row.Namespace}`} empty="No job is waiting." columns=${{
+      <${Table} label="Queue" kind="queue" rows=${rows.slice(0, PAGE_SIZE)} rowKey=${(row) => `${row.JobID}@${row.Namespace}`} empty="No job is waiting." columns=${{
         Position: (row) => number(row.Position),
         Job: (row) => html`<a class="name" href=${jobHref(row.JobID, row.Namespace, "", { view: "explain" })}>${row.JobID}</a>`,
         Status: statusOf,

@@ -8,6 +8,8 @@ const POLL = { every: 10000 };
 
 const dashboard = (report) => report?.Dashboard && html`<a href="http://${report.Dashboard.replace(/^http:\/\//, "")}" target="_blank" rel="noreferrer">Ray's dashboard</a>`;
 
+const isLoopback = (report) => /^(http:\/\/)?(127\.|localhost:|\[::1\])/.test(report.Dashboard);
+
 export const DashboardLink = () => dashboard(useApi("ui/ray", {}, { once: true }).data?.Report);
 
 export function RayHealth({ denied }) {
@@ -19,19 +21,20 @@ export function RayHealth({ denied }) {
       "Live nodes": number(report.AliveNodes),
       "Dead nodes": number(report.DeadNodes),
       Version: report.Version,
-      Dashboard: dashboard(report) || "not started",
+      Dashboard: report.Dashboard ? html`${dashboard(report)}${isLoopback(report) && html` <span class="muted">${report.Dashboard}, only on the host of Ray's head or through a tunnel</span>`}` : "not started",
     }} />`;
   }}<//>`;
 }
 
-/** Ray's actors and tasks on the node's GPUs, or on one of them. */
+/** Ray's actors, tasks and placement groups on the node's GPUs, or on one of them. */
 export function RayHolders({ holders, deviceId }) {
   const found = (holders.data ?? []).filter((one) => !deviceId || one.DeviceID === deviceId);
-  const distinct = [...new Map(found.map((one) => [one.Pid, one])).values()];
-  const unnamed = holders.error?.message ?? (holders.data && "a task or placement group that uses no GPU memory");
+  const distinct = [...new Map(found.map((one) => [`${one.Pid} ${one.Name}`, one])).values()];
+  const unnamed = holders.error?.message ?? (holders.data && "a task that uses no GPU memory");
   if (!distinct.length) return html`<div>Ray${unnamed && html`<span class="muted">: ${unnamed}</span>`}</div>`;
   return distinct.map((one) => html`<div>
-    Ray ${one.Kind} <b>${one.Name}</b>${one.JobID && ` of Ray job ${one.JobID}`}, PID ${one.Pid}, ${ago(one.Since)}
+    Ray ${one.Kind} <b>${one.Name}</b>${one.JobID && ` of Ray job ${one.JobID}`}${one.Pid > 0 && `, PID ${one.Pid}`}${one.Since > 0 && html`, ${ago(one.Since)}`}
+    ${deviceId && !one.IsCertain && html` <span class="muted">(this card or another: Ray does not record which)</span>`}
   </div>`);
 }
 
