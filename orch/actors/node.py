@@ -16,6 +16,7 @@ from orch.actors.host.alloc_updates import HOLD_SECONDS, Reports
 from orch.actors.host.api_proxy import ApiPort
 from orch.actors.host.cache_reports import CacheReports, Caches
 from orch.actors.host.endpoint import HostEndpoint
+from orch.actors.host.spool_keeper import SpoolKeeper
 from orch.actors.host.task_rpc import ServersForTasks
 from orch.actors.messages import (
     LeaveHost,
@@ -81,6 +82,7 @@ class NodeAgent:
     cache_reports: CacheReports | None = None
     _recovery: asyncio.Task[None]
     _endpoint: HostEndpoint
+    _spool: SpoolKeeper
     _lock: int
 
     def __init__(self, name: str, servers: Servers, *, clock: Clock | None = None) -> None:
@@ -126,8 +128,15 @@ class NodeAgent:
         self.client = client
         self._lock = lock
         self._endpoint = HostEndpoint(client, self._host_changed, self._ray_devices)
+        self._spool = SpoolKeeper(self._servers, client)
+        self._changes.add(asyncio.create_task(self._check_spool()))
         self._recovery = asyncio.create_task(asyncio.to_thread(client.recover))
         self._task = asyncio.create_task(self._run())
+
+    async def _check_spool(self) -> None:
+        while True:
+            with containing("agent", "the check of the history spool"):
+                await self._spool.check()
 
     def report_caches(self, caches: Caches) -> None:
         """Have the leader account for these caches; call after `start`."""
@@ -403,6 +412,10 @@ class NodeAgent:
         self._loop.call_soon_threadsafe(begin)
 
     async def _park(self, exit_actor: Callable[[], None]) -> None:
+        if not await self._spool.may_park():
+            log.info("this host is idle, but stays until the archive has received its history")
+            self._parking = None
+            return
         log.info("this host is idle: its agent exits, so that Ray's autoscaler can remove the host")
         while True:
             try:

@@ -34,6 +34,7 @@ LABELS: Final = {
     "actors/leadership/scheduler_liveness.py _despite_faults": "liveness",
     "actors/leadership/scheduler_liveness.py _hold": "liveness",
     "actors/multiregion.py _run": "multiregion",
+    "actors/node.py _check_spool": "agent",
     "actors/node.py _park": "agent",
     "actors/node.py _report_rest": "reporter",
     "actors/node.py _run": "agent",
