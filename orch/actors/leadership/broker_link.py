@@ -23,6 +23,7 @@ from orch.actors.leadership.watchdog import Watchdog
 from orch.actors.rpc.transport import NoActor, Peers
 from orch.broker.protocol import SYNC, Credit, Synced
 from orch.broker.proxy import BrokerProxy, Given
+from orch.model.backoff import Backoff
 from orch.model.errors import NoLeader, OrchError, Timeout
 from orch.model.values import MILLISECOND, SECOND
 
@@ -220,9 +221,9 @@ class BrokerLink:
             self._probe = asyncio.create_task(self._await_actor())
 
     async def _await_actor(self) -> None:
-        pause = PROBE_SECONDS
+        backoff = Backoff(PROBE_SECONDS, LONGEST_PROBE_SECONDS)
         while not self._is_over:
-            await asyncio.sleep(pause)
+            await asyncio.sleep(backoff.take())
             try:
                 if await self._is_usable():
                     self._proxy.rebuild()
@@ -230,7 +231,6 @@ class BrokerLink:
             except Exception:  # a bug must not keep the broker in the leader's process for the whole term
                 log.exception("cannot probe %s; will retry", self._actor)
                 self._on_fault()
-            pause = min(2 * pause, LONGEST_PROBE_SECONDS)
         if not self._is_over:
             log.info("the eval broker runs in %s", self._actor)
             self._fallback = self._probe = None

@@ -17,6 +17,7 @@ import urllib3
 from urllib3 import exceptions
 
 from orch.platform.jitter import JITTER
+from orch.platform.tls import client_context
 from orch.runtime.fetch.source import FetchFailed, Meter, report
 
 TIMEOUT: Final = urllib3.Timeout(connect=30, read=300)
@@ -85,11 +86,8 @@ class Web:
 
     def __init__(self, *, insecure: bool, meter: Meter) -> None:
         self._meter = meter
-        self._context = ssl.create_default_context()
-        self._context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 would reject CAs that other clients accept
+        self._context = client_context(verifies=not insecure)
         if insecure:
-            self._context.check_hostname = False
-            self._context.verify_mode = ssl.CERT_NONE
             urllib3.disable_warnings(exceptions.InsecureRequestWarning)
         self._direct = urllib3.PoolManager(ssl_context=self._context)
 

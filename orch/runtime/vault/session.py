@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from orch.interfaces import Vault, VaultResponse
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
+from orch.model.backoff import Backoff
 from orch.model.errors import NotFound, OrchError, SystemFailure, UserError
 from orch.model.job import Task, VaultConfig
 from orch.model.record import Record
@@ -74,7 +75,7 @@ class VaultSession:
 
     def enter(self, note: Callable[[TaskEvent], None], cancellation: threading.Event) -> None:
         """Get a valid token, waiting while Vault is unreachable. Raises: UserError if Vault denies the login."""
-        delay, told = FIRST_DELAY, ""
+        backoff, reported = Backoff(FIRST_DELAY, MAX_DELAY), ""
         while not cancellation.is_set():
             try:
                 self.keep_up()
@@ -82,11 +83,10 @@ class VaultSession:
             except SystemFailure as error:
                 if self.login.token and not 0 < self.login.until < time.time_ns():
                     return  # the current token is still valid, and is renewed while the task runs
-                if str(error) != told:
-                    told = str(error)
-                    note(events.hook_message(f"Waiting for a Vault token: {told}"))
-            cancellation.wait(delay)
-            delay = min(2 * delay, MAX_DELAY)
+                if str(error) != reported:
+                    reported = str(error)
+                    note(events.hook_message(f"Waiting for a Vault token: {reported}"))
+            cancellation.wait(backoff.take())
 
     def keep_up(self) -> bool:
         """Renew the token, or else log in again; whether the token is new. Raises: OrchError."""

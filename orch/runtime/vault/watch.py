@@ -9,6 +9,7 @@ from typing import Final, final
 from orch.interfaces import Driver, TaskHandle
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
+from orch.model.backoff import Backoff
 from orch.model.errors import OrchError
 from orch.model.values import SECOND
 from orch.platform.jitter import JITTER
@@ -41,7 +42,7 @@ class VaultWatch:
         self._running = running
         self._note = note
         self._restart = restart
-        self._delay = FIRST_DELAY
+        self._backoff = Backoff(FIRST_DELAY, MAX_DELAY)
         self._reported = ""
 
     def start(self, *, at_once: bool = False) -> None:
@@ -74,7 +75,8 @@ class VaultWatch:
         except (OSError, OrchError) as error:
             self._try_again(str(error))
             return
-        self._delay, self._reported = FIRST_DELAY, ""
+        self._backoff.reset()
+        self._reported = ""
         config = self._session.config
         may_end = known.token and not known.is_renewable  # a token that may expire is replaced silently
         if is_new and not may_end:
@@ -89,8 +91,7 @@ class VaultWatch:
         if problem != self._reported:
             self._reported = problem
             self._note(events.hook_message(f"Failed to renew the Vault token; retrying: {problem}"))
-        self._plan(time.time_ns() + int(self._delay * JITTER.uniform(0.5, 1.0)))  # jitter spreads the retries
-        self._delay = min(2 * self._delay, MAX_DELAY)
+        self._plan(time.time_ns() + int(self._backoff.take() * JITTER.uniform(0.5, 1.0)))  # jitter spreads the retries
 
     def _signal(self, driver: Driver, handle: TaskHandle, signal: str) -> None:
         self._note(events.signaled_for(CHANGED, signal))
