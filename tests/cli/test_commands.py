@@ -142,6 +142,15 @@ def test_run_with_wait_returns_the_exit_code_of_the_task(run: Run, tmp_path: Pat
     assert "g[0] main | bye" in ran.out
 
 
+def test_following_the_logs_keeps_the_two_streams_apart_until_the_task_exits(run: Run, tmp_path: Path) -> None:
+    script = "echo 1; echo 2; echo oops >&2"
+    assert run("job", "run", "-wait", job_file(tmp_path, "both", script, type="batch")).code == 0
+    assert run("alloc", "logs", "-f", "-job", "both") == (0, "1\n2\n", "oops\n")
+    assert run("alloc", "logs", "-f", "-stdout", "-tail", "-n", "1", "-job", "both") == (0, "2\n", "")
+    ran = run("alloc", "logs", "-f", "-task", "missing", "-job", "both")
+    assert ran.code == 1 and ran.err.startswith("Error: cannot read the logs: ")
+
+
 def test_a_placement_failure_is_explained_and_exits_with_code_2(run: Run, tmp_path: Path) -> None:
     path = Path(job_file(tmp_path, "big", "true", type="batch"))
     path.write_text(path.read_text().replace("memory = 16", "memory = 90000000"))
