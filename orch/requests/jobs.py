@@ -55,7 +55,6 @@ def server_settings(snapshot: Snapshot, context: Context) -> ServerSettings:
         scheduler=snapshot.scheduler_config(),
         vault_clusters=None,
         vault_identity=_identity(VAULT_AUDIENCE.text(options), VAULT_TTL.of(options)),
-        has_mesh=False,
         consul_service_identity=_identity(CONSUL_SERVICE_AUDIENCE.of(options), CONSUL_SERVICE_TTL.of(options)),
         consul_task_identity=_identity(CONSUL_TASK_AUDIENCE.of(options), CONSUL_TASK_TTL.of(options)),
         **limits,
