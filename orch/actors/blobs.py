@@ -34,6 +34,7 @@ T = TypeVar("T")
 
 CALL_SECONDS: Final = 30.0
 MAINTAIN_SECONDS: Final = 60.0
+DISCARD_SECONDS: Final = 5.0
 ORPHAN_SECONDS: Final = 3600.0
 """How long blobs without a job stay: they are uploaded before their job is registered."""
 
@@ -86,6 +87,7 @@ class Blobs:
             "blob.put": lambda: self._put_here(call),
             "blob.get": lambda: store.get(call.owner, call.name),
             "blob.digest": lambda: store.digest(call.owner, call.name),
+            "blob.discard": lambda: store.discard(call.owner),
             "blob.names": lambda: store.names(call.owner),
             "blob.digests": lambda: store.digests(call.owner),
             "blob.summaries": lambda: list(self._summaries().items()),
@@ -142,6 +144,13 @@ class Blobs:
     async def names(self, job: JobKey) -> list[str]:
         """The job's blobs. Raises: SystemFailure."""
         return await self.listing(await self.identity(job))
+
+    async def discard(self, job: JobKey) -> None:
+        """Delete the upload of a job that will not be registered. Raises: Conflict if the job exists, NoLeader."""
+        if not (owner := await self.identity(job)).absent_at:
+            raise Conflict(f"job {job[1]!r} is registered and needs its blobs: `orch job stop -purge` deletes both")
+        asked = [self._ask(voter, "blob.discard", pack(BlobCall(owner=owner))) for voter in self._voters()]
+        await asyncio.wait(asked, timeout=DISCARD_SECONDS)  # the copy of a server that is down expires
 
     async def write(self, owner: Identity, name: str, data: bytes) -> None:
         """As `put`."""

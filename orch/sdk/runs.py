@@ -12,8 +12,9 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final
 
+from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY
-from orch.model.errors import BadRequest, Forbidden, OrchError, UserError
+from orch.model.errors import BadRequest, Forbidden, OrchError, SystemFailure, UserError
 from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
 from orch.sdk import run_inputs, upload
 from orch.sdk.cluster import Cluster, current
@@ -238,23 +239,40 @@ class RunOptions:
         meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
         job = self._job(job_id, runner.part_name(head), plan.get("workers", 1), meta, volumes, kept)
         job.checked()
-        for blob, content in {**parts, runner.part_name(head): head}.items():
-            put_blob(client, (namespace, job_id), blob, content)
-        path = f"/v1/var/{variable_path(job_id)}"
+        document = {**job.to_json()["Job"], "Namespace": namespace}
+        return _submit(client, (namespace, job_id), document, {**parts, runner.part_name(head): head}, secrets)
+
+
+def _submit(
+    client: Client,
+    job: tuple[str, str],
+    document: dict[str, Any],
+    blobs: Mapping[str, bytes],
+    secrets: Mapping[str, str],
+) -> JobHandle:
+    """Store a run's input and secrets, and register its job. A run that does not start leaves neither behind."""
+    path, is_sent = f"/v1/var/{variable_path(job[1])}", False
+    try:
+        for name, content in blobs.items():
+            put_blob(client, job, name, content)
         try:
             if secrets:
-                client.put(path, {"Items": secrets}, namespace=namespace)
+                client.put(path, {"Items": secrets}, namespace=job[0])
         except Forbidden:
             raise Forbidden(
-                f'a run with secrets needs a token that may write the variables "nomad/jobs/*" in namespace {namespace}'
+                f'a run with secrets needs a token that may write the variables "nomad/jobs/*" in namespace {job[0]}'
             ) from None
-        try:
-            return register(client, {**job.to_json()["Job"], "Namespace": namespace})[0]
-        except UserError:
-            if secrets:
+        is_sent = True
+        return register(client, document)[0]
+    except (OrchError, KeyboardInterrupt) as error:
+        is_unknown = isinstance(error, SystemFailure) or (is_sent and isinstance(error, KeyboardInterrupt))
+        if not is_unknown:  # or else the job may yet be registered, or no server responds
+            with suppress(OrchError):
+                client.delete("/v1/blobs", namespace=job[0], job=job[1])
+            if secrets and isinstance(error, UserError | KeyboardInterrupt):
                 with suppress(OrchError):
-                    client.delete(path, namespace=namespace)
-            raise
+                    client.delete(path, namespace=job[0])
+        raise
 
 
 def _is_port(port: object) -> bool:

@@ -229,6 +229,13 @@ class BlobStore:
             for name in names or ():
                 directory.delete(name)
 
+    def discard(self, owner: Identity) -> None:
+        """Delete what was uploaded for a job that was never registered."""
+        with self._lock:
+            found = self._directories.get(owner.job)
+            if found is not None and (found.owner.namespace_index, found.owner.job_index) == (owner.namespace_index, 0):
+                self._remove(found)
+
     def _remove(self, directory: _Directory) -> None:
         """The owner file goes last, so an interrupted removal is found again."""
         for name in tuple(directory.sizes):

@@ -176,6 +176,7 @@ def apply(call: Call) -> None:
         request["FairShareWeight"] = _weight(call)
     if is_file and call.program != "nomad":
         _warn_of_removals(call, request)
+    _warn_of_stored_bytes(call, request)
     if call.on("dry-run"):
         _dry_run(call, request)
         return
@@ -192,6 +193,21 @@ def _warn_of_removals(call: Call, request: Json) -> None:
     for field, key in _FILE_KEYS.items():
         if (old := stored.get(field)) and old != 1 and (request.get(field) or 1) == 1:  # 1 is the default weight
             call.warn(f"Warning: the file removes the namespace's `{key}`, which was {json.dumps(old)}")
+
+
+def _warn_of_stored_bytes(call: Call, request: Json) -> None:
+    if not isinstance(limit := (request.get("Policy") or {}).get("MaxStoredBytes"), int) or limit <= 0:
+        return
+    stored = 0
+    with suppress(OrchError):  # the request itself reports what is wrong
+        for caches in (False, True):
+            stored += call.client.get("/v1/usage/storage", caches=caches).data.get(request["Name"], 0)
+    if stored > limit:
+        call.warn(
+            f"Warning: the namespace stores {size(stored)}, more than a max_stored_bytes of {size(limit)}. With that "
+            "limit, history and idle caches are deleted to fit, and uploads, results and checkpoints that do not fit "
+            "are rejected. `orch job stop -purge` frees a job's data."
+        )
 
 
 def _weight(call: Call) -> float:
