@@ -149,14 +149,12 @@ class Progress:
         """Whether every allocation that the job asks for is at the goal."""
         if self.outcome is not None and self.outcome["Reason"] and (goal == "complete" or not self.job["Stop"]):
             return bool(self.outcome["Status"] == "complete")
-        if self.job["Stop"]:
-            return False
+        if self.job["Stop"] or (goal == "complete" and self.job["Type"] in ("batch", "sysbatch")):
+            return False  # only the servers know whether more allocations are due
         if goal == "healthy" and (deployment := self._own_deployment):
             return bool(deployment["Status"] == "successful")
-        if self._options.get("Gang"):
-            is_stopping = any(alloc["DesiredStatus"] != "run" for alloc in self.newest)
-            if is_stopping or (goal == "complete" and self.job["Status"] != "dead"):
-                return False
+        if self._options.get("Gang") and any(alloc["DesiredStatus"] != "run" for alloc in self.newest):
+            return False
         statuses = ("complete",) if goal == "complete" else ("running", "complete")
         return len(self.newest) >= sum(self._counts.values()) and all(
             alloc["ClientStatus"] in statuses and not failure_of(alloc) for alloc in self.newest
