@@ -412,7 +412,10 @@ class NodeAgent:
         self._loop.call_soon_threadsafe(begin)
 
     async def _park(self, exit_actor: Callable[[], None]) -> None:
-        if not await self._spool.may_park():
+        may_park = False
+        with containing("agent", "the parking of this host"):  # the ledger asks again while the host is idle
+            may_park = await self._spool.may_park()
+        if not may_park:
             log.info("this host is idle, but stays until the archive has received its history")
             self._parking = None
             return

@@ -10,6 +10,7 @@ import aiohttp
 import pytest
 
 from orch.actors.host.cache_reports import CacheReports
+from orch.actors.host.spool_keeper import SpoolKeeper
 from orch.actors.leadership import scheduler_liveness
 from orch.actors.leadership.broker_link import BrokerLink
 from orch.actors.leadership.scheduler_liveness import SchedulerLiveness
@@ -31,6 +32,7 @@ PAUSES: Final = (
     "actors.leadership.broker_link.PROBE_SECONDS", "actors.leadership.broker_link.HEARTBEAT_SECONDS",
     "actors.leadership.scheduler_liveness.LIVENESS_SECONDS", "actors.node.LEAVE_SECONDS",
     "actors.host.api_proxy.RETRY_SECONDS", "actors.host.cache_reports.REPORT_SECONDS", "runtime.usage_history.PERIOD",
+    "actors.host.spool_keeper.ROUND_SECONDS",
 )  # fmt: skip
 
 
@@ -63,16 +65,16 @@ async def test_a_fault_in_a_liveness_check_is_not_the_death_of_a_scheduler(
     assert is_logged(caplog) and "redelivering" not in caplog.text
 
 
-async def test_an_idle_host_is_parked_despite_a_fault(
+async def test_an_idle_host_is_parked_despite_faults(
     probe: Probe, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     await probe.node("n1")
     before, exited = faults()["agent"], threading.Event()
+    inject(monkeypatch, SpoolKeeper, "may_park", 1)
     inject(monkeypatch, NodeAgent, "leave", 1)
-    probe.cluster.nodes["n1"].park(exited.set)
-    await until(exited.is_set)
+    await until(lambda: exited.is_set() or probe.cluster.nodes["n1"].park(exited.set))
     del probe.cluster.nodes["n1"]  # it has closed itself
-    assert faults()["agent"] == before + 1 and is_logged(caplog)
+    assert faults()["agent"] == before + 2 and is_logged(caplog)
 
 
 async def test_a_change_of_the_node_record_is_sent_despite_a_fault(
@@ -105,14 +107,15 @@ async def test_the_api_port_and_periodic_reports_survive_faults(
 ) -> None:
     before, port = faults(), free_port()
     reports = calls_after_fault(monkeypatch, CacheReports, "report")
+    rounds = calls_after_fault(monkeypatch, SpoolKeeper, "_round")
     samples = calls_after_fault(monkeypatch, Operations, "take_sample")
     inject(monkeypatch, TunnelListeners, "open", 1)
     accepts = calls_after_fault(monkeypatch, asyncio.get_running_loop(), "sock_accept")
     await probe.node("n1")
     probe.cluster.nodes["n1"].answer_api("127.0.0.1", port)
-    await probe.sees({"orch.node.faults": before["agent"] + 3}, loop="agent")
+    await probe.sees({"orch.node.faults": before["agent"] + 4}, loop="agent")
     await probe.sees({"orch.node.faults": before["worker"] + 1}, loop="worker")
-    await until(lambda: reports and samples and accepts)
+    await until(lambda: reports and rounds and samples and accepts)
     async with aiohttp.request("GET", f"http://127.0.0.1:{port}/v1/nodes") as response:
         assert [one["Name"] for one in await response.json()] == ["n1"]
     assert is_logged(caplog)
@@ -124,10 +127,12 @@ async def test_failed_writes_of_the_node_database_are_counted_and_logged_once(
 ) -> None:
     probe.cluster.start_scheduler("scheduler")
     await probe.node("n1")
-    before, database = faults().get("database", 0), probe.cluster.nodes["n1"].client._database
+    await probe.run(job_of("work", shell_task("exec sleep 300")))
+    await probe.alloc("work")
+    before, database = faults()["database"], probe.cluster.nodes["n1"].client._database
     with database._lock:
         database._connection.execute("PRAGMA query_only = ON")
-    await probe.run(job_of("work", shell_task("true"), Type="batch"))
+    await probe.call("DELETE", "/v1/job/work")
     await probe.alloc("work", "complete")
     await probe.sees({"orch.node.faults": above(before + 1)}, loop="database")
     assert [one.name for one in caplog.records if "readonly database" in one.getMessage()] == ["orch.storage"]
