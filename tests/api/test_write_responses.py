@@ -37,7 +37,7 @@ from tests.support.secured import Secured, job_of, shell_task
 WRITERS: Final = range(3)
 AUDITED: Final = {"acl_enabled": "1", "audit.enabled": "1"}
 NOT_LOGGED: Final = (
-    "/v1/client/", "/v1/agent/", "/v1/operator/raft/", "/v1/blob/", "/v1/volumes/snapshot", "/v1/system/gc",
+    "/v1/client/", "/v1/agent/", "/v1/operator/raft/", "/v1/blob", "/v1/volumes/snapshot", "/v1/system/gc",
     "/v1/validate/", "/v1/jobs/parse", "/v1/job/{job_id:.*}/plan", "/v1/acl/identity/", "/v1/acl/oidc/auth-url",
     "/v1/namespaces/plan", "/v1/queue/forecast",
 )  # fmt: skip
