@@ -151,6 +151,13 @@ def test_following_the_logs_keeps_the_two_streams_apart_until_the_task_exits(run
     assert ran.code == 1 and ran.err.startswith("Error: cannot read the logs: ")
 
 
+def test_job_logs_print_one_attempt_after_the_other(run: Run, tmp_path: Path) -> None:
+    for script in ("seq 3000", "printf last"):
+        assert run("job", "run", "-wait", job_file(tmp_path, "twice", script, type="batch")).code == 0
+    first = [f"g[0] main (version 0, attempt 1) | {number}" for number in range(1, 3001)]
+    assert run("job", "logs", "twice").out.splitlines() == [*first, "g[0] main (version 1, attempt 1) | last"]
+
+
 def test_a_placement_failure_is_explained_and_exits_with_code_2(run: Run, tmp_path: Path) -> None:
     path = Path(job_file(tmp_path, "big", "true", type="batch"))
     path.write_text(path.read_text().replace("memory = 16", "memory = 90000000"))
