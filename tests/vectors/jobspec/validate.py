@@ -27,6 +27,7 @@ DIFFERS: Final[dict[str, str]] = {
         for number in (2, 5, 6, 7, 11, 12, 14, 18, 22, 24, 26, 29, 31, 34, 35, 36, 38, 40, 41, 42, 43)
     },
     "val-346": "a negative port is rejected",
+    **dict.fromkeys(("val-378", "val-510", "val-511", "val-652"), "a name that refers to nothing gives a warning"),
 }
 
 VALIDATE = "validate*.json"
