@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import queue
 import threading
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from orch.cli import outcome
@@ -16,15 +15,20 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_job, path
 from orch.cli.render import nanoseconds
 from orch.client.base import BUSY_SECONDS
+from orch.client.logs import follow_all
 from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
 TERMINAL: Final = ("complete", "failed", "lost")
 POLL: Final = "2s"
+DISCOVERY_SECONDS: Final = 1.0
+"""The interval at which a follower looks for new tasks."""
 BATCH: Final = ("batch", "sysbatch")
 PARALLEL_READS: Final = 16
 """Limit on concurrent reads of logs that are not followed."""
 Json = Mapping[str, Any]
+Key = tuple[str, str, str]
+"""A log stream: the allocation's ID, the task, and `stdout` or `stderr`."""
 
 
 @command(
@@ -107,24 +111,24 @@ def _attempts(allocs: Sequence[Json]) -> list[tuple[Json, str]]:
 
 
 class _Streams:
-    """One thread reads each log stream of each task; the calling thread prints the lines."""
+    """Prints the lines of all log streams of a job's tasks."""
 
     def __init__(self, call: Call, job_id: str, kinds: tuple[str, ...], version: int = 0) -> None:
         self._call = call
         self._job_id = job_id
         self._kinds = kinds
         self._version = version
-        self._lines: queue.Queue[tuple[str, bytes]] = queue.Queue()
-        self._threads: dict[tuple[str, str, str], threading.Thread] = {}
+        self._streams: dict[Key, tuple[str, bool]] = {}
+        """The prefix of each stream's lines, and whether the stream is followed."""
         self._slots = threading.Semaphore(PARALLEL_READS)
         self._errors: dict[str, OrchError] = {}
 
     @property
     def problem(self) -> str:
         """After `run`: which logs are missing, and why; empty if none is."""
-        if not self._threads:
+        if not self._streams:
             return f'No logs found for job "{self._job_id}": no matching task has started'
-        total = len({alloc_id for alloc_id, _, _ in self._threads})
+        total = len({alloc_id for alloc_id, _, _ in self._streams})
         removed = [alloc_id for alloc_id, error in self._errors.items() if isinstance(error, NotFound)]
         others = [error for error in self._errors.values() if not isinstance(error, NotFound)]
         lines = []
@@ -139,64 +143,53 @@ class _Streams:
 
     def run(self, *, follows: bool) -> None:
         """Print until every stream has ended and, when following, the job has finished."""
-        polled, is_over = 0.0, False
-        while True:
-            if not polled or (not is_over and time.monotonic() - polled > 1):
-                is_over = self._poll(follows)
-                polled = time.monotonic()
-            try:
-                prefix, line = self._lines.get(timeout=0.2)
-            except queue.Empty:
-                if is_over and not any(thread.is_alive() for thread in self._threads.values()) and self._lines.empty():
-                    return
-                continue
+        for prefix, line in follow_all(lambda: self._discover(follows), self._lines, DISCOVERY_SECONDS):
             self._call.stdout.write(prefix)
             self._call.stdout.write_raw(line + b"\n")
 
-    def _poll(self, follows: bool) -> bool:
-        """Start reading the logs of new tasks. Returns whether no more tasks can appear."""
-        flags = self._call.parsed.flags
+    def _discover(self, follows: bool) -> tuple[Iterator[Key], bool]:
+        """The new streams, and whether more tasks may start."""
         with self._call.trying("Error: cannot list the job allocations"):
             is_over = not follows or _has_finished(self._call, self._job_id)
             found = self._call.read("AllocationListStub", path("job", self._job_id, "allocations"))
         found = [one for one in found if one["JobVersion"] >= self._version]
-        shown = ""
-        for alloc, attempt in _attempts(found):
+        return self._new_streams(found, follows), not is_over
+
+    def _new_streams(self, allocs: Sequence[Json], follows: bool) -> Iterator[Key]:
+        """Yield each stream when its read may start."""
+        flags, shown = self._call.parsed.flags, ""
+        for alloc, attempt in _attempts(allocs):
             if flags.get("group") not in (None, "", alloc["TaskGroup"]):
                 continue
             if attempt != shown and not follows:  # one attempt after the other
-                for thread in self._threads.values():
-                    thread.join()
+                for _ in range(PARALLEL_READS):
+                    self._slots.acquire()
+                self._slots.release(PARALLEL_READS)
             shown = attempt
             for task, state in sorted((alloc["TaskStates"] or {}).items()):
                 if nanoseconds(state["StartedAt"]) and flags.get("task") in (None, "", task):
-                    for kind in self._kinds:
-                        self._start(alloc, task, kind, attempt, follows and alloc["ClientStatus"] not in TERMINAL)
-        return is_over
+                    yield from self._add(alloc, task, attempt, follows and alloc["ClientStatus"] not in TERMINAL)
 
-    def _start(self, alloc: Json, task: str, kind: str, attempt: str, follows: bool) -> None:
-        key = (alloc["ID"], task, kind)
-        if key in self._threads:
-            return
-        colour = COLOURS[len(self._threads) // len(self._kinds) % len(COLOURS)]
+    def _add(self, alloc: Json, task: str, attempt: str, follows: bool) -> Iterator[Key]:
+        colour = COLOURS[len(self._streams) // len(self._kinds) % len(COLOURS)]
         name = alloc["Name"].removeprefix(f"{self._job_id}.")
-        prefix = self._call.colour(f"{name} {task}{attempt} |", colour) + " "
-        if not follows:
-            self._slots.acquire()
-        self._threads[key] = threading.Thread(target=self._pump, args=(key, prefix, follows), daemon=True)
-        self._threads[key].start()
+        for kind in self._kinds:
+            if (key := (alloc["ID"], task, kind)) not in self._streams:
+                self._streams[key] = self._call.colour(f"{name} {task}{attempt} |", colour) + " ", follows
+                if not follows:
+                    self._slots.acquire()
+                yield key
 
-    def _pump(self, key: tuple[str, str, str], prefix: str, follows: bool) -> None:
+    def _lines(self, key: Key) -> Iterator[tuple[str, bytes]]:
+        prefix, follows = self._streams[key]
         rest = b""
         try:
             for part in log_parts(self._call, *key, follow=follows):
                 *lines, rest = (rest + part).split(b"\n")
-                for line in lines:
-                    self._lines.put((prefix, line))
+                yield from ((prefix, line) for line in lines)
         except OrchError as error:
             self._errors[key[0]] = error
-        finally:
-            if not follows:
-                self._slots.release()
         if rest:
-            self._lines.put((prefix, rest))
+            yield prefix, rest
+        if not follows:
+            self._slots.release()
