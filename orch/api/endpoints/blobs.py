@@ -79,6 +79,12 @@ async def list_blobs(server: Server, query: Query) -> list[str]:
     return await server.blobs.names(await _existing_job(server, query))
 
 
+@call("/v1/blobs", methods=("DELETE",), gives=None, params=JOB)
+async def discard_blobs(server: Server, query: Query) -> None:
+    """Delete what was uploaded for a job that is not registered. Such blobs otherwise expire after an hour."""
+    await server.blobs.discard(_job(query))
+
+
 @call("/v1/calls", is_json=False)
 async def exchange_calls(server: Server, query: Query) -> Any:
     """A worker of a function run reports outcomes and claims calls."""

@@ -267,6 +267,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     "PUT /v1/blob/{name}": Need(_may_write_blob),
     "GET /v1/blob/{name}": Need(_may_read_blobs),
     "GET /v1/blobs": Need(_may_read_blobs),
+    "DELETE /v1/blobs": Need(lambda acl, _, query: acl.allows(query.namespace, "submit-job", "register-job")),
     "PUT /v1/calls": Need(lambda acl, _, query: _is_own_job(acl, query)),
     "GET /v1/calls": Need(_may_read_blobs),
     "GET /v1/usage/storage": Need(_may_read_some_quota),
