@@ -62,6 +62,7 @@ async def _excess(server: Server) -> list[Excess]:
     """What waits for the archive and exceeds a limit. Neither a full disk nor a full directory may reject new blobs."""
     policy, store = pieces_of(server).policy, server.blobs.store
     run_data = await asyncio.to_thread(store.usage, with_history=False)
+    run_data.update(await server.cached_bytes("kept"))  # history also makes way for caches
     if (await asyncio.to_thread(shutil.disk_usage, server.settings.get("data_dir") or ".")).free < LOW_DISK:
         policy = replace(policy, max_pending_mb=0)
     found = [one for one in over_budget(server.state(), policy, run_data) if one.is_pending]
