@@ -9,8 +9,9 @@ from typing import Any, Final
 from orch.actors.messages import Ask
 from orch.model.codec import pack, unpack, unpack_in_pieces
 from orch.model.command import Command, JobRegister
+from orch.model.job import Job
 from orch.requests import Context
-from orch.requests.jobs import check_large, server_settings
+from orch.requests.jobs import CheckedJob, Comparison, check_large, server_settings
 from orch.requests.versions import check_version
 from orch.requests.weight import is_heavy, is_large
 from orch.state.snapshot import Snapshot
@@ -30,13 +31,22 @@ async def validated(operation: str, arguments: dict[str, Any], state: Snapshot, 
     """The arguments with the validation of the large job that the operation stores, if there is such a job."""
     if operation == "job.register" and is_heavy(arguments["Job"]):
         settings = server_settings(state, context)
-        return {**arguments, "Job": await asyncio.to_thread(check_large, arguments["Job"], settings)}
+        stored = state.job(arguments.get("Namespace", ""), arguments.get("JobID", ""))
+        checked = await asyncio.to_thread(check_large, arguments["Job"], settings)
+        return {**arguments, "Job": checked, "Comparison": await _compared(stored, checked)}
     if operation == "job.revert":
         old = state.job_version(arguments["Namespace"], arguments["JobID"], arguments.get("JobVersion") or 0)
         if old is not None and is_large(old):
             settings = server_settings(state, context)
-            return {**arguments, "Checked": await asyncio.to_thread(check_version, old, settings)}
+            stored = state.job(old.namespace, old.id)
+            checked = await asyncio.to_thread(check_version, old, settings)
+            return {**arguments, "Checked": checked, "Comparison": await _compared(stored, checked)}
     return arguments
+
+
+async def _compared(stored: Job | None, checked: CheckedJob) -> Comparison | None:
+    job = checked.prepared.job
+    return None if stored is None else Comparison(stored, job, await asyncio.to_thread(stored.asks_same, job))
 
 
 async def encode_ahead(operation: str, commands: Iterable[Command]) -> None:

@@ -79,6 +79,20 @@ class CheckedJob(NamedTuple):
     prepared: PreparedJob
 
 
+class Comparison(NamedTuple):
+    """The result of `stored.asks_same(job)`, computed in advance: comparing large jobs would block the leader."""
+
+    stored: Job
+    job: Job
+    is_same: bool
+
+
+def _asks_same(stored: Job, job: Job, known: object) -> bool:
+    if isinstance(known, Comparison) and known.stored is stored and known.job is job:
+        return known.is_same
+    return stored.asks_same(job)
+
+
 def check_ahead(document: Any, settings: ServerSettings) -> CheckedJob:
     """Validate a job before the request takes its lock."""
     return CheckedJob(document, settings, prepare(document, settings))
@@ -170,7 +184,8 @@ def store_job(
         raise Conflict(problem)
     job = name_policies(job, existing, context)
     hold = snapshot.job_hold(job.namespace, job.id)
-    is_unchanged = existing is not None and existing.asks_same(job) and not (hold and hold.failure and not job.stop)
+    is_same = existing is not None and _asks_same(existing, job, options.get("Comparison"))
+    is_unchanged = is_same and not (hold and hold.failure and not job.stop)
     if not is_unchanged and not job.stop:
         check_dependencies(snapshot, job, existing)
     priority = options.get("EvalPriority") or 0

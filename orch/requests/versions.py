@@ -34,7 +34,7 @@ def revert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
     """Register an older version again (R-790).
 
     Arguments: `Namespace`, `JobID`, `JobVersion`, `EnforcePriorVersion` (the version that must be current; or None),
-    and optionally `Checked`, the result of `check_version`.
+    and optionally `Checked`, the result of `check_version`, with its `Comparison`.
     """
     namespace, job_id = arguments["Namespace"], arguments["JobID"]
     check_registration_open(snapshot, arguments)
@@ -64,7 +64,7 @@ def revert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -
             "VariableFlags": submission.variable_flags,
             "Variables": submission.variables,
         }
-    options = {"Submission": sent, "Submitter": arguments.get("Submitter")}
+    options = {"Submission": sent, "Submitter": arguments.get("Submitter"), "Comparison": arguments.get("Comparison")}
     return store_job(snapshot, prepared.job, context, warnings=prepared.warnings, options=options)
 
 

@@ -17,7 +17,7 @@ import pytest
 from orch.actors import stalls
 from orch.api.encoding import large
 from orch.api.endpoints import job_checks
-from orch.model.job import TaskGroup
+from orch.model.job import Job, TaskGroup
 from orch.requests import versions, weight
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, secured, shell_task
@@ -79,7 +79,12 @@ async def test_no_write_converts_a_large_job_on_the_loop(tmp_path: Path, monkeyp
 
     async with secured(tmp_path) as api:
         await api.cluster.schedulers.pop("scheduler-1").close()  # in production a process of its own
-        for owner, name in ((TaskGroup, "trusted"), (TaskGroup, "to_short_json"), (versions, "prepare_job")):
+        for owner, name in (
+            (TaskGroup, "trusted"),
+            (TaskGroup, "to_short_json"),
+            (versions, "prepare_job"),
+            (Job, "asks_same"),
+        ):
             watch(owner, name)
         for version in "01":
             document = job_of("big", shell_task("true", Env=env), Type="batch", Meta={"v": version})
@@ -126,3 +131,14 @@ async def test_the_leaders_log_names_a_forwarded_write_that_holds_the_loop(
         await follower.ask("job.register", {"Job": job_of("web", shell_task("true")), **names})
     assert 'request job.register of job "web" in namespace "default" of the token ACCESSOR held' in caplog.text
     assert '(JobRegister) for Job "web" in namespace "default" held the event loop' in caplog.text
+
+
+async def test_a_scale_decodes_only_the_group_that_it_changes(tmp_path: Path) -> None:
+    env = {f"k{at}": "v" * 8 for at in range(weight.LARGE_VALUES)}
+    document = job_of("big", shell_task("true", Env=env), Type="batch")
+    document["TaskGroups"].append({"Name": "small", "Tasks": [shell_task("true")]})
+    async with secured(tmp_path) as api:
+        await api.ok("PUT", "/v1/jobs", {"Job": document})
+        await api.ok("PUT", "/v1/job/big/scale", {"Count": 2, "Target": {"Group": "small"}})
+        new, old = (one.task_groups for one in api.state.job_versions("default", "big"))
+        assert new[0] is old[0] and (old[1].count, new[1].count) == (1, 2)

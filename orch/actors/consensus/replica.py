@@ -376,7 +376,7 @@ class Replica:
         rejection: UserError | None = None
         if entry.kind is EntryKind.NORMAL and entry.data:
             if command is None:
-                command = await read_command(entry.data)
+                command = await read_command(entry.data, self.store.snapshot().job_versions)
                 cpu = time.thread_time()
             try:
                 if isinstance(command, StateRestore) and command.parts:
