@@ -77,8 +77,10 @@ def eventually(request: Callable[[], Any], what: str, timeout: float = 180) -> A
 class TwoRegions:
     """`eu` has three servers, and `us` has one. Every host is also a node."""
 
-    def __init__(self, home: Path, net: Network) -> None:
-        self.home, self.net = home, net
+    def __init__(self, home: Path, net: Network, more_config: str = "") -> None:
+        self.home, self.net, self._more_config = home, net, more_config
+        self.token = ""
+        """The ACL token of clients and commands."""
         self._agents: list[subprocess.Popen[bytes]] = []
         self._environment = {**os.environ, "HOME": str(home)}
         certificates.make(home / "tls", "-cli")
@@ -90,7 +92,8 @@ class TwoRegions:
         first = self.net.address(HOSTS[region][0])
         for host in HOSTS[region]:
             config = self.home / f"{host}.hcl"
-            config.write_text(CONFIG.format(host=host, address=self.net.address(host), first=first, **shared))
+            text = CONFIG.format(host=host, address=self.net.address(host), first=first, **shared)
+            config.write_text(text + self._more_config)
             with (self.home / f"{host}.log").open("wb") as log:
                 command = [*self.net.inside(host), ORCH, "agent", "-config", str(config)]
                 self._agents.append(
@@ -107,13 +110,16 @@ class TwoRegions:
         )
 
     def client(self, host: str, region: str = "") -> Client:
-        return Client(f"https://{self.net.address(host)}:{PORT}", region=region, tls=self.tls(host), timeout=60.0)
+        return Client(
+            f"https://{self.net.address(host)}:{PORT}", self.token, region=region, tls=self.tls(host), timeout=60.0
+        )
 
     def orch(self, host: str, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a command against a host's API."""
         tls = self.tls(host)
         variables = {
             "ORCH_ADDR": self.client(host).address,
+            "ORCH_TOKEN": self.token,
             "ORCH_CACERT": tls.ca,
             "ORCH_CLIENT_CERT": tls.cert,
             "ORCH_CLIENT_KEY": tls.key,
@@ -181,16 +187,18 @@ class Dispatcher(threading.Thread):
 
 
 @contextmanager
-def two_regions() -> Iterator[TwoRegions]:
+def two_regions(
+    more_config: str = "", is_ready: Callable[[TwoRegions, str], bool] = TwoRegions.is_ready
+) -> Iterator[TwoRegions]:
     """Both regions are running, and have not joined."""
     with network(*HOSTS["eu"], *HOSTS["us"]) as net:
         home = Path(tempfile.mkdtemp(prefix="or", dir="/tmp"))  # short, for Ray's socket paths
         home.chmod(0o711)
-        regions = TwoRegions(home, net)
+        regions = TwoRegions(home, net, more_config)
         try:
             for region in HOSTS:  # one after the other: Ray's start-up deadlines are short for a small machine
                 regions.start(region)
-                eventually(lambda region=region: regions.is_ready(region), f"{region} to start", timeout=300)
+                eventually(lambda region=region: is_ready(regions, region), f"{region} to start", timeout=300)
             yield regions
         finally:
             regions.close()
