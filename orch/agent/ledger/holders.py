@@ -61,7 +61,7 @@ def holders_of(
                     title, since = title.removeprefix("ray::").strip(), int(process.create_time() * SECOND)
                     found.append(RayHolder(device_id=name, kind="task", name=title, pid=pid, since=since))
     named, has_tasks = {one.device_id for one in found}, any(one.kind == "task" for one in found)
-    unnamed = {name: layout.devices[name].resource for name in device_ids if name in layout.devices.keys() - named}
+    unnamed = {name: card.resource for name in device_ids if name not in named and (card := layout.devices.get(name))}
     for name, resource in unnamed.items():
         spare = [(one, count) for one in groups if (count := _spare(one, resource, actors)) > 0]
         is_certain = not has_tasks and [count for _, count in spare] == [list(unnamed.values()).count(resource)]
