@@ -23,14 +23,16 @@ BY_ID: Final = Order(
 )
 
 
-@read("/v1/services", gives=list[objects.ServiceRegistrationListStub])
+@read("/v1/services", gives=list[objects.ServiceRegistrationListStub], params={"prefix": str})
 def list_services(state: Snapshot, query: Query) -> Found:
     """Names and tags of all services, by namespace."""
+    prefix = query.text("prefix")
 
     def body() -> Any:
         tags: dict[str, dict[str, set[str]]] = {}
         for one in state.services(query.namespaces):
-            tags.setdefault(one.namespace, {}).setdefault(one.service_name, set()).update(one.tags)
+            if one.service_name.startswith(prefix):
+                tags.setdefault(one.namespace, {}).setdefault(one.service_name, set()).update(one.tags)
         return [
             {
                 "Namespace": namespace,
