@@ -106,6 +106,7 @@ def difference(new_job: Job, old_job: Job, group: str) -> str | None:
         or _first(GROUP_CHANGES, new, old)
         or _consul(new.consul, old.consul)
         or _connect(new.services, old.services)
+        or _listing(new, old)
         or next((change for task in new.tasks if (change := _task(new_job, new, task, old_job, old))), None)
     )
 
@@ -152,6 +153,18 @@ def _connect(new: Iterable[Service], old: Iterable[Service]) -> str | None:
         if change := _first(CONNECT_CHANGES, service, earlier):
             return f"service {service.name}: {change}"
     return None
+
+
+def _listing(new: TaskGroup, old: TaskGroup) -> str | None:
+    """Changed checks start as pending, so an in-place update would unlist all instances at the same time."""
+    if new.orch is None or not new.orch.list_passing_only or _checked(new) == _checked(old):
+        return None
+    return "checks, with list_passing_only"
+
+
+def _checked(group: TaskGroup) -> list[tuple[Any, ...]]:
+    services = (*group.services, *(service for task in group.tasks for service in task.services))
+    return [(one.name, one.port_label, one.address, one.address_mode, one.checks) for one in services if one.checks]
 
 
 def _orch(new: OrchBlock | None, old: OrchBlock | None) -> str | None:
