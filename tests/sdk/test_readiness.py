@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import threading
 from collections import Counter
@@ -71,6 +72,7 @@ def test_a_failing_check_shows_everywhere(
     wait_until(lambda: not client.service("api", passing=True), "the instance to be left out")
     assert [one["Health"] for one in client.get("/v1/service/api").data] == ["failing"]
     wait_until(lambda: rendered.read_text() == "passing: 0 of 1", "the template to drop the instance")
+    assert main(("service", "info", "other"), program="orch") == 1
     assert "No registration" in shown("service", "info", "-passing", "api")
     assert f"Problems\napi.g[0] (failing check): {problem['Message']}\n" in shown("job", "status", "api")
     assert shown("status").startswith("ID ") and "degraded" not in shown("status")
@@ -89,6 +91,20 @@ def test_a_failing_check_shows_everywhere(
     assert (client.get("/v1/service/api").meta.index, job.allocations()[0]["ModifyIndex"]) == indexes
     page.touch()
     wait_until(lambda: job.health()["Status"] == "healthy", "the check to pass again")
+    job.stop(purge=True)
+
+
+def test_a_check_that_fails_before_its_task_has_started_says_so(cluster: ThreadedCluster) -> None:
+    check = {"Name": "alive", "Type": "tcp", "Interval": SECOND, "Timeout": SECOND}
+    group = {
+        "Networks": [{"DynamicPorts": [{"Label": "http"}]}],
+        "Services": [{"Name": "blocked", "Provider": "nomad", "PortLabel": "http", "Checks": [check]}],
+    }
+    template = {"EmbeddedTmpl": '{{ with nomadVar "nomad/jobs/blocked" }}{{ end }}', "DestPath": "local/x"}
+    job = JobHandle(Client(cluster.address), "blocked")
+    job.client.put("/v1/jobs", {"Job": job_of("blocked", shell_task("true", Templates=[template]), group=group)})
+    expected = re.compile(r'task "t" has not started \(.*nomad/jobs/blocked.*\), so check "alive"')
+    wait_until(lambda: any(expected.match(one["Message"]) for one in job.health()["Problems"] or ()), "the cause")
     job.stop(purge=True)
 
 

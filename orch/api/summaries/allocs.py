@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from orch.api.server.query import Query
 from orch.api.summaries.paging import batches, natural, page_of
-from orch.model.alloc import COMPLETE, FAILED, LOST, TASK_RUNNING, UNKNOWN, Allocation, TaskEvent, TaskState
+from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, TASK_RUNNING, UNKNOWN, Allocation, TaskEvent, TaskState
 from orch.model.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
 from orch.state.snapshot import Snapshot
@@ -68,12 +68,25 @@ def cause(alloc: Allocation, now: int) -> tuple[str, str]:
         if _is_looping(task, now):
             return name, f"restarted {task.restarts} times; {_crashes(task)[-1].display_message}"
     for check in alloc.failing_checks:
-        return check.task, f'check "{check.check}" of service "{check.service}" fails: {check.output}'
+        failure = f'check "{check.check}" of service "{check.service}" fails: {check.output}'
+        return check.task, _not_started(alloc) + failure
     latest = [(task.events[-1].time, name) for name, task in alloc.task_states.items() if task.events]
     if not latest:
         return "", alloc.client_description
     name = max(latest)[1]
     return name, alloc.task_states[name].events[-1].display_message
+
+
+def _not_started(alloc: Allocation) -> str:
+    """The start of a sentence on the task that holds up the allocation; empty if there is no such task."""
+    waiting = [
+        (task.events[-1].time, name, task.events[-1].display_message)
+        for name, task in alloc.task_states.items()
+        if not task.started_at
+        and task.events
+        and (alloc.client_status == PENDING or task.events[-1].type == "Template")
+    ]
+    return 'task "{1}" has not started ({2}), so '.format(*max(waiting)) if waiting else ""
 
 
 def alloc_row(alloc: Allocation, now: int) -> dict[str, Any]:

@@ -100,6 +100,10 @@ class AllocConsul:
         """The current state of all of the agent's checks."""
         self._checks.heard(checks)
 
+    def unreachable(self, reason: str) -> None:
+        """The agent has not responded for longer than its restart takes."""
+        self._checks.unreachable(reason)
+
     def refused(self, registration: Registration, reason: str) -> None:
         """The agent rejected a registration, possibly because the service's token expired."""
         self._note(registration.task, f"service {registration.body['Name']} is not registered in Consul yet: {reason}")

@@ -118,6 +118,19 @@ class AllocConsulChecks:
         for one in failed:
             self._hooks.on_restart(one.task, f"healthcheck: check {quoted(one.check.name)} unhealthy")
 
+    def unreachable(self, reason: str) -> None:
+        """Report the checks as failing, since nothing runs them. That restarts no task and fails no deployment."""
+        with self._lock:
+            failing = {
+                key: CheckState(
+                    service=one.service, check=one.check.name, task=one.task, status="failure", output=reason
+                )
+                for key, one in self._watched.items()
+            }
+            must_report, self._states = failing != self._states, failing
+        if must_report:
+            self._shared.changed(self._alloc_id)
+
     def status(self, check_id: str, on_update: str) -> CheckStatus:
         """A check's status for a deployment; pending until Consul reports it."""
         status = self._statuses.get(check_id)

@@ -43,6 +43,9 @@ class Listener(Protocol):
     def heard(self, checks: Checks) -> None:
         """The current state of all of the agent's checks."""
 
+    def unreachable(self, reason: str) -> None:
+        """The agent has not responded for longer than its restart takes."""
+
     def refused(self, registration: Registration, reason: str) -> None:
         """The agent rejected a registration, which will be retried."""
 
@@ -195,8 +198,10 @@ class Upkeep:
         if is_first:  # most hosts run no Consul, so that alone is not a warning
             expected = self._attributes or self._rows or isinstance(problem, UserError)
             log.log(logging.WARNING if expected else logging.INFO, "%s; retrying", problem)
-        if self._attributes and time.monotonic() - self._responded_at > GONE_AFTER:
+        if time.monotonic() - self._responded_at > GONE_AFTER:
             self._set_attributes({})
+            for listener in list(self._listeners.values()):
+                listener.unreachable(str(problem))
 
     def _sync_once(self) -> None:
         """One sync. Raises: SystemFailure while Consul is unreachable."""

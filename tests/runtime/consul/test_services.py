@@ -122,6 +122,14 @@ async def test_a_failing_check_degrades_its_job_until_the_check_passes(
         page.touch()
         await until(lambda: statuses() == ["success", "success", "pending"])
         assert (await client.get("/v1/health/job/shop")).data["Status"] == "healthy"
+        monkeypatch.setattr(upkeep, "GONE_AFTER", 0)
+        agent.kill()
+        try:
+            await until(lambda: statuses() == ["failure"] * 3)
+            assert "Consul" in (await client.get("/v1/health/job/shop")).data["Problems"][0]["Message"]
+        finally:
+            agent.start()
+        await until(lambda: statuses()[:2] == ["success", "success"])
 
 
 def test_script_checks_run_in_their_task_and_report_to_consul(agent: TestConsul, node: TestNode) -> None:
