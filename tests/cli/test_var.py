@@ -53,6 +53,14 @@ def test_put(run: Run, address: str, monkeypatch: Any, words: str, stdin: str, e
         assert (ran.code, Client(address).get("/v1/var/forms").data["Items"]) == (0, expected)
 
 
+@pytest.mark.parametrize("words", ["purge locked", "put -force locked a=1", "put locked a=1"])
+def test_a_write_to_a_locked_variable_names_the_lock(run: Run, address: str, words: str) -> None:
+    held = Client(address).put("/v1/var/locked?lock-acquire", {}).data
+    ran = run("var", *words.split())
+    Client(address).put("/v1/var/locked?lock-release", {"Lock": held["Lock"]})
+    assert ran.code == 1 and "the variable is locked" in ran.err
+
+
 @pytest.fixture
 def lock(tmp_path: Path) -> Iterator[Lock]:
     started: list[subprocess.Popen[str]] = []

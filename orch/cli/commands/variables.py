@@ -172,7 +172,7 @@ def put(call: Call) -> None:
     try:
         stored = call.client.put(_where(variable["Path"]), request, cas=cas, **place).data
     except Conflict as error:
-        raise Failure(_conflict(call, error, index)) from error
+        raise Failure(_conflict(call, error, cas)) from error
     except OrchError as error:
         raise Failure(f"Error: cannot write the variable: {said(error)}") from error
     _print(call, stored)
@@ -218,13 +218,15 @@ def _specification(call: Call, where: str) -> dict[str, Any]:
     return {_FIELDS[key]: value for key, value in data.items()}
 
 
-def _conflict(call: Call, error: OrchError, index: str) -> str:
-    """The message for a failed check-and-set."""
+def _conflict(call: Call, error: OrchError, index: str | None) -> str:
+    """The message for a failed check-and-set, or for a write that a lock prevents."""
     try:
         stored = json.loads(str(error))
     except ValueError:
         return f"Error: cannot write the variable: {said(error)}"
     when, now = moment(stored.get("ModifyTime")), stored.get("ModifyIndex") or 0
+    if not index or str(index) == str(now) or stored.get("Lock"):
+        return "Error: the variable is locked: wait until its `var lock` has ended, or stop that program"
     return (
         f"\n{call.bold('Check-and-Set conflict')}\n\n"
         f"  The write expected modify index {index}, but the variable has modify index {now} (changed {when}).\n"
