@@ -77,6 +77,10 @@ def _no_operand(operand: str) -> Apply:
     return lambda scenario, _: _without(scenario, lambda one: one.operand == operand)
 
 
+def _any_version(attribute: str) -> Apply:
+    return lambda scenario, _: _without(scenario, lambda one: one.left_target == attribute)
+
+
 def _no_constraint(scenario: Scenario, place: Place) -> Scenario:
     return _without(scenario, lambda one: describe(one) == place.detail)
 
@@ -172,6 +176,12 @@ CHANGES: Final[Mapping[str, tuple[str, Apply]]] = {
     "node is ineligible": ("make the node eligible", _node_has(scheduling_eligibility=ELIGIBLE)),
     "node is ": ("bring the node back", _node_has(status=READY)),
     "the job does not allow ": ("let the job run in {}", _elsewhere),
+    "constraint ${attr.consul.version} ": (
+        "give the node a Consul agent (consul.address) whose version meets {}", _any_version("${attr.consul.version}"),
+    ),
+    "constraint ${attr.vault.version} ": (
+        "give the node a Vault server (vault.address) whose version meets {}", _any_version("${attr.vault.version}"),
+    ),
     "constraint ": ("drop the constraint {}", _no_constraint),
     "missing driver raw_exec": ("enable driver raw_exec (orch up -raw-exec)", _DRIVER),
     "missing driver mock_driver": ("enable driver mock_driver (orch up -option driver.mock_driver.enable=1)", _DRIVER),
@@ -183,7 +193,8 @@ CHANGES: Final[Mapping[str, tuple[str, Apply]]] = {
     ),
     "missing driver exec": ("run the node as root with runc installed, which driver exec needs", _DRIVER),
     "missing driver ": (
-        "enable driver {} on the node: install it, and check the options driver.denylist and plugin_dir", _DRIVER,
+        "enable driver {} on the node: install it, and check the options driver.allowlist, driver.denylist and "
+        "plugin_dir", _DRIVER,
     ),
     "GPU share too large: ": ("request a smaller gpu_memory ({})", _any_device),
     "driver ": ("repair the driver on the node: {}", _DRIVER),

@@ -20,8 +20,6 @@ from orch.scheduling.view import ClusterView
 from tests.scheduling.test_evaluate import NODE, accept, run
 from tests.scheduling.worlds import read_nodes, view_of
 
-ENABLE_RAW = "enable driver raw on the node: install it, and check the options driver.denylist and plugin_dir"
-
 
 def _world(nodes: list[dict[str, Any]], **group: Any) -> tuple[ClusterView, EvalBundle]:
     task = {"Name": "t", "Driver": "raw", "Resources": group.pop("Resources", {"CPU": 400})}
@@ -57,6 +55,9 @@ ONE_CORE = {
         "Cpu": {"CpuShares": 1000, "TotalCpuCores": 1, "ReservableCpuCores": [0]},
     }
 }
+ENABLE_RAW = (
+    "enable driver raw on the node: install it, and check the options driver.allowlist, driver.denylist and plugin_dir"
+)
 LINUX = [{"LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "linux"}]
 
 
@@ -69,6 +70,11 @@ LINUX = [{"LTarget": "${attr.kernel.name}", "Operand": "=", "RTarget": "linux"}]
         "less of two things": (
             [{}], {"Resources": {"CPU": 2000, "MemoryMB": 2000}},
             "ask for 1000 instead of 2000 MHz cpu, 1000 instead of 2000 MiB memory",
+        ),
+        "no Consul": (
+            [{}],
+            {"Constraints": [{"LTarget": "${attr.consul.version}", "Operand": "semver", "RTarget": ">= 1.8.0"}]},
+            "give the node a Consul agent (consul.address) whose version meets semver >= 1.8.0",
         ),
         "a constraint": ([{}], {"Constraints": LINUX}, "drop the constraint ${attr.kernel.name} = linux"),
         "a drain": ([{"DrainStrategy": {"Deadline": 0}}], {}, "cancel the drain (orch node drain -disable)"),
