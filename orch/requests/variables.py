@@ -77,7 +77,7 @@ def apply(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) ->
 
 @operation("keyring.rotate")
 def rotate(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Make a root key the active key. Arguments: `Key`: the packed record. The response omits the key material."""
+    """Store an active or prepublished root key. Arguments: `Key`, packed. The response omits the key material."""
     key = unpack(arguments["Key"], RootKey)
     shown = pack(replace(key, wrapped_keys=()))
     return Decision((RootKeyUpsert(root_key=key),), lambda index, _: {"Key": shown, "Index": index})

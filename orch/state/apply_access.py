@@ -119,6 +119,8 @@ def expire_one_time_tokens(command: OneTimeTokenExpire, view: Snapshot, *, into:
 def upsert_root_key(command: RootKeyUpsert, view: Snapshot, *, into: Tables) -> None:
     """Store a root key. One key is active; the previous key becomes inactive and can still decrypt."""
     key = command.root_key
+    if key.publish_time and key.create_index and view.root_key(key.key_id) is None:
+        return  # the key was removed while its activation was in flight
     if key.state == "active":
         for other in tuple(view.root_keys()):
             if other.state == "active" and other.key_id != key.key_id:

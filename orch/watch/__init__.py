@@ -24,6 +24,7 @@ leader that is still to be applied would be decided a second time.
 - `clients.py`: allocation status updates from nodes
 - `periodic.py`: periodic launches
 - `dispatch.py`: dispatch of parameterized jobs
+- `root_keys.py`: the activation of prepublished root keys
 - `gc.py`: garbage collection
 - `volume_claims.py`, `volumes.py`: granting and releasing CSI volume claims
 """

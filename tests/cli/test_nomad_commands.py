@@ -16,11 +16,6 @@ from tests.vectors.support import documents
 
 LIST: Final = Path(__file__).with_name("nomad_commands.txt")
 """One line per Nomad command: its name and its flags, except those that all commands take."""
-LACKING: Final[Mapping[str, tuple[str, str]]] = {
-    "operator root keyring remove": ("force", "a key that something is sealed with is never removed"),
-    "operator root keyring rotate": ("prepublish", "a new key is used at once"),
-}
-"""Flags that orch lacks, by command, with the reason. `*` means that the whole command is missing."""
 
 
 def _listed() -> Iterator[tuple[str, frozenset[str]]]:
@@ -34,16 +29,12 @@ LISTED: Final = tuple(_listed())
 
 @pytest.mark.parametrize(("name", "wanted"), LISTED, ids=[name for name, _ in LISTED])
 def test_nomad_commands_exist_with_their_flags(name: str, wanted: frozenset[str]) -> None:
-    lacking, _ = LACKING.get(name, ("", ""))
     found, rest = tree.find(tuple(name.split()))
-    if lacking == "*":
-        assert rest, f"`{name}` is there now: remove it from the list"
-        return
     if found in tree.UNSUPPORTED:
         return
     assert not rest and tree.COMMANDS[found].target, f"there is no command `{name}`"
     known = {flag.name for flag in (*COMMON, *load(found).flags)}
-    assert wanted - known == set(lacking.split()), f"flags that `{name}` lacks, against those listed here"
+    assert wanted - known == set(), f"flags that `{name}` lacks"
 
 
 def test_recorded_command_lines_parse() -> None:

@@ -22,6 +22,7 @@ from orch.watch.deployments import DeploymentWatcher
 from orch.watch.drains import Drainer
 from orch.watch.gc import GarbageCollector
 from orch.watch.periodic import PeriodicLauncher
+from orch.watch.root_keys import KeyPublisher
 from orch.watch.variable_locks import LockKeeper
 from tests.metrics.fault_places import covers, inject, is_logged
 from tests.metrics.probe import Probe, above, moves, positive
@@ -36,6 +37,7 @@ WATCHERS: Final = {
     "periodic": PeriodicLauncher,
     "gc": GarbageCollector,
     "locks": LockKeeper,
+    "keys": KeyPublisher,
 }
 DUTIES: Final = [
     ("evaluations", LeaderQueues, "observe"),

@@ -50,6 +50,7 @@ from orch.watch.drains import Drainer
 from orch.watch.gc import GarbageCollector
 from orch.watch.heartbeats import Heartbeats
 from orch.watch.periodic import PeriodicLauncher
+from orch.watch.root_keys import KeyPublisher
 from orch.watch.variable_locks import LockKeeper
 
 log: Final = logging.getLogger("orch.leader")
@@ -95,6 +96,7 @@ class Leader:
             "periodic": PeriodicLauncher(ids=ids),
             "gc": self._collector,
             "locks": self._locks,
+            "keys": KeyPublisher(),
         }
         self.duties = tuple(Duty(name, one, replica.telemetry, snapshot, now=now) for name, one in watchers.items())
         self.heartbeats.restore(snapshot, now=now)

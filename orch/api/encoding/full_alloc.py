@@ -32,8 +32,9 @@ def alloc_json(alloc: Allocation, state: Snapshot) -> dict[str, Any] | Deferred:
 
 def _signing_key(alloc: Allocation, state: Snapshot) -> str:
     """The root key that was active when the allocation was created."""
-    older = [key for key in state.root_keys() if key.create_index <= alloc.create_index]
-    return max(older, key=lambda key: key.create_index).key_id if older else ""
+    published = (key for key in state.root_keys() if key.publish_time <= alloc.create_time)
+    older = [key for key in published if key.create_index <= alloc.create_index]
+    return max(older, key=lambda key: (key.publish_time or key.create_time, key.create_index)).key_id if older else ""
 
 
 def bare_alloc_json(alloc: Allocation) -> dict[str, Any]:

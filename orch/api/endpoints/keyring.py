@@ -14,7 +14,7 @@ from orch.actors.server import Server
 from orch.api.encoding.bodies import Duration
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
-from orch.api.server.query import Query
+from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.codec import pack, unpack
@@ -42,11 +42,20 @@ def _shown_key(key: RootKey) -> dict[str, Any]:
     return {name: value for name, value in full(key).items() if name != "WrappedKeys"}
 
 
-@call("/v1/operator/keyring/rotate", gives=objects.KeyringRotateResponse, params={"full": bool})
+@call("/v1/operator/keyring/rotate", gives=objects.KeyringRotateResponse, params={"full": bool, "publish_time": int})
 async def rotate(server: Server, query: Query) -> Any:
-    """Make a new root key active. With `full`, also re-encrypt what older keys encrypted."""
-    is_full = query.flag("full")
+    """Make a new root key active. With `full`, also re-encrypt what older keys encrypted.
+
+    With `publish_time`, in ns since the epoch, the key is in the JWKS at once and becomes active at that time.
+    """
+    is_full, publish_time = query.flag("full"), query.count("publish_time") or 0
+    if publish_time >= 2**63:
+        raise Rejected("the parameter publish_time takes nanoseconds since the epoch, before the year 2262")
+    if is_full and publish_time:
+        raise Rejected("a prepublished key cannot encrypt variables yet: use either full or publish_time")
     made = await asyncio.to_thread(server.secrets.keyring.make, server.ids(), now=server.clock.now())
+    if publish_time:
+        made = replace(made, state="prepublished", publish_time=publish_time)
     reply = await ask(server, "keyring.rotate", {"Key": pack(made)})
     await server.replica.read_barrier()
     if is_full:
@@ -75,9 +84,13 @@ async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
             await asyncio.gather(*map(write, stale[start : start + CONCURRENT_WRITES]))
 
 
-@call("/v1/operator/keyring/key/{key_id}", methods=("DELETE",), gives=None)
+@call("/v1/operator/keyring/key/{key_id}", methods=("DELETE",), gives=None, params={"force": bool})
 async def delete_key(server: Server, query: Query) -> Any:
-    """Delete a root key that no longer encrypts anything."""
+    """Delete a root key that no longer encrypts anything. With `force`, first re-encrypt its variables."""
+    if query.flag("force"):
+        await server.replica.read_barrier()
+        active = await server.secrets.key(server.replica)
+        await _re_encrypt(server, active, {query.path["key_id"]} - {active.key_id})
     return written(await ask(server, "keyring.delete", {"KeyID": query.path["key_id"]}))
 
 

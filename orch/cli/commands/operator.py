@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import os
+import time
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
@@ -12,6 +13,7 @@ from orch.cli.commands.snapshots import bare_stale
 from orch.cli.failure import Failure
 from orch.cli.flags import boolean, integer
 from orch.cli.render import as_json, go_duration, moment, short, table
+from orch.options.kinds import DURATION
 
 Json = Mapping[str, Any]
 PEER: Final = "/v1/operator/raft/peer"
@@ -196,11 +198,15 @@ def _key_table(call: Call, keys: Iterable[Json]) -> str:
     return table(rows)
 
 
-@command("[options] <key id>", takes=(1, 1))
+@command(
+    "[options] <key id>",
+    switch("force", "If variables are encrypted with the key, re-encrypt them with the active key first."),
+    takes=(1, 1),
+)
 def remove_key(call: Call) -> None:
     """Delete a root key that is no longer in use."""
     with call.trying("Keyring request failed"):
-        call.client.delete(f"/v1/operator/keyring/key/{call.args[0]}")
+        call.client.delete(f"/v1/operator/keyring/key/{call.args[0]}", force=call.on("force") or None)
     call.say(f"Removed root key {call.args[0]}")
 
 
@@ -208,10 +214,20 @@ def remove_key(call: Call) -> None:
     "[options]",
     switch("full", "Also re-encrypt all variables with the new key."),
     switch("now", "Activate the new key immediately. This is the default."),
+    option("prepublish", "Publish the new public key now, and activate the key after this time.", value="duration"),
     VERBOSE,
 )
 def rotate_keys(call: Call) -> None:
     """Generate a root key and make it active."""
+    publish_time = None
+    if call.has("prepublish"):
+        if others := [name for name in ("now", "full") if call.on(name)]:
+            raise call.usage_error(f"-prepublish activates the key later, so it cannot be combined with -{others[0]}")
+        try:
+            publish_time = time.time_ns() + DURATION(call.text("prepublish"))
+        except ValueError as allowed:
+            raise call.usage_error(f"-prepublish must be {allowed}, not {call.text('prepublish')!r}") from None
     with call.trying("Keyring request failed"):
-        found = call.client.put("/v1/operator/keyring/rotate", full=call.on("full") or None).data
+        full = call.on("full") or None
+        found = call.client.put("/v1/operator/keyring/rotate", full=full, publish_time=publish_time).data
     call.say(_key_table(call, [found["Key"]]))
