@@ -7,6 +7,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final, final
 
+from msgspec.structs import replace
+
 from orch.acl.acl import ACL, MANAGEMENT
 from orch.acl.principals import principal_of_claims
 from orch.acl.workload_identity import alloc_on_node, workload_claims
@@ -26,6 +28,8 @@ KEY_SECONDS: Final = 10.0
 
 KNOWN_IDENTITIES: Final = 10_000
 """Size of the cache of verified workload identities: verifying a signature takes longer than most requests."""
+SEES: Final = ("list", "read")
+"""Either capability shows a variable's metadata."""
 UNKNOWN_KEY: Final = "the workload identity was not signed by a root key of this cluster"
 
 
@@ -89,8 +93,8 @@ class Secrets:
 
     # --- for nodes -------------------------------------------------------------------------------------------------
 
-    def read(self, request: ReadVariables, state: Snapshot) -> dict[str, str] | list[str] | None:
-        """The items of a variable (None if it does not exist), or the sorted paths below a prefix.
+    def read(self, request: ReadVariables, state: Snapshot) -> dict[str, str] | list[str] | StoredVariable | None:
+        """The items or metadata of a variable (None if it does not exist), or the sorted paths below a prefix.
 
         Raises: Forbidden for a variable that the task may not read; submitting a job must not reveal every secret.
         """
@@ -98,6 +102,8 @@ class Secrets:
         acl = self._acl_of(request, state) if self._has_acl else MANAGEMENT
         if request.path:
             found = state.variable(request.namespace, request.path)
+            if request.only_metadata and any(acl.allows_variable(request.namespace, request.path, one) for one in SEES):
+                return None if found is None else replace(found, data=b"", key_id="", lock=None)
             is_allowed = acl.allows_variable(request.namespace, request.path, "read")
             if found is not None or not is_allowed:
                 self._record(request, found.modify_index if found and is_allowed else None)

@@ -34,6 +34,7 @@ from orch.model.csi import VolumeGrant
 from orch.model.node import NodeCPU, NodeNetwork, Processors
 from orch.model.resources import AllocatedNetwork
 from orch.model.run_data import RunData
+from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.raft.messages import Entry, HardState, SnapshotMeta
 
@@ -127,6 +128,9 @@ class Servers(Protocol):
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
         """A variable's items, read with this task's permissions; None if the variable does not exist."""
+
+    def variable_metadata(self, namespace: str, path: str, alloc_id: str, task: str) -> StoredVariable | None:
+        """A variable without its data; None if the variable does not exist."""
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         """Paths of the variables below a prefix that this task may read."""

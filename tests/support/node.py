@@ -17,6 +17,7 @@ from orch.model.errors import Conflict, NotFound, SystemFailure
 from orch.model.job import Job
 from orch.model.resources import AllocatedResources, CPUShare, MemoryShare, PortMapping, SharedResources, TaskResources
 from orch.model.run_data import RunData
+from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
@@ -48,6 +49,9 @@ class FakeServers:
 
     def variable(self, namespace: str, path: str, alloc_id: str, task: str) -> Mapping[str, str] | None:
         return self.stored.get(path)
+
+    def variable_metadata(self, namespace: str, path: str, alloc_id: str, task: str) -> StoredVariable | None:
+        return StoredVariable(namespace=namespace, path=path) if path in self.stored else None
 
     def variables(self, namespace: str, prefix: str, alloc_id: str, task: str) -> tuple[str, ...]:
         return tuple(sorted(path for path in self.stored if path.startswith(prefix)))

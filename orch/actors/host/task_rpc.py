@@ -27,6 +27,7 @@ from orch.model.codec import pack, unpack
 from orch.model.csi import VolumeGrant
 from orch.model.errors import NotFound
 from orch.model.run_data import RunData
+from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 
 T = TypeVar("T")
@@ -68,6 +69,13 @@ class ServersForTasks:
         """A variable's items; None if the variable does not exist."""
         found: Mapping[str, str] | None = self._read(
             dict[str, str] | None, alloc_id=alloc_id, task=task, namespace=namespace, path=path
+        )
+        return found
+
+    def variable_metadata(self, namespace: str, path: str, alloc_id: str, task: str) -> StoredVariable | None:
+        """A variable's indexes and times; None if the variable does not exist."""
+        found: StoredVariable | None = self._read(
+            StoredVariable | None, alloc_id=alloc_id, task=task, namespace=namespace, path=path, only_metadata=True
         )
         return found
 
@@ -140,7 +148,7 @@ class ServersForTasks:
 
         return close
 
-    def _read(self, kind: Any, **what: str) -> Any:
+    def _read(self, kind: Any, **what: Any) -> Any:
         request = ReadVariables(node_id=self._proof.node_id, secret_id=self._proof.secret_id, **what)
         return unpack(self._call_encrypted("variable.read", pack(request)), kind)
 

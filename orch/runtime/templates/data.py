@@ -17,6 +17,7 @@ from orch.lang.gotemplate.functions.scratch import new_scratch
 from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.sprig import SPRIG
 from orch.lang.gotemplate.values import Slice, Table
+from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.runtime.consul.functions import ConsulFunctions
 from orch.runtime.consul.queries import Querier
@@ -208,11 +209,18 @@ class TemplateData:
 
     def _variable(self, query: str) -> Table:
         if not query:
-            return values.variable(self._namespace, "", None)
+            return values.variable(self._namespace, "", None, self._metadata)
         namespace, path, found = self._read(query)
         if found is None:
             self.missing.append(f"nomad.var.block({path}@{namespace}.{self._region})")
-        return values.variable(namespace, path, found)
+        return values.variable(namespace, path, found, self._metadata)
+
+    def _metadata(self, namespace: str, path: str) -> StoredVariable | None:
+        sources = self._sources
+        return self.read(
+            f"metadata {namespace} {path}",
+            lambda: sources.servers.variable_metadata(namespace, path, sources.alloc_id, sources.task),
+        )
 
     def _list(self, *prefix: str) -> Slice:
         if len(prefix) > 1:
@@ -223,7 +231,8 @@ class TemplateData:
             f"variables {namespace} {start}",
             lambda: sources.servers.variables(namespace, start, sources.alloc_id, sources.task),
         )
-        return Slice("[]*dependency.NomadVarMeta", [values.variable_metadata(namespace, path) for path in paths])
+        found = [values.variable_metadata(namespace, path, self._metadata) for path in paths]
+        return Slice("[]*dependency.NomadVarMeta", found)
 
     def _list_safely(self, *prefix: str) -> Slice:
         """Like `nomadVarList`, but waits until there is a variable."""

@@ -1,30 +1,34 @@
-"""Variables and services as templates see them: with the names and methods that consul-template gives them.
-
-A variable's metadata has its namespace and path, but no indexes or times.
-"""
+"""Variables and services as templates see them: with the names and methods that consul-template gives them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from orch.lang.gotemplate import go
+from orch.lang.gotemplate.times import moment_of
 from orch.lang.gotemplate.values import Slice, Struct, Table
+from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.model.values import SECOND
 
 _ITEMS: Final = "*dependency.NomadVarItems"
 
+Stored = Callable[[str, str], StoredVariable | None]
+"""Reads the metadata at a namespace and path. Only a template that uses an index or a time depends on them."""
 
-def variable(namespace: str, path: str, items: Mapping[str, str] | None) -> Table:
+
+def variable(namespace: str, path: str, items: Mapping[str, str] | None, stored: Stored) -> Table:
     """A variable's items, each with `Key` and `Value`; a nil map if `items` is None."""
     if items is None:
         return _items({}, is_nil=True)
-    metadata = variable_metadata(namespace, path)
+    metadata = variable_metadata(namespace, path, stored)
     found = _items({})
     parent = Struct(
         "*dependency.NomadVariable",
         {**metadata.fields, "Items": found},
-        {"Metadata": go("any -> any", lambda _: metadata)},
+        {**metadata.methods, "Metadata": go("any -> any", lambda _: metadata)},
     )
     about = {"Metadata": go("any -> any", lambda _: metadata), "Parent": go("any -> any", lambda _: parent)}
     for key, value in items.items():
@@ -56,9 +60,25 @@ def _item(key: str, value: str, about: Mapping[str, Any]) -> Struct:
     )
 
 
-def variable_metadata(namespace: str, path: str) -> Struct:
-    """The namespace and path of a variable."""
-    return Struct("*dependency.NomadVarMeta", {"Namespace": namespace, "Path": path}, text=path, json=None)
+def variable_metadata(namespace: str, path: str, stored: Stored) -> Struct:
+    """The namespace, path, indexes and times of a variable."""
+
+    def read() -> StoredVariable:
+        return stored(namespace, path) or StoredVariable()  # deleted meanwhile: the template is rendered again
+
+    methods = {
+        "CreateIndex": go("any -> any", lambda _: read().create_index),
+        "ModifyIndex": go("any -> any", lambda _: read().modify_index),
+        "CreateTime": go("any -> any", lambda _: _time(read().create_time)),
+        "ModifyTime": go("any -> any", lambda _: _time(read().modify_time)),
+    }
+    return Struct("*dependency.NomadVarMeta", {"Namespace": namespace, "Path": path}, methods, path, json=None)
+
+
+def _time(nanoseconds: int) -> Struct:
+    moment = moment_of(datetime.fromtimestamp(nanoseconds // SECOND, UTC), nanoseconds % SECOND)
+    methods = {"Time": go("any -> any", lambda _: moment), "String": go("any -> string", lambda _: moment.text)}
+    return Struct("dependency.nanoTime", {}, methods, moment.text, json=lambda: nanoseconds)
 
 
 def service(one: ServiceRegistration) -> Struct:
