@@ -59,6 +59,8 @@ from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
 
+OWN_PROGRAMS: Final = ("/usr/local/bin", "/usr/bin", "/bin")
+"""The directories of the task's root in which a template or an artifact can provide a command."""
 PROBE_TIMEOUT: Final = 10
 PINS: Final = "pins"
 
@@ -197,13 +199,15 @@ class IsolatedDriver(SupervisedDriver):
 
     def find_inside(self, command: str, task: TaskConfig) -> str:
         """A program's path as the task sees it: in the task's directories, /alloc, a volume, or a shown directory."""
-        for directory, inside in ((f"{task.task_dir}/local", "/local"), (task.task_dir, "")):
-            relative = command.lstrip("/")
-            if Path(directory, relative).is_file():
-                make_executable(Path(directory, relative), task.task_dir)
+        relative, is_name = command.lstrip("/"), "/" not in command
+        for inside in ("/local", "", *(OWN_PROGRAMS if is_name else ())):
+            file = Path(f"{task.task_dir}{inside}", relative)
+            if file.is_file() and not (inside in OWN_PROGRAMS and file.resolve() != file):  # a link to the host's file
+                make_executable(file, task.task_dir)
                 return f"{inside}/{relative}"
-        if _mounted(command, task) is not None:
-            return f"/{relative}"
+        for inside in ("", *(mount.task_path.rstrip("/") for mount in task.mounts if is_name)):
+            if _mounted(f"{inside}/{relative}", task) is not None:
+                return str(Path("/", inside, relative))
         found = command if command.startswith("/") else self._which(command, task.env.get("PATH", ""))
         if (
             found is None

@@ -117,6 +117,8 @@ def upsert_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Conte
     existing = snapshot.acl_binding_rule(rule.id) if rule.id else None
     if rule.id and existing is None:
         raise BadRequest(f"ACL binding rule {rule.id} does not exist: see `orch acl binding-rule list`")
+    if existing is not None and not rule.auth_method:
+        rule = replace(rule, auth_method=existing.auth_method)
     reject("binding rule", _rule_problems(rule))
     if snapshot.acl_auth_method(rule.auth_method) is None:
         raise BadRequest(f"ACL auth method {rule.auth_method} not found")

@@ -163,7 +163,8 @@ def agent_info(call: Call) -> None:
     """Print the agent's internal statistics."""
     with call.trying("Error: cannot get the agent's status"):
         found = call.client.get("/v1/agent/self").data
-    if call.prints_data(found):
+    fields = {name.capitalize(): value for name, value in found.items()} if call.text("t") else {}
+    if call.prints_data({**found, **fields}):  # Nomad's templates see `.Config`, and its JSON has `config`
         return
     for section, facts in sorted((found["stats"] or {}).items()):
         call.say(section)
