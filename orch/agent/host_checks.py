@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import re
 import socket
 import tempfile
 import time
@@ -14,6 +13,7 @@ import psutil
 from msgspec.structs import replace
 
 from orch.actors.server_options import check_server_options, is_tls_on
+from orch.agent.address_templates import resolve_address
 from orch.agent.host_networks import addresses_of
 from orch.agent.options import check_options
 from orch.agent.settings import ClusterSettings
@@ -41,7 +41,7 @@ def check_host(
     if not is_node:
         return settings, []
     check_options(settings.node_options)
-    interface = settings.node_options.get("network_interface")
+    interface = resolve_address(settings.node_options.get("network_interface", ""))
     if interface and interface not in (interfaces := psutil.net_if_addrs()):
         raise UserError(f'network_interface "{interface}" does not exist; there are {", ".join(sorted(interfaces))}')
     missing = [volume for volume in settings.host_volumes if not Path(volume.path).exists()]
@@ -50,24 +50,6 @@ def check_host(
         if not addresses_of((network,)):
             warnings.append(f'host_network "{network.name}" is not offered: no address of this host matches it')
     return replace(settings, host_volumes=tuple(one for one in settings.host_volumes if one not in missing)), warnings
-
-
-def resolve_address(address: str) -> str:
-    """Evaluate a go-sockaddr template such as `{{ GetPrivateIP }}`. Raises: UserError."""
-    if "{{" not in address:
-        return address
-    from orch.lang.gotemplate import TemplateError
-    from orch.lang.gotemplate.functions.addresses import _sockaddr
-
-    def evaluate(match: re.Match[str]) -> str:
-        if found := _sockaddr(match[1]):
-            return found
-        raise UserError(f"the address template {address} matches no address of this host")
-
-    try:
-        return re.sub(r"\{\{(.*?)\}\}", evaluate, address)
-    except TemplateError as error:
-        raise UserError(f"the address template {address} cannot be evaluated: {error}") from None
 
 
 def _check_writable(directory: Path) -> None:

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from orch.agent.address_templates import resolve_address
 from orch.integrations import vault
 from orch.model.errors import UserError
 from orch.options import drivers, integrations, node
@@ -31,8 +32,11 @@ _LIMITS: Final[Mapping[str, Option[Any]]] = {
 
 
 def limits(options: Mapping[str, str]) -> dict[str, Any]:
-    """The `ClientConfig` fields that the options set."""
-    return {field: option.of(options) for field, option in _LIMITS.items() if option.name in options}
+    """The `ClientConfig` fields that the options set on this host. Raises: UserError."""
+    found = {field: option.of(options) for field, option in _LIMITS.items() if option.name in options}
+    if "network_interface" in found:
+        found["network_interface"] = resolve_address(found["network_interface"])
+    return found
 
 
 def _plugin_settings(text: str) -> None:
@@ -48,6 +52,9 @@ def node_option_parser(name: str) -> Read | None:
     """The parser of an option's value; None for an unknown option. `plugin.NAME` configures an external plugin."""
     if option := NODE_OPTIONS.get(integrations.plain_name(name)):
         return option.read
+    block, _, key = name.partition(".logging.")
+    if option := NODE_OPTIONS.get(f"{block}.logging.{key.partition('.')[0]}.NAME"):
+        return option.read if key.partition(".")[2] else None
     return _plugin_settings if name.startswith("plugin.") else host_checks.parser_of(name)
 
 
@@ -56,7 +63,14 @@ def invalid_options(options: Mapping[str, str]) -> Iterator[str]:
     return invalid(options, node_option_parser, NODE_OPTIONS, "node")
 
 
+def _tls_problems(options: Mapping[str, str]) -> Iterator[str]:
+    _, cert, key = drivers.DOCKER_TLS
+    if key.of(options) and not cert.of(options):
+        yield f"the option {key.name} needs {cert.name}"
+
+
 def check_options(options: Mapping[str, str]) -> None:
     """Reject unknown options, invalid values and incomplete Vault settings. Raises: UserError that lists them all."""
-    if problems := [*vault.problems(options), *host_checks.problems(options), *invalid_options(options)]:
+    checks = (vault.problems, host_checks.problems, _tls_problems, invalid_options)
+    if problems := [problem for check in checks for problem in check(options)]:
         raise UserError("\n".join(problems))

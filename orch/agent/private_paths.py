@@ -9,7 +9,7 @@ from typing import Final
 
 from orch.agent.config.loader import HOST_DIRECTORY, host_paths
 
-_OPTIONS: Final = ("keyring_file", ".key_file", ".token_file", "audit.path", ".auth.config")
+_OPTIONS: Final = ("keyring_file", ".key_file", ".token_file", "audit.path", ".auth.config", ".tls.key")
 """How the names of the options end that name such a file."""
 _VARIABLES: Final = ("RAY_AUTH_TOKEN_PATH", "RAY_TLS_SERVER_KEY")
 

@@ -10,11 +10,12 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from orch.actors.server_options import is_tls_on
+from orch.agent.address_templates import resolve_address
 from orch.agent.config import Setting
 from orch.agent.config.loader import HOST_VARIABLE
 from orch.agent.home import DATA, clear_homes, temporary_home
 from orch.agent.host_calls import in_this_process
-from orch.agent.host_checks import check_port, resolve_address
+from orch.agent.host_checks import check_port
 from orch.agent.own_ray import environment, private_ray, set_ray_environment
 from orch.agent.settings import ClusterSettings
 from orch.cluster.changes import Changes

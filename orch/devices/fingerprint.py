@@ -31,13 +31,19 @@ ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64", "i686": "386", "a
 
 
 def measure(
-    data_dir: Path, *, interface: str = "", address: str = "", cpu_total_mhz: int = 0, root: Path = Path("/")
+    data_dir: Path,
+    *,
+    interface: str = "",
+    address: str = "",
+    family: str = "ipv4",
+    cpu_total_mhz: int = 0,
+    root: Path = Path("/"),
 ) -> Host:
     """Fingerprint this host. `interface` and `address` select the network; "" means that of the default route."""
     cpu, processors, cpu_attributes = _cpus(root, cpu_total_mhz)
     memory = memory_limit(root)
     disk = psutil.disk_usage(str(data_dir))
-    networks, node_networks, network_attributes = _networks(interface, address)
+    networks, node_networks, network_attributes = _networks(interface, address, family)
     attributes = {
         **_system(root),
         **cpu_attributes,
@@ -160,7 +166,7 @@ def _numa_nodes_of_devices(root: Path) -> dict[str, int]:
 
 
 def _networks(
-    interface: str, address: str
+    interface: str, address: str, preferred: str = "ipv4"
 ) -> tuple[tuple[AllocatedNetwork, ...], tuple[NodeNetwork, ...], dict[str, str]]:
     name = interface or host.default_interface()
     found = []
@@ -168,6 +174,7 @@ def _networks(
         if entry.family in (socket.AF_INET, socket.AF_INET6) and not entry.address.startswith("fe80:"):
             family = "ipv4" if entry.family == socket.AF_INET else "ipv6"
             found.append(NodeNetworkAddress(family=family, alias="default", address=entry.address.partition("%")[0]))
+    found.sort(key=lambda one: one.family != preferred)
     if address:
         found = [NodeNetworkAddress(family="ipv6" if ":" in address else "ipv4", alias="default", address=address)]
     if not found:

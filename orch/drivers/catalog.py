@@ -43,11 +43,14 @@ from orch.options.drivers import (
     RAW_EXEC,
     RAW_EXEC_LIMITS,
 )
+from orch.options.node import ADDRESS_FAMILY
 from orch.platform import LINUX, WINDOWS, users
+from orch.runtime import cgroups
 from orch.runtime.client import Client
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
 from orch.runtime.health.services import stands_in
+from orch.runtime.host_cores import host_cores
 from orch.runtime.node_identity import node_identity
 from orch.runtime.vault.host import VaultHost
 from orch.runtime.workers import fault
@@ -78,7 +81,8 @@ def _is_enabled(name: str, options: Mapping[str, str]) -> bool:
 
 def _built_in(config: ClientConfig, supervisors: Supervisors) -> dict[str, Driver]:
     """Every built-in driver. A disabled driver still recovers and stops the tasks that an earlier agent started."""
-    options, cores = config.options, Cores()
+    options = config.options
+    cores = Cores(host_cores(options, cgroups.usable_cores() if LINUX else ()))
     drivers: dict[str, Driver] = {"mock_driver": MockDriver()}
     drivers["raw_exec"] = RawExecDriver(
         supervisors,
@@ -160,6 +164,7 @@ def open_client(
             config.data_dir,
             interface=config.network_interface,
             address=config.advertise_address,
+            family=ADDRESS_FAMILY.of(config.options),
             cpu_total_mhz=config.cpu_total_mhz,
         )
         return host._replace(attributes={**host.attributes, **cloud.attributes})

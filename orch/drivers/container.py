@@ -17,6 +17,7 @@ from typing import Any, Final
 import requests
 from docker import APIClient
 from docker.errors import APIError, DockerException, NotFound
+from docker.tls import TLSConfig
 from docker.utils import version_gte
 
 from orch.drivers.container_mounts import pin_read_only_binds, pin_sources
@@ -41,6 +42,7 @@ from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.run_directory import is_supervised, read_exit
 from orch.runtime.supervisor.follow import nanoseconds
+from orch.runtime.supervisor.kill import read_control
 from orch.runtime.usage import CpuTime
 
 API_TIMEOUT: Final = 120
@@ -107,16 +109,23 @@ class ContainerDriver(WatchedDriver):
         self.name = name
         self._address = address
         self._policy = policy or ContainerPolicy(driver=name)
+        self._tls = self._policy.tls if address.startswith(("tcp://", "https://")) else ()
         self._remove_images_after = remove_images_after
         self._images_file = images_file
         self._lock = threading.Lock()
 
+    def _connect(self, **options: Any) -> DaemonClient:
+        """Raises: DockerException, also for a TLS file that is missing."""
+        if self._tls:
+            ca, certificate, key = self._tls
+            pair = (certificate, key or certificate) if certificate else None
+            options["tls"] = TLSConfig(client_cert=pair, ca_cert=ca or None, verify=True)
+        return DaemonClient(self._address, version=self.api_version, **options)
+
     @cached_property
     def _client(self) -> Any:  # half of the client's methods have no types
         try:
-            return DaemonClient(
-                self._address, version=self.api_version, timeout=API_TIMEOUT, num_pools=4, max_pool_size=MAX_CONNECTIONS
-            )
+            return self._connect(timeout=API_TIMEOUT, num_pools=4, max_pool_size=MAX_CONNECTIONS)
         except DockerException as error:
             raise DriverError(f"the {self.name} daemon is unreachable: {error}", recoverable=True) from None
 
@@ -128,14 +137,16 @@ class ContainerDriver(WatchedDriver):
             remove_delay=self._remove_images_after,
             ledger=self._images_file,
             credentials=self._policy.credentials,
+            idle_seconds=self._policy.pull_activity_seconds,
+            tls=self._tls,
         )
 
     def fingerprint(self) -> DriverInfo:
         try:
-            with DaemonClient(self._address, version=self.api_version, timeout=PROBE_TIMEOUT) as probe:
+            with self._connect(timeout=PROBE_TIMEOUT) as probe:
                 facts = self.facts(probe)
-        except (DockerException, requests.RequestException, OSError):
-            text = f"The {self.name} daemon is unreachable"
+        except (DockerException, requests.RequestException, OSError) as error:
+            text = f"The {self.name} daemon is unreachable" + (f" with TLS: {error}" if self._tls else "")
             return DriverInfo(detected=False, healthy=False, health_description=text)
         if facts.get("os_type") == "windows":
             text = "Windows containers are not supported: switch the daemon to Linux containers"
@@ -156,7 +167,11 @@ class ContainerDriver(WatchedDriver):
     def facts(self, daemon: Any) -> dict[str, str]:
         """The daemon's node attributes, without the driver's prefix."""
         info = daemon.info()
+        bridges = (one for one in daemon.networks(names=["bridge"]) if one["Name"] == "bridge")
+        subnets = (subnet for one in bridges for subnet in one["IPAM"].get("Config") or ())
+        gateway = next(filter(None, (subnet.get("Gateway") for subnet in subnets)), "")
         return {
+            **({"bridge_ip": gateway} if gateway else {}),
             "version": str(info.get("ServerVersion", "")),
             "os_type": str(info.get("OSType", "linux")),
             "runtimes": ",".join(sorted(info.get("Runtimes") or {})),
@@ -187,7 +202,9 @@ class ContainerDriver(WatchedDriver):
             request["Image"] = self._images.provide(config, task.task_dir, tell, cancellation)
             container = self._start_container(request, name, task)
             self._follow(task, container, self._has_log(container, request["HostConfig"]["LogConfig"]["Type"], tell))
-            network = driver_network(task, self._client.inspect_container(container))
+            network = driver_network(task, found := self._client.inspect_container(container))
+            if task.config.get("memory_reservation") and _lacks_soft_limit(found["State"]["Pid"]):
+                tell("memory_reservation has no effect: this node's kernel has soft memory limits only on cgroup v2")
         except (APIError, requests.RequestException) as error:
             self.destroy_task(unstarted)
             raise _start_failure(name, error) from None
@@ -254,6 +271,8 @@ class ContainerDriver(WatchedDriver):
 
     def _has_log(self, container: str, log_driver: str, tell: Callable[[str], None]) -> bool:
         """Whether the daemon can return the container's output. Docker keeps a copy of what it sends elsewhere."""
+        if not self._policy.collects_logs:
+            return False
         try:
             if log_driver not in (*READABLE_LOGS, "none"):
                 self._client.logs(container, tail=1)
@@ -265,6 +284,7 @@ class ContainerDriver(WatchedDriver):
     def _follow(self, task: TaskConfig, container: str, has_log: bool) -> None:
         spec = {
             "daemon": self._address,
+            "tls": list(self._tls),
             "container": container,
             "tty": task.config.get("tty", False),
             "state": {"container": container, "time": time.time_ns()},
@@ -410,6 +430,15 @@ class ContainerDriver(WatchedDriver):
             raise DriverError(f"cannot {verb} container {_container(handle)[:12]}: {reason}") from None
         except requests.RequestException as error:
             raise DriverError(f"the {self.name} daemon is unreachable: {error}", recoverable=True) from None
+
+
+def _lacks_soft_limit(pid: int) -> bool:
+    """Some kernels accept a soft limit on cgroup v1, and keep the default, which is close to 2**63."""
+    group = cgroups.group_of(pid, "memory")
+    try:
+        return bool(group) and int(read_control(f"{group}/memory.soft_limit_in_bytes")) > 1 << 62
+    except OSError:  # cgroup v2, or the container has exited
+        return False
 
 
 def _check_signal(name: str) -> None:

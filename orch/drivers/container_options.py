@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from orch.drivers.container_mounts import container_mounts
 from orch.drivers.container_policy import ContainerPolicy as ContainerPolicy
 from orch.drivers.container_policy import rejections, requested_devices, security_options
@@ -35,9 +37,10 @@ def container_request(task: TaskConfig, policy: ContainerPolicy, cpuset: str = "
 
     Raises: DriverError with every reason for which the node rejects the task.
     """
-    config = task.config
     if problems := list(rejections(task, policy)):
         raise DriverError("; ".join(problems))
+    config = {**task.config, **{key: value for key, value in policy.defaults.items() if not task.config.get(key)}}
+    task = replace(task, config=config)
     ports = _ports(task)
     host = {**_limits(task, cpuset), **_isolation(task, policy), **_network(task), **container_mounts(task, policy)}
     request: dict[str, Any] = {

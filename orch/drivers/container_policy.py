@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from pathlib import Path
 from typing import Any, Final
 
 from orch.drivers.policy import (
@@ -18,6 +19,7 @@ from orch.drivers.policy import (
 from orch.drivers.registry_login import Credentials
 from orch.drivers.resources import VISIBLE_GPUS, nvidia_gpus
 from orch.interfaces import TaskConfig
+from orch.model.values import SECOND
 from orch.options import drivers
 from orch.options.option import renamed
 
@@ -57,7 +59,13 @@ class ContainerPolicy:
     extra_labels: tuple[str, ...] = ()
     credentials: Credentials = field(default_factory=Credentials)
     pull_timeout: str = drivers.PULL_TIMEOUT.default_text
+    pull_activity_seconds: float = 0
     extra_ulimits: Mapping[str, str] = field(default_factory=dict)
+    collects_logs: bool = True
+    defaults: Mapping[str, Any] = field(default_factory=dict)
+    """The `config` keys of tasks that set none. The node's operator chose them, so no gate applies."""
+    tls: tuple[str, ...] = ()
+    """The files of the CA, the client certificate and its key, for a daemon at a TCP address; empty: no TLS."""
 
     @classmethod
     def of(cls, options: Mapping[str, str], driver: str) -> ContainerPolicy:
@@ -76,6 +84,10 @@ class ContainerPolicy:
             denied_users=denied_users(options, driver),
             selinux_label=drivers.SELINUX_LABEL.of(own),
             pull_timeout=drivers.PULL_TIMEOUT.text(own),
+            pull_activity_seconds=drivers.PULL_ACTIVITY_TIMEOUT.of(own) / SECOND,
+            collects_logs=not drivers.NO_LOG_COLLECTION.of(own),
+            defaults=_defaults(own, driver),
+            tls=_tls_files(options) if driver == "docker" else (),
             extra_labels=drivers.EXTRA_LABELS.of(own),
             credentials=Credentials(drivers.AUTH_CONFIG.of(own), drivers.AUTH_HELPER.of(own)),
         )
@@ -83,6 +95,29 @@ class ContainerPolicy:
     def volumes_disabled(self, action: str) -> str:
         """The rejection of something that needs host volumes."""
         return f"this node does not let a task {action}; set the node option {self.driver}.volumes.enabled"
+
+
+def _defaults(options: Mapping[str, str], driver: str) -> dict[str, Any]:
+    kind, settings = drivers.DOCKER_LOG_DRIVER, drivers.DOCKER_LOG_OPTIONS
+    if driver == "podman":
+        kind, settings = drivers.PODMAN_LOG_DRIVER, drivers.PODMAN_LOG_OPTIONS
+    logging = {"type": kind.of(options), "config": renamed(options, settings.name.removesuffix("NAME"), "")}
+    found = {
+        "logging": logging if any(logging.values()) else None,
+        "oom_score_adj": drivers.OOM_SCORE.of(options),
+        "dns_servers": drivers.PODMAN_DNS_SERVERS.of(options) if driver == "podman" else None,
+    }
+    return {key: value for key, value in found.items() if value}
+
+
+def _tls_files(options: Mapping[str, str]) -> tuple[str, ...]:
+    """From the options or, if `DOCKER_HOST` names the daemon, from the variables of Docker's own client."""
+    if any(files := tuple(option.of(options) for option in drivers.DOCKER_TLS)):
+        return files
+    if os.environ.get("DOCKER_TLS_VERIFY") and not drivers.DOCKER_ENDPOINT.of(options):
+        directory = Path(os.environ.get("DOCKER_CERT_PATH") or Path.home() / ".docker")
+        return tuple(str(directory / f"{name}.pem") for name in ("ca", "cert", "key"))
+    return ()
 
 
 def rejections(task: TaskConfig, policy: ContainerPolicy) -> Iterator[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import select
 import socket
+import ssl
 import sys
 import time
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ import requests
 from docker import APIClient
 from docker.errors import APIError
 
+from orch.drivers.tls_stream import TlsStream
 from orch.model.errors import DriverError
 from orch.platform import LINUX, WINDOWS, processes, sockets
 
@@ -38,10 +40,13 @@ class ContainerSession:
         )["Id"]
         response: Any = client.exec_start(self._id, tty=tty, socket=True)
         self._response = response
-        self._socket: socket.socket = getattr(response, "_sock", response)
-        if sys.platform == "win32" and not isinstance(self._socket, socket.socket):  # a named pipe
-            self._socket = sockets.as_socket(response.dup().detach().Detach())
-        self._socket.settimeout(None)
+        connection = getattr(response, "_sock", response)
+        if sys.platform == "win32" and not isinstance(connection, socket.socket):  # a named pipe
+            connection = sockets.as_socket(response.dup().detach().Detach())
+        connection.settimeout(None)
+        self._socket: socket.socket | TlsStream = (
+            TlsStream(connection) if isinstance(connection, ssl.SSLSocket) else connection
+        )
 
     def write(self, data: bytes) -> None:
         with contextlib.suppress(ConnectionError):
@@ -66,7 +71,9 @@ class ContainerSession:
 
     def _receive(self, size: int) -> bytes:
         try:
-            while WINDOWS and not select.select([self._socket], [], [], POLL_INTERVAL)[0]:
+            while WINDOWS and isinstance(self._socket, socket.socket):
+                if select.select([self._socket], [], [], POLL_INTERVAL)[0]:
+                    break
                 if self._is_killed:  # there `shutdown` does not wake a thread that is reading
                     return b""
             return self._socket.recv(size)

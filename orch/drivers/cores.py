@@ -19,7 +19,9 @@ Apply = Callable[[str], None]
 class Cores:
     """The reserved cores of running tasks, and the tasks that share the remaining cores. One for all drivers."""
 
-    def __init__(self) -> None:
+    def __init__(self, host_cores: frozenset[int] = frozenset()) -> None:
+        """No task runs on `host_cores`."""
+        self._host_cores = host_cores
         self._lock = threading.Lock()
         self._applying = threading.Lock()
         """Held while cpusets change, which can wait for a container daemon. Task starts need only `_lock`."""
@@ -51,9 +53,10 @@ class Cores:
             self._update()
 
     def _shared(self) -> str:
-        if not self._reserved:
+        if not self._reserved and not self._host_cores:
             return ""
-        return _text(cgroups.usable_cores().difference(*self._reserved.values()))
+        offered = cgroups.usable_cores() - self._host_cores
+        return _text(offered.difference(*self._reserved.values()) or (offered if self._host_cores else ()))
 
     def _update(self) -> None:
         with self._applying:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -34,6 +36,8 @@ MIB: Final = 1024 * 1024
 LOGIN: Final = {"username": "username", "password": "password", "email": "email", "server_address": "serveraddress"}
 """Maps the keys of an `auth` block to the daemon's field names."""
 SCHEMES: Final = ("https://", "http://", "docker://")
+ARCHIVES: Final = ("docker-archive:", "oci-archive:")
+"""Podman's transports for an image in a file."""
 
 
 @final
@@ -51,9 +55,11 @@ class Images:
         remove_delay: float | None = REMOVE_DELAY,
         ledger: Path | None = None,
         credentials: Credentials | None = None,
+        idle_seconds: float = 0,
+        tls: tuple[str, ...] = (),
     ) -> None:
         self._client = client
-        self._address = address
+        self._download = partial(download, address, idle_seconds=idle_seconds, tls=tls)
         self._credentials = credentials or Credentials()
         self._remove_delay = remove_delay
         self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
@@ -69,6 +75,10 @@ class Images:
         `tell` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
         """
         name = image_name(config)
+        if name.startswith(ARCHIVES):
+            if loaded := self._load(Path(task_dir), name.partition(":")[2]):
+                return loaded[-1]
+            raise DriverError(f"the daemon found no image in {name}")
         with self._guard:
             lock = self._locks[name]
             self._users[name] += 1
@@ -128,19 +138,25 @@ class Images:
                 return known
         return None
 
-    def _load(self, task_dir: Path, path: str) -> None:
-        """Load an archive from the allocation. A relative path starts at `local`, or else at the task directory."""
+    def _load(self, task_dir: Path, path: str) -> list[str]:
+        """Load an archive from the allocation, and return its images' names.
+
+        A relative path starts at `local`, or else at the task directory.
+        """
         files, in_local = Confined(task_dir.parent), task_dir / "local" / path
+        names = []
         try:
             with open(files.open_regular(in_local if files.is_file(in_local) else task_dir / path), "rb") as archive:
                 for step in self._client.load_image(archive) or ():
                     if "error" in step:
                         raise DriverError(f"cannot load the image archive {path}: {step['error']}")
+                    names += re.findall(r"Loaded image[^:]*: ([^\s,]+)", step.get("stream", ""))
         except EscapesDirectory:
             raise DriverError(f"cannot load the image archive {path}: it is outside the allocation directory") from None
         except OSError as error:
             reason = explain(error) if isinstance(error, APIError) else error.strerror or error
             raise DriverError(f"cannot load the image archive {path}: {reason}") from None
+        return names
 
     def _pull(
         self, name: str, config: Mapping[str, Any], tell: Tell, cancellation: threading.Event, *, is_here: bool
@@ -173,7 +189,7 @@ class Images:
         progress = _Progress(tell)
         repository, tag = split_image(name)
         try:
-            for step in download(self._address, repository, tag, header, seconds=seconds, cancellation=cancellation):
+            for step in self._download(repository, tag, header, seconds=seconds, cancellation=cancellation):
                 if "error" in step:
                     return str(step["error"])
                 progress.note(step)

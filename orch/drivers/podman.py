@@ -29,6 +29,8 @@ OUR_LOGS: Final = "nomad"
 _BY_DEFAULT: Final = {"Type": DEFAULT_LOGGING["type"], "Config": DEFAULT_LOGGING["config"]}
 CDI_SINCE: Final = (5, 4, 2)
 """The oldest version known to honour CDI requests in the Docker-compatible API; podman 4 silently ignores them."""
+UNLIMITED_SWAP: Final = 1 << 62
+"""The Docker-compatible API of podman 4 reads -1 as unset."""
 LIMITS: Final = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPROC}
 
 
@@ -93,6 +95,8 @@ class PodmanDriver(ContainerDriver):
         for key, name in (("memory_reservation", "MemoryReservation"), ("memory_swap", "MemorySwap")):
             if task.config.get(key):
                 host[name] = amount_of_memory(key, task.config[key])
+        if host.get("MemorySwap", 0) < 0:
+            host["MemorySwap"] = UNLIMITED_SWAP
         return request
 
 

@@ -3,7 +3,7 @@
 from ipaddress import IPv4Network
 from typing import Final
 
-from orch.options.kinds import COUNT, DELAY, DURATION, Kind, listed, matching, one_of
+from orch.options.kinds import COUNT, DELAY, DURATION, Kind, listed, matching, number, one_of
 from orch.options.option import Option, declared, switch
 
 _DOCKER: Final = "plugin.docker.config"
@@ -141,6 +141,14 @@ def _modes(namespace: str, key: str, default: str = "") -> Option[tuple[str, ...
 PULL_TIMEOUT = Option(
     "docker.image_pull_timeout", DURATION, "5m", "Maximum time for a pull, unless the task sets `image_pull_timeout`"
 )
+PULL_ACTIVITY_TIMEOUT = Option(
+    "docker.pull_activity_timeout",
+    DELAY,
+    "0s",
+    "How long a pull may make no progress before it fails; `0s`: until `image_pull_timeout`",
+)
+NO_LOG_COLLECTION = switch("docker.disable_log_collection", "0", "`1`: do not copy containers' output to log files")
+OOM_SCORE = Option("docker.oom_score_adj", number(0, 1000), "0", "The `oom_score_adj` of containers that set none")
 CONTAINER_MODES = (_modes("network", "network_mode", "host"), _modes("userns", "userns_mode"))
 PODMAN = tuple(
     one.copy("podman", f"As `{name}`, which is the default")
@@ -156,7 +164,19 @@ PODMAN_SOCKET = Option(
     nomad=("plugin.podman.config.socket_path",),
     may_be_empty=True,
 )
+PODMAN_LOG_DRIVER = Option("podman.logging.driver", str, "", "Logging driver of podman tasks without a `logging` block")
+PODMAN_LOG_OPTIONS = Option("podman.logging.options.NAME", str, "", "An option of `podman.logging.driver`")
+PODMAN_DNS_SERVERS = Option("podman.dns_servers", listed, "", "The `dns_servers` of podman tasks that set none")
 
+DOCKER_LOG_DRIVER = Option(
+    "docker.logging.type", str, "", "Logging driver of docker tasks without a `logging` block; default `json-file`"
+)
+DOCKER_LOG_OPTIONS = Option("docker.logging.config.NAME", str, "", "An option of `docker.logging.type`")
+DOCKER_TLS = (
+    Option("docker.tls.ca", str, "", "CA certificate that verifies a `tcp://` endpoint; default the host's CAs"),
+    Option("docker.tls.cert", str, "", "Client certificate that the node presents to a `tcp://` endpoint"),
+    Option("docker.tls.key", str, "", "Private key of `docker.tls.cert`"),
+)
 DOCKER_MODES = (*(_modes(name, f"{name}_mode") for name in ("pid", "ipc", "uts")), _modes("cgroupns", "cgroupns"))
 DOCKER_ENDPOINT = Option(
     "docker.endpoint", str, "", "Address of the Docker daemon; default `unix:///var/run/docker.sock`"

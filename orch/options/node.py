@@ -6,11 +6,12 @@ from math import inf
 from typing import Final
 
 from orch.lang.durations import format_duration
+from orch.model.cpuset import parse_cores
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
 from orch.model.port_use import parse_ports
 from orch.model.stopping import DEFAULT_STOP_LIMITS, StopLimits
 from orch.model.values import SECOND
-from orch.options.kinds import COUNT, DELAY, DURATION, PERCENT, PORT, SWITCH, Kind, listed, number
+from orch.options.kinds import COUNT, DELAY, DURATION, PERCENT, PORT, SWITCH, Kind, listed, matching, number, one_of
 from orch.options.option import Option, switch
 
 
@@ -22,6 +23,12 @@ def _xids(text: str) -> frozenset[int]:
 
 PORT_LIST: Final = Kind("ports such as 22,80,8500-8600", str, lambda text: parse_ports(text) is not None)
 _AMOUNT: Final = number(0, 10**12)
+_CORE_TEXT: Final = matching(r"( *[0-9]{1,4}(-[0-9]{1,4})? *(,|$))*", "core numbers such as 0-1,4")
+_CORES: Final = Kind(
+    _CORE_TEXT.allowed,
+    lambda text: [parse_cores(part) for part in listed(_CORE_TEXT(text))],
+    all,  # a descending range is empty
+)
 _SECONDS_OR_OFF: Final = Kind(
     f"off, or {DURATION.allowed}", lambda text: inf if text == "off" else DURATION(text) / SECOND
 )
@@ -30,12 +37,25 @@ RESERVED_CPU = Option("reserved.cpu", _AMOUNT, "0", "CPU in MHz reserved for the
 RESERVED_MEMORY = Option("reserved.memory", _AMOUNT, "0", "Memory in MiB reserved for the host")
 RESERVED_DISK = Option("reserved.disk", _AMOUNT, "0", "Disk space in MiB reserved for the host")
 RESERVED_PORTS = Option("reserved.reserved_ports", PORT_LIST, "", "Ports that no task gets, such as `22,80,8500-8600`")
+RESERVED_CORES = Option("reserved.cores", _CORES, "", "CPU cores reserved for the host, such as `0-1,4`")
+RESERVABLE_CORES = Option("reservable_cores", _CORES, "", "The only CPU cores that tasks may use; default all")
+MAX_ALLOCS = Option("node_max_allocs", number(0, 10**9), "0", "Limit on the node's allocations; `0`: no limit")
 CPU_TOTAL = Option("cpu_total_compute", _AMOUNT, "0", "Total MHz of all cores; `0`: the detected value")
 MEMORY_TOTAL = Option("memory_total_mb", _AMOUNT, "0", "Total memory in MiB; `0`: the detected value")
 MIN_PORT = Option("min_dynamic_port", PORT, str(MIN_DYNAMIC_PORT), "Lowest dynamic port")
 MAX_PORT = Option("max_dynamic_port", PORT, str(MAX_DYNAMIC_PORT), "Highest dynamic port")
 NETWORK_INTERFACE = Option(
-    "network_interface", str, "", "Interface whose address tasks get; default: the interface of the default route"
+    "network_interface",
+    str,
+    "",
+    "Interface whose address tasks get, or a go-sockaddr template for its name; default: that of the default route",
+)
+ADDRESS_FAMILY = Option(
+    "preferred_address_family",
+    one_of("ipv4", "ipv6"),
+    "ipv4",
+    "The address that tasks get if the interface has both kinds: `ipv4` or `ipv6`",
+    may_be_empty=True,
 )
 METADATA_URL = Option(
     "cloud.metadata_url",

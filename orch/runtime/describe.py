@@ -27,11 +27,12 @@ from orch.model.node import (
     NodeResources,
     ReservedNetworks,
 )
-from orch.options.node import STARTS_INELIGIBLE
+from orch.options.node import MAX_ALLOCS, STARTS_INELIGIBLE
 from orch.platform import LINUX
-from orch.runtime.config import Shared
+from orch.runtime.config import ClientConfig, Shared
 from orch.runtime.consul.mesh import mesh_attributes
 from orch.runtime.health.services import CONSUL_ATTRIBUTES, stands_in
+from orch.runtime.host_cores import host_cores
 from orch.runtime.networking.network import network_facts
 from orch.runtime.task_secrets import ATTRIBUTES as SECRETS
 
@@ -92,14 +93,22 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
             processors=host.processors,
         ),
         reserved_resources=NodeReserved(
-            cpu=NodeCPU(cpu_shares=config.reserved_cpu),
+            cpu=_reserved_cpu(config, host.cpu),
             memory=NodeMemory(memory_mb=config.reserved_memory_mb),
             disk=NodeDisk(disk_mb=config.reserved_disk_mb),
             networks=ReservedNetworks(reserved_host_ports=config.reserved_ports),
         ),
+        node_max_allocs=MAX_ALLOCS.of(config.options),
         status=INITIALIZING,
         scheduling_eligibility=INELIGIBLE if starts_ineligible else ELIGIBLE,
     )
+
+
+def _reserved_cpu(config: ClientConfig, cpu: NodeCPU) -> NodeCPU:
+    """`reserved.cpu`, and the host's own cores with their share of the node's MHz."""
+    cores = host_cores(config.options, cpu.reservable_cpu_cores)
+    mhz = cpu.cpu_shares * len(cores) // cpu.total_cpu_cores if cores else 0
+    return NodeCPU(cpu_shares=config.reserved_cpu + mhz, reservable_cpu_cores=tuple(sorted(cores)))
 
 
 def _links(attributes: Mapping[str, str]) -> dict[str, str]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import psutil
+
 from orch.devices.fingerprint import measure
 
 
@@ -29,3 +31,11 @@ def test_schedulable_devices_have_a_numa_node(tmp_path: Path) -> None:
     assert topology is not None
     assert topology.node_ids == (0, 1)
     assert topology.bus_associativity == {"0000:3b:00.0": 1}
+
+
+def test_tasks_get_the_address_of_the_preferred_family(tmp_path: Path) -> None:
+    addresses = {name: [one.address for one in entries] for name, entries in psutil.net_if_addrs().items()}
+    name = next(name for name in addresses if "127.0.0.1" in addresses[name])
+    has_ipv6 = "::1" in addresses[name]
+    for family, expected in (("ipv4", "127.0.0.1"), ("ipv6", "::1" if has_ipv6 else "127.0.0.1")):
+        assert measure(tmp_path, interface=name, family=family).networks[0].ip == expected

@@ -295,9 +295,12 @@ def test_load(run: Containers, tmp_path: Path) -> None:
     running = run.start({}, "true")
     run.driver.destroy_task(running.handle)
     Path(running.task.task_dir, "local/image.tar").write_bytes(archive)
-    running.task.config.update(started({"image": f"{name}:1", "load": "image.tar"}, "echo loaded"))  # type: ignore[attr-defined]
-    running.handle = run.driver.start_task(running.task)
-    running.says("loaded")
+    for config in ({"image": "docker-archive:local/image.tar"}, {"image": f"{name}:1", "load": "image.tar"}):
+        running.task.config.update(started(config, f"echo {config['image']}"))  # type: ignore[attr-defined]
+        running.handle = run.driver.start_task(running.task)
+        running.says(config["image"])
+        run.driver.destroy_task(running.handle)
+        run.api.remove_image(f"{name}:1")
 
 
 @pytest.mark.filterwarnings("ignore:docker-credential-.* not installed")

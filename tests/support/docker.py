@@ -51,8 +51,8 @@ class PrivateDaemon:
     only with `live_restore`.
     """
 
-    def __init__(self, *, live_restore: bool = True) -> None:
-        self._options = ("--live-restore",) if live_restore else ()
+    def __init__(self, *, live_restore: bool = True, flags: tuple[str, ...] = ()) -> None:
+        self._options = ("--live-restore", *flags) if live_restore else flags
         self._directory = Path(tempfile.mkdtemp(prefix="orch-docker-"))
         self.address = f"unix://{self._directory}/d.sock"
         self._process: subprocess.Popen[bytes] | None = None

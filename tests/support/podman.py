@@ -24,6 +24,8 @@ cgroup_manager = "cgroupfs"
 events_logger = "{events}"
 runtime = "runc"
 """
+NO_DOCKER_HUB = '[[registry]]\nlocation = "docker.io"\nblocked = true\n'
+"""A short image name must never make a test contact the default registry."""
 
 
 @contextmanager
@@ -37,7 +39,7 @@ def podman_service(registry: str = "", *, events: str = "file") -> Iterator[str]
     directory = Path(tempfile.mkdtemp(prefix="orch-podman-"))
     (directory / "containers.conf").write_text(SETTINGS.format(events=events))
     (directory / "registries.conf").write_text(
-        f'[[registry]]\nlocation = "{registry}"\ninsecure = true\n' if registry else ""
+        NO_DOCKER_HUB + (f'[[registry]]\nlocation = "{registry}"\ninsecure = true\n' if registry else "")
     )
     address = f"unix://{directory}/p.sock"
     command = [

@@ -18,7 +18,7 @@ from orch.agent.settings import ClusterSettings
 from orch.model.node import HostNetwork
 from orch.model.record import Record
 from orch.model.volume import ClientHostVolume
-from orch.options.kinds import ABSOLUTE_PATH, DURATION, PORT, SWITCH, Kind, Read, is_true, matching, number
+from orch.options.kinds import ABSOLUTE_PATH, DELAY, DURATION, PORT, SWITCH, Kind, Read, is_true, matching, number
 from orch.options.node import PORT_LIST
 
 
@@ -62,7 +62,16 @@ FIELDS: Final[Mapping[str, Read]] = {
 }
 """The scalar fields of `ClusterSettings`."""
 
+DRAIN: Final = "drain_on_shutdown"
+LEAVE_SIGNALS: Final = ("leave_on_interrupt", "leave_on_terminate")
+LEAVE: Final[Mapping[str, Read]] = {
+    **dict.fromkeys((*LEAVE_SIGNALS, DRAIN, f"{DRAIN}.force", f"{DRAIN}.ignore_system_jobs"), SWITCH),
+    f"{DRAIN}.deadline": DELAY,
+}
+"""What the agent does when it is stopped. `DRAIN` records that the block is present: it may be empty."""
+
 AGENT_ONLY: Final[Mapping[str, Read]] = {
+    **LEAVE,
     "join": str,
     "advertise": _ADDRESS,
     "serf_port": PORT,

@@ -7,16 +7,19 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from orch.actors.server_options import SERVER_OPTIONS
 from orch.agent.config import nomad_keys, translate
 from orch.agent.config.joins import with_region_joins
 from orch.agent.config.layers import (
     AGENT_ONLY,
+    DRAIN,
+    LEAVE,
+    LEAVE_SIGNALS,
     META,
     OPTION,
     Layer,
@@ -29,6 +32,7 @@ from orch.agent.config.layers import (
 )
 from orch.agent.config.syntax import Block, ConfigError, Item, Number, Value, parse
 from orch.agent.options import NODE_OPTIONS
+from orch.options.drivers import DOCKER_ENDPOINT, DOCKER_TLS
 from orch.options.kinds import SWITCH
 from orch.platform import WINDOWS
 from orch.runtime import host_checks
@@ -41,6 +45,14 @@ MAX_PROBLEMS: Final = 20
 DEFAULT_SERF_PORT: Final = 4648
 
 KeyPath = tuple[str, ...]
+
+
+class FlagValue(NamedTuple):
+    """A key that the command-line flag `name` sets."""
+
+    name: str
+    path: KeyPath
+    value: str | bool
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,6 +70,7 @@ class HostConfig:
     join: tuple[str, ...]
     ray: Mapping[str, str]
     ray_labels: Mapping[str, str]
+    leave: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,6 +98,7 @@ class Config:
             join=tuple(text["join"].split(",")) if text.get("join") else (),
             ray={name: value for name, value in under(self.values, "ray.").items() if "." not in name},
             ray_labels=under(self.values, "ray.labels."),
+            leave={key: text[key] for key in LEAVE if key in text},
         )
 
 
@@ -95,8 +109,8 @@ def host_paths(environment: Mapping[str, str] = os.environ) -> tuple[str, ...]:
     return tuple(map(str, _files(HOST_DIRECTORY, (".hcl",)))) if Path(HOST_DIRECTORY).is_dir() else ()
 
 
-def load(paths: Iterable[str | Path]) -> Config:
-    """Merge files and directories in order; a later value wins. Raises: ConfigError that lists every problem."""
+def load(paths: Iterable[str | Path], flags: Iterable[FlagValue] = ()) -> Config:
+    """Merge files, directories and flags in order; a later value wins. Raises: ConfigError that lists every problem."""
     reader = _Reader()
     for path in paths:
         files = _files(path, (".hcl", ".json"))
@@ -104,7 +118,20 @@ def load(paths: Iterable[str | Path]) -> Config:
             reader.warnings.append(f"{path}: the directory has no .hcl or .json file")
         for file in files:
             reader.read(file)
+    for one in flags:
+        reader.read_flag(one)
     return reader.finish()
+
+
+def flags_file(flags: Iterable[FlagValue]) -> bytes:
+    """A JSON configuration file with the same effect as these flags; empty without flags."""
+    document: dict[str, Any] = {}
+    for _, path, value in flags:
+        block = document
+        for name in path[:-1]:
+            block = block.setdefault(name, {})
+        block[path[-1]] = value
+    return json.dumps(document, indent=2, ensure_ascii=False).encode() if document else b""
 
 
 def absolute(path: str | Path) -> Path:
@@ -154,6 +181,11 @@ class _Reader:
                 self.warnings.append(f"{file}: the file is empty")
             self._block((), document)
 
+    def read_flag(self, one: FlagValue) -> None:
+        self._has_client_block |= one.path[0] == "client"
+        self._cluster = ""
+        self._attribute(one.path, one.value, f"flag -{one.name}")
+
     def finish(self) -> Config:
         values = with_region_joins(self._values)
         problems = list(dict.fromkeys(self._problems)) or list(incomplete(values))
@@ -169,7 +201,7 @@ class _Reader:
         for cluster in (name for name, is_disabled in self._disabled_vaults.items() if is_disabled):
             pattern = rf"option\.vault\.{re.escape(f'{cluster}.' if cluster else '')}\w+"
             values = {key: one for key, one in values.items() if not re.fullmatch(pattern, key)}
-        warnings = tuple(dict.fromkeys(self.warnings))
+        warnings = tuple(dict.fromkeys((*self.warnings, *_without_partner(values))))
         return Config(files=tuple(self._files), values=values, warnings=warnings, bind_addr=bind.value if bind else "")
 
     def _block(self, path: KeyPath, block: Block) -> None:
@@ -198,6 +230,8 @@ class _Reader:
         elif parent == ("plugin",) and item.key not in translate.BUILT_IN_PLUGINS:
             self._external_plugin(item.key, blocks, source)
         elif nomad_keys.is_block(path) or any(nomad_keys.children(_orch_keys(), path)):
+            if path == ("client", DRAIN):
+                self._values[DRAIN] = Setting(value="1", source=source)
             for block in blocks:
                 self._block(path, block)
         elif nomad_keys.kind_of(path) or translate.setting_for(path):
@@ -243,8 +277,8 @@ class _Reader:
         if reason := invalid_value("http_host" if key == "bind_addr" else key, text):
             self._problems.append(f"{source}: {dotted} {reason}")
             return
-        earlier = self._values.get(key)
-        if earlier and earlier.value != text and key != "join" and earlier.source.startswith(f"{self._files[-1]}:"):
+        earlier, file = self._values.get(key), source.rpartition(":")[0]
+        if earlier and earlier.value != text and key != "join" and earlier.source.startswith(f"{file}:"):
             self.warnings.append(f"{source}: {dotted} overrides the value at {earlier.source}")
         self._values[key] = Setting(value=text, source=source)
 
@@ -283,6 +317,18 @@ class _Reader:
         near = get_close_matches(path[-1][:60], sorted(siblings), 1)
         hint = f'; did you mean "{near[0]}"?' if near else ""
         self._problems.append(f"{source}: unknown key {'.'.join(path)}{hint}")
+
+
+def _without_partner(values: Layer) -> Iterator[str]:
+    """Warnings for keys that have an effect only together with another key."""
+    signals = [key for key in LEAVE_SIGNALS if flag(values, key)]
+    if DRAIN not in values:
+        yield from (f"{values[key].source}: {key} has no effect without a client.{DRAIN} block" for key in signals)
+    elif not signals:
+        yield f"{values[DRAIN].source}: client.{DRAIN} has no effect without {' or '.join(LEAVE_SIGNALS)}"
+    tls = [values[OPTION + one.name] for one in DOCKER_TLS if OPTION + one.name in values]
+    if tls and not DOCKER_ENDPOINT.of(under(values, OPTION)).startswith(("tcp://", "https://")):
+        yield f"{tls[0].source}: docker's tls block has no effect unless the daemon's endpoint is tcp://HOST:PORT"
 
 
 def _orch_keys() -> Iterator[str]:

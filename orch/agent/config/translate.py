@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from orch.agent.config.layers import META, OPTION, SERVER_OPTION, parser_of
+from orch.agent.config.layers import DRAIN, LEAVE_SIGNALS, META, OPTION, SERVER_OPTION, parser_of
 from orch.agent.options import NODE_OPTIONS
 from orch.options import server
 
@@ -31,6 +31,7 @@ _JOIN_KEYS: Final = (
 RENAMED: Final = {
     **{name: name for name in ("data_dir", "datacenter", "region", "server.enabled", "client.enabled")},
     **dict.fromkeys(_JOIN_KEYS, "join"),
+    **{name: name for name in LEAVE_SIGNALS},
     "name": "node_name",
     "bind_addr": "bind_addr",
     "addresses.http": "http_host",
@@ -60,8 +61,6 @@ ALWAYS: Final = {
     "tls.rpc": "0",
     "enable_syslog": "0",
     "log_json": "0",
-    "leave_on_interrupt": "0",
-    "leave_on_terminate": "0",
 }
 """Keys that orch cannot change, with the value that describes orch. That value needs no warning."""
 
@@ -97,6 +96,8 @@ def _candidates(path: tuple[str, ...]) -> Iterator[str]:
             yield META + ".".join(rest)
         case ("client", "host_volume" | "host_network", _, _):
             yield ".".join(path[1:])
+        case ("client", "drain_on_shutdown", name):
+            yield f"{DRAIN}.{name}"
         case ("client", "options", *rest) | ("client", *rest):
             yield OPTION + ".".join(rest)
         case ("server", *rest):

@@ -18,7 +18,8 @@ from orch.model.backoff import Backoff
 
 log: Final = logging.getLogger("orch.agent")
 
-COMMAND: Final = (sys.executable, "-u", "-c", "from orch.cli.main import run; run()", "up", "-skip-invalid-hosts")
+ORCH: Final = (sys.executable, "-u", "-c", "from orch.cli.main import run; run()")
+COMMAND: Final = (*ORCH, "up", "-skip-invalid-hosts")
 """One host with a broken configuration must not keep the others from coming back."""
 GATHER_SECONDS: Final = 10.0
 """How long to wait for server hosts that are still starting Ray."""

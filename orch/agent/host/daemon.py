@@ -11,7 +11,7 @@ import signal
 import socket
 import sys
 import time
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from typing import Final, final
 
 from orch.agent.host.bring_up import BringUp
@@ -20,7 +20,8 @@ from orch.agent.host.election import Election, Head
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
 from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment, kill_own_ray
 from orch.agent.host.reconnect import reset_stalled
-from orch.agent.host.settings import AgentSettings
+from orch.agent.host.settings import FLAGS_FILE, AgentSettings
+from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
 from orch.agent.ray_settings import LONG_MS
 from orch.model.errors import UserError
 from orch.platform import LINUX
@@ -45,27 +46,54 @@ REMIND_SECONDS: Final = 300.0
 
 
 async def run_agent(settings: AgentSettings) -> None:
-    """Run until SIGINT or SIGTERM, then stop Ray and leave tasks running. Raises: UserError, StorageError."""
+    """Run until SIGINT or SIGTERM, then stop Ray. Tasks keep running, unless the host drains on shutdown.
+
+    Raises: UserError, StorageError.
+    """
     if sys.platform == "win32":
         raise UserError("`orch agent` does not run on Windows: use `orch dev`, or `ray start` and then `orch up`")
-    agent, stop = Agent(settings), asyncio.Event()
+    agent, signals = Agent(settings), asyncio.Queue[int]()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, stop.set)
+    for number in SIGNALS:
+        loop.add_signal_handler(number, signals.put_nowait, number)
     loop.add_signal_handler(signal.SIGHUP, log.warning, "SIGHUP reloads nothing: run `orch up` to apply configuration")
     async with AsyncExitStack() as stack:
         stack.callback(os.close, _claim_directories(settings))
+        _store_flags(settings)
         await kill_own_ray(settings.ray_dir)
         _check_ray_port(settings)
         if settings.is_server:
             stack.callback((await agent.discovery.listen()).close)
         stack.push_async_callback(agent.close)
         log.info("agent of host %s on %s (%s)", settings.name, settings.ip, versions())
-        while not stop.is_set():
-            await agent.step()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(stop.wait(), agent.pause)
-        log.info("stopping Ray; tasks keep running")
+        while not (received := await _step(agent, signals)):
+            continue
+        if (plan := drain_plan(settings.leave, received)) is None:
+            log.info("stopping Ray; tasks keep running")
+        elif agent.head is None:
+            log.warning("cannot drain this host, because it has not joined the cluster; tasks keep running")
+        else:
+            with closing(ShutdownDrain(settings, agent.head, plan)) as drain:
+                while not drain.is_over and not await _step(agent, signals):
+                    continue
+            log.info("stopping Ray")
+
+
+async def _step(agent: Agent, signals: asyncio.Queue[int]) -> int:
+    """One step and its pause. Returns the signal that arrived meanwhile, or 0."""
+    await agent.step()
+    with suppress(TimeoutError):
+        async with asyncio.timeout(agent.pause):
+            return await signals.get()
+    return 0
+
+
+def _store_flags(settings: AgentSettings) -> None:
+    path = settings.ray_dir / FLAGS_FILE
+    if settings.flags:
+        write_file(path, settings.flags)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def _claim_directories(settings: AgentSettings) -> int:
@@ -119,6 +147,11 @@ class Agent:
         """The seconds until the next step."""
         is_taking_over = self._settings.is_server and self._old is not None and self._ray is not None and self._ray.run
         return TAKEOVER_POLL_SECONDS if is_taking_over else POLL_SECONDS
+
+    @property
+    def head(self) -> Head | None:
+        """The head of the Ray on which this host's actors run; None while no Ray runs here."""
+        return next((ray.head for ray in self._rays() if ray.run), None)
 
     def _status(self) -> Status:
         settings, ray = self._settings, self._ray

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from orch.agent.address_templates import resolve_address
 from orch.agent.config import HostConfig
-from orch.agent.host_checks import resolve_address
 from orch.model.errors import UserError
 from orch.model.values import SECOND
 from orch.options.kinds import DURATION
@@ -23,6 +23,8 @@ MAX_RAY_DIR: Final = 40
 """Ray puts Unix sockets in its directory, and a socket path is limited to 107 bytes."""
 NOMAD_RPC_PORT: Final = 4647
 """Nomad's `client.servers` names this port. orch has no such port and polls the agent port instead."""
+FLAGS_FILE: Final = "agent-flags.json"
+"""In Ray's private directory. Actors read the host's settings from files, so the agent's flags become a file too."""
 
 Address = tuple[str, int]
 
@@ -47,13 +49,18 @@ class AgentSettings:
     token_file: Path
     token: bytes = field(repr=False)
     health_checks: str = "long"
+    leave: Mapping[str, str] = field(default_factory=dict)
+    flags: bytes = field(default=b"", repr=False)
+    """The content of `FLAGS_FILE`, the last of `config_paths`; empty if no flag sets a key."""
 
 
-def agent_settings(host: HostConfig, config_paths: tuple[str, ...]) -> AgentSettings:
+def agent_settings(host: HostConfig, config_paths: tuple[str, ...], flags: bytes = b"") -> AgentSettings:
     """Validate the configuration of this host. Raises: UserError."""
     _check_roles(host)
     data_dir = Path(host.data_dir)
     ray_dir = Path(host.ray.get("temp_dir") or data_dir / "ray")
+    if flags and ":" in str(ray_dir):
+        raise UserError(f"flags are stored in {ray_dir}: set ray.temp_dir to a path without a colon")
     if len(bytes(ray_dir)) > MAX_RAY_DIR:
         raise UserError(
             f"{ray_dir} is too long a path for Ray's sockets: set ray.temp_dir to a directory of at most "
@@ -71,7 +78,7 @@ def agent_settings(host: HostConfig, config_paths: tuple[str, ...]) -> AgentSett
         is_server=bool(host.is_server),
         servers=host.bootstrap_expect or 1,
         join=join,
-        config_paths=config_paths,
+        config_paths=(*config_paths, str(ray_dir / FLAGS_FILE)) if flags else config_paths,
         data_dir=data_dir,
         ray_dir=ray_dir,
         ray_port=int(host.ray.get("port", 6379)),
@@ -81,6 +88,8 @@ def agent_settings(host: HostConfig, config_paths: tuple[str, ...]) -> AgentSett
         token_file=token_file,
         token=_read_token(token_file),
         health_checks=host.ray.get("health_checks", "long"),
+        leave=host.leave,
+        flags=flags,
     )
 
 

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import tempfile
 from pathlib import Path
 
 from orch.agent.config import load
+from orch.agent.config.loader import flags_file
 from orch.agent.host.daemon import run_agent
-from orch.agent.host.settings import agent_settings
+from orch.agent.host.settings import FLAGS_FILE, agent_settings
+from orch.cli import agent_flags
 from orch.cli.command import Call, command, option, switch
 from orch.cli.flags import parse
 
@@ -17,6 +20,7 @@ from orch.cli.flags import parse
     "[options]",
     option("config", "Configuration file, or directory of such files. Repeatable.", (), "path"),
     switch("dev", "Run a whole cluster on this machine, like `orch dev`."),
+    *agent_flags.FLAGS,
     takes=(0, 100),
     is_remote=False,
 )
@@ -24,7 +28,8 @@ def agent(call: Call) -> None:
     """Run orch on a dedicated host until the process is stopped.
 
     The agent starts Ray, joins the other hosts and brings orch up. It restarts Ray when Ray exits, and the agents of
-    the server hosts start a new Ray head when the head's host is lost. Stopping the agent leaves tasks running.
+    the server hosts start a new Ray head when the head's host is lost. Stopping the agent leaves tasks running,
+    unless the configuration has drain_on_shutdown. A flag that sets a key overrides the configuration files.
 
     Example, on each host:
       $ orch agent -config /etc/orch
@@ -32,20 +37,30 @@ def agent(call: Call) -> None:
     To use a Ray cluster that already runs, see `orch up`.
     """
     paths = tuple(str(Path(path).absolute()) for path in call.texts("config"))
+    flags = tuple(agent_flags.given(call))
     if call.on("dev"):
-        from orch.cli.commands.cluster import dev
-
-        dev.run(Call("dev", parse(dev.flags, [f"-config={path}" for path in paths]), call.program))
+        load(paths, flags)  # so that an error names the flag
+        _dev(call, paths, flags_file(flags))
         return
     if call.args:
         raise call.usage_error(f"Unexpected argument {call.args[0]!r}: name configuration files with -config")
-    if not paths:
+    if not paths and not flags:
         raise call.usage_error("Name this host's configuration with -config, or use -dev for a cluster on this machine")
     if unusable := [path for path in paths if ":" in path]:
         raise call.usage_error(f"The path of a configuration file cannot contain a colon: {unusable[0]}")
-    config = load(paths)
+    config = load(paths, flags)
     for warning in config.warnings:
         call.warn(f"Warning: {warning}")
-    settings = agent_settings(config.host, paths)
+    settings = agent_settings(config.host, paths, flags_file(flags))
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
     asyncio.run(run_agent(settings))
+
+
+def _dev(call: Call, paths: tuple[str, ...], flags: bytes) -> None:
+    from orch.cli.commands.cluster import dev
+
+    with tempfile.TemporaryDirectory(prefix="orch-") as directory:
+        if flags:
+            (file := Path(directory, FLAGS_FILE)).write_bytes(flags)
+            paths = (*paths, str(file))
+        dev.run(Call("dev", parse(dev.flags, [f"-config={path}" for path in paths]), call.program))

@@ -208,7 +208,8 @@ def _resources(call: Call, node: Json, allocs: Sequence[Json], stats: Json) -> N
     all_disk = has["Disk"]["DiskMB"] - (kept.get("Disk") or {}).get("DiskMB", 0)
     call.title("Allocated Resources")
     shares = (f"{cpu}/{all_cpu} MHz", _share(memory * MIB, all_memory * MIB), _share(disk * MIB, all_disk * MIB))
-    call.say(table((("CPU", "Memory", "Disk", "Alloc Count"), (*shares, len(live)))))
+    count = f"{len(live)}/{most}" if (most := node.get("NodeMaxAllocs")) else len(live)
+    call.say(table((("CPU", "Memory", "Disk", "Alloc Count"), (*shares, count))))
     if ray := kept.get("Ray"):
         call.title("Held by Ray")
         held = (f"{ray['CPU']} MHz", size(ray["MemoryMB"] * MIB), len(ray["DeviceIDs"] or ()))

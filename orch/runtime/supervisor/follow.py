@@ -20,6 +20,7 @@ import select
 import socket
 import sys
 import time
+from collections.abc import Sequence
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
@@ -59,7 +60,7 @@ class Ended(Exception):
 
 
 class Follower:
-    """Follows one container. `spec`: `folder`, `daemon` (unix:///... or tcp://...), `container`, `logs`, `state`."""
+    """Follows one container. `spec`: `folder`, `daemon`, `tls`, `container`, `logs`, `state`."""
 
     def __init__(self, spec: Message, starter: socket.socket) -> None:
         self._spec = spec
@@ -133,7 +134,7 @@ class Follower:
 
     def _ask(self, method: str, path: str, *, live: bool = False) -> tuple[socket.socket, bytes]:
         """Send a request. Returns the connection after the response's header, and the body bytes read so far."""
-        connection = connect_daemon(self._spec["daemon"])
+        connection = connect_daemon(self._spec["daemon"], self._spec.get("tls", ()))
         try:
             connection.sendall(f"{method} /containers/{self._container}/{path} HTTP/1.0\r\nHost: d\r\n\r\n".encode())
             head = b""
@@ -326,15 +327,30 @@ class Follower:
         connection.close()
 
 
-def connect_daemon(address: str) -> socket.socket:
-    """A connection to `unix:///path`, `npipe:////./pipe/NAME` or `tcp://host:port`."""
+def connect_daemon(address: str, tls: Sequence[str] = ()) -> socket.socket:
+    """A connection to `unix:///path`, `npipe:////./pipe/NAME` or `tcp://host:port`.
+
+    `tls` has the files of the CA, the client certificate and its key; each may be "".
+    """
     kind, _, place = address.partition("://")
     if sys.platform != "win32" and kind == "unix":
         return sockets.connect(place)
     if sys.platform == "win32" and kind == "npipe":
         return sockets.connect_pipe(place)
     host, _, port = place.rpartition(":")
-    return socket.create_connection((host, int(port)))
+    host = host.strip("[]")
+    if not tls:
+        return socket.create_connection((host, int(port)))
+    import ssl  # here, because loading OpenSSL would enlarge every supervisor
+
+    ca, certificate, key = tls
+    context = ssl.create_default_context(cafile=ca or None)
+    if certificate:
+        context.load_cert_chain(certificate, key or None)
+    with socket.create_connection((host, int(port)), REQUEST_TIMEOUT) as plain:
+        connection = context.wrap_socket(plain, server_hostname=host)
+    connection.settimeout(None)
+    return connection
 
 
 def nanoseconds(stamp: bytes) -> int:

@@ -159,9 +159,9 @@ def test_the_daemon_timeout_starts_when_the_daemon_becomes_unreachable(
 ) -> None:
     now, failures = [1000.0], []
 
-    def connect(address: str) -> socket.socket:
+    def connect(address: str, tls: tuple[str, ...]) -> socket.socket:
         try:
-            return connect_daemon(address)
+            return connect_daemon(address, tls)
         except OSError as error:
             failures.append(error)
             raise

@@ -1,0 +1,48 @@
+"""`orch agent` with `drain_on_shutdown` and with flags, on real Ray."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+
+import pytest
+
+from tests.support.wait import wait_until
+from tests.survival.agents import ORCH, agents
+
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
+DRAIN = 'leave_on_terminate = true\nclient { drain_on_shutdown { deadline = "5m" } }\n'
+
+
+def test_a_host_drains_on_the_configured_signal_and_takes_its_flags() -> None:
+    with agents("a", "b", "c", "w", grace="3m") as (cluster, _):
+        config, tasks = cluster.home / "w.hcl", cluster.tasks("w")
+        config.write_text(config.read_text() + DRAIN)
+
+        def stop(number: signal.Signals) -> None:
+            cluster.running["w"].send_signal(number)
+            assert cluster.running["w"].wait(180) == 0
+
+        def node() -> dict[str, str]:
+            return next((one for one in cluster.api("a", "nodes") or () if one["Name"] == "w"), {})
+
+        def start(node_class: str) -> None:
+            command = [*cluster.net.inside("w"), ORCH, "agent", f"-config={config}", f"-node-class={node_class}"]
+            with (cluster.home / "w.log").open("ab") as log:
+                cluster.running["w"] = subprocess.Popen(
+                    command, env=cluster.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                )
+            wait_until(lambda: node().get("NodeClass") == node_class, "the flag to reach the node", timeout=240)
+
+        stop(signal.SIGTERM)
+        start("first")
+        stop(signal.SIGINT)
+        assert cluster.tasks("w") == tasks, "only SIGTERM drains"
+
+        start("second")
+        stop(signal.SIGTERM)
+        assert not cluster.tasks("w")
+        wait_until(lambda: len(cluster.tasks("a", "b", "c")) == 4, "the task to run on another host")
+
+        start("third")
+        wait_until(lambda: node().get("SchedulingEligibility") == "eligible", "the node to accept work again")
