@@ -17,6 +17,7 @@ from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.settings import ServerSettings
 from orch.spec.validate.placement import warn_unknown_targets
+from orch.spec.validate.references import warn_references
 
 _DELAY: Final = 'With `shutdown_delay = "5s"`, the service is deregistered before the task stops.'
 
@@ -37,6 +38,7 @@ def warn(job: Job, settings: ServerSettings, *, into: Faults) -> None:
         inner = into.inside(f"TaskGroups[{at}]")
         _warn_abrupt_end(group, into=inner)
         _warn_long_stop(group, into=inner)
+        warn_references(group, into=inner)
         into.join(inner)
     _warn_vault_identities(job, into=into)
     if settings.is_known and not settings.allows_memory_oversubscription(job.node_pool):
