@@ -22,6 +22,9 @@ from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
 
 NOMAD: Final = os.environ.get("SCENARIO_NOMAD", "")
+PLUGINS: Final = os.environ.get("SCENARIO_NOMAD_PLUGINS", "")
+"""Nomad's `plugin_dir`: its podman driver is a separate program."""
+HAS_PODMAN: Final = bool(shutil.which("podman")) and (not NOMAD or Path(PLUGINS, "nomad-driver-podman").exists())
 EVERY_NODE: Final = """
 client {
   network_interface       = "lo"
@@ -92,6 +95,7 @@ def _nomad(directory: Path, names: tuple[str, ...]) -> Iterator[str]:
             (directory / name).mkdir()  # Nomad would close the directory to the users of raw_exec tasks
             own = (
                 f"data_dir = {json.dumps(str(directory / name))}\n",
+                f"plugin_dir = {json.dumps(PLUGINS)}\n",
                 block("ports", **ports[name]),
                 block("consul", address=f"127.0.0.1:{free_port()}", **consul),
                 block("client", _chroot_env(), servers=[f"127.0.0.1:{first['rpc']}"]),

@@ -1,6 +1,7 @@
 """Runs the rows of the `documented_*` tables, and knows which pages of Nomad's manual each row covers.
 
 `SCENARIO_NOMAD=/path/to/nomad pytest -m extended tests/scenarios/test_documented*.py` runs the same rows on Nomad.
+Its podman rows also need `SCENARIO_NOMAD_PLUGINS`, a directory with `nomad-driver-podman`.
 """
 
 from __future__ import annotations
@@ -72,6 +73,8 @@ SERVICE: Final = "".join((
 ))  # fmt: skip
 BATCH: Final = block('job "@JOB@"', block("parameterized", meta_required=["a"]), task("main", "true"), type="batch")
 _INVOKED: Final = re.compile(r"\b(?:n|code|quiet) ((?:[a-z][a-z-]* ?)+)")
+_PODMAN_PREFIX: Final = re.compile(r"^\S+ stdout [FP] ?" if NOMAD else "$^", re.M)
+"""Nomad's podman driver leaves podman's timestamp and stream name on each line."""
 _SHORT: Final = {"run": "job run", "stop": "job stop", "exec": "alloc exec", "action": "job action"}
 
 COVERED: Final[dict[str, tuple[str, ...]]] = {}
@@ -81,7 +84,10 @@ DIFFERENCES: Final[list[str]] = []
 
 
 class Case(NamedTuple):
-    """`config`, `task` and `group` are more HCL for these blocks. Blanks in the output count as one."""
+    """`config`, `task` and `group` are more HCL for these blocks. Blanks in the output count as one.
+
+    A task whose template reads a variable finds the items `a` and `b` at its job's path.
+    """
 
     script: str
     expected: str
@@ -126,20 +132,24 @@ def add_commands(scenarios: Scenarios, rows: Mapping[str, tuple[str, str]], *, a
 
 def check_task(driver: str, case: Case, run: Run, job: str = "") -> None:
     program = {"image": IMAGE} if driver in ("docker", "podman") else {"command": shutil.which("busybox")}
+    program = {key: value for key, value in program.items() if not case.config.startswith(f"{key} =")}
     config = block(
         "config", case.config, args=["sh", "-c", f"{case.script}; echo; sleep {4 if NOMAD else 0}"], **program
     )
     # the pause is for Nomad, which can lose the output of a container that exits at once
     main = block('task "main"', config, block("resources", cpu=20, memory=64), case.task, driver=driver)
+    if "nomadVar" in case.task:
+        run.variable({"a": "1", "b": "2"})
     run.group("batch", NO_RETRY, case.group, main, job=job)
     is_complete = run.finished()["ClientStatus"] == "complete"
-    assert (" ".join(run.until(run.logs, "output").split()) if is_complete else "FAILED") == case.expected
+    output = run.until(run.logs, "output") if is_complete else "FAILED"
+    assert " ".join(_PODMAN_PREFIX.sub("", output).split()) == case.expected
 
 
 def check_command(script: str, expected: str, run: Run) -> None:
     (run.directory / "job.hcl").write_text(run.expand(SERVICE))
     (run.directory / "batch.hcl").write_text(run.expand(BATCH))
-    env = {name: value for name, value in os.environ.items() if not name.startswith(("ORCH_", "NOMAD_"))}
+    env = {name: os.getenv(name, "") for name in os.environ if not name.startswith(("ORCH_", "NOMAD_"))}
     env |= {"NOMAD_ADDR": run.address, "NOMAD_TOKEN": MANAGEMENT, "J": run.job, "HOME": str(run.directory)}
     env |= {"PYTHON": sys.executable, "ROOT": str(Path(__file__).parents[2]), "CHECKPOINT_DISABLE": "1"}
     done = subprocess.run(

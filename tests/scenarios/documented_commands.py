@@ -16,9 +16,9 @@ _COUNT: Final = "n job inspect -t '{{(index .TaskGroups 0).Count}}' $J"
 _VERSION: Final = "n job inspect -t '{{.Version}}' $J"
 _REGISTER: Final = "n job run -detach job.hcl >/dev/null;"
 _TEMPLATE: Final = "n job run batch.hcl >/dev/null;"
-_VOLUME: Final = """printf 'type = "host"\\nname = "%s"\\n' $J >v;"""
-_VOLUME_ID: Final = """V=$(api volumes?type=host ".[] | select(.Name == \\"$J\\").ID");"""
-_CSI: Final = r"""
+VOLUME: Final = """printf 'type = "host"\\nname = "%s"\\n' $J >v;"""
+VOLUME_ID: Final = """V=$(api volumes?type=host ".[] | select(.Name == \\"$J\\").ID");"""
+CSI: Final = r"""
 cat >plugin.hcl <<END
 job "$J" {
   task "p" {
@@ -332,15 +332,15 @@ COMMANDS: Final = {
     "node_config": ("n node config -servers | grep -c :; code node config; code node config -update-servers", "1 1 1"),
     "node_identity": ("n node identity get -json $(api nodes .[0].ID) | jq -r .nomad_node_pool", "default"),
     "host_volume": (
-        _VOLUME
+        VOLUME
         + """echo 'plugin_id = "mkdir"' >>v; code volume create - <v;"""
-        + _VOLUME_ID
+        + VOLUME_ID
         + "n volume status -type host -t '{{.State}}' $V; code volume delete $V; code volume delete -type host $V",
         differs("`volume delete`", orch="0 ready 0 1", nomad="0 ready 1 0"),
     ),
     "host_volume_register": (
-        _VOLUME + """printf 'host_path = "%s"\\nnode_id = "%s"\\n' $PWD $(api nodes .[0].ID) >>v;"""
-        "code volume register v;" + _VOLUME_ID + "code volume delete -type host $V; ls v",
+        VOLUME + """printf 'host_path = "%s"\\nnode_id = "%s"\\n' $PWD $(api nodes .[0].ID) >>v;"""
+        "code volume register v;" + VOLUME_ID + "code volume delete -type host $V; ls v",
         "0 0 v",
     ),
     "volume_init": (
@@ -348,7 +348,7 @@ COMMANDS: Final = {
         "0 host",
     ),
     "volume_claims": (
-        _VOLUME + """echo 'plugin_id = "mkdir"' >>v; quiet volume create v;"""
+        VOLUME + """echo 'plugin_id = "mkdir"' >>v; quiet volume create v;"""
         'sed -i "s/^count.*/&\\nvolume \\"v\\" {\\ntype = \\"host\\"\\nsource = \\"$J\\"\\n'
         'sticky = true\\n}/" job.hcl; up;'
         "C=$(n volume claim list -job $J -t '{{(index . 0).ID}}'); code volume claim delete -y $C;"
@@ -356,7 +356,7 @@ COMMANDS: Final = {
         "0 0",
     ),
     "csi_volume": (
-        _CSI + "n plugin status -type csi -t '{{.Provider}}' $J; code volume create v;"
+        CSI + "n plugin status -type csi -t '{{.Provider}}' $J; code volume create v;"
         "S=$(n volume snapshot create -verbose $J s | awk 'NR == 2 {print $1}');"
         "n volume snapshot list -verbose -plugin $J | grep -c $S; code volume snapshot delete $J $S;"
         """code volume detach $J; echo "external_id = $(api volume/csi/$J '.ExternalID | @json')" >>v;"""

@@ -6,12 +6,12 @@ from typing import Final
 
 from tests.scenarios.documented import differs
 
-_POLICY: Final = 'echo \'namespace "default" { policy = "read" }\' >p; quiet acl policy apply $J p;'
-_METHOD: Final = (
+POLICY: Final = 'echo \'namespace "default" { policy = "read" }\' >p; quiet acl policy apply $J p;'
+METHOD: Final = (
     "openssl genrsa -out key 2048; openssl rsa -in key -pubout | jq -Rs '{JWTValidationPubKeys: [.]}' >c;"
     "code acl auth-method create -name $J -type JWT -max-token-ttl 5m -token-locality local -config @c;"
 )
-_JWT: Final = (
+JWT: Final = (
     'b() { basenc --base64url -w0 | tr -d =; }; T=$(echo \'{"alg":"RS256"}\' | b);'
     'T=$T.$(echo \'{"iat":1700000000,"exp":4102444800}\' | b); T=$T.$(printf $T | openssl dgst -sha256 -sign key | b);'
 )
@@ -26,12 +26,12 @@ OPERATIONS: Final = {
         "0 1 1 0 1",
     ),
     "acl_policy_of_a_workload": (
-        _POLICY + "for f in '-group g' '-job j -task t' '-job j -group g';"
+        POLICY + "for f in '-group g' '-job j -task t' '-job j -group g';"
         "do code acl policy apply -namespace default $f $J p; done",
         differs("`acl policy apply -group`", orch="0 1 0", nomad="1 1 0"),
     ),
     "acl_token": (
-        _POLICY + "n acl token create -policy $J -ttl 1h -json >t; I=$(jq -r .AccessorID t); S=$(jq -r .SecretID t);"
+        POLICY + "n acl token create -policy $J -ttl 1h -json >t; I=$(jq -r .AccessorID t); S=$(jq -r .SecretID t);"
         "code acl token update -name $J-n $I; n acl token info $I | grep -c $J-n; n acl token list | grep -c $I;"
         "n acl token self -token $S | grep -c $I; n acl policy self -token $S -json | grep -m1 -c $J;"
         "code status -token $S; code run -detach -token $S job.hcl; code acl token delete $I; code status -token $S",
@@ -43,7 +43,7 @@ OPERATIONS: Final = {
         "1 1 1 0",
     ),
     "acl_role": (
-        _POLICY + "code acl role create -name $J;"
+        POLICY + "code acl role create -name $J;"
         "R=$(n acl role create -name $J -description d -policy $J -t '{{.ID}}');"
         "n acl role update -name $J-n -t '{{.Description}}' $R;"
         "n acl role update -no-merge -name $J -policy $J -t 'x{{.Description}}' $R;"
@@ -52,13 +52,13 @@ OPERATIONS: Final = {
         "1 d x 1 0 1 1 0",
     ),
     "acl_auth_method": (
-        _METHOD + "n acl auth-method update -max-token-ttl 9m -t '{{.Type}}' $J;"
+        METHOD + "n acl auth-method update -max-token-ttl 9m -t '{{.Type}}' $J;"
         "n acl auth-method info -t '{{.MaxTokenTTL}}' $J;"
         "n acl auth-method list | grep -c $J; code acl auth-method delete $J; code acl auth-method info $J",
         "0 JWT 9m0s 1 0 1",
     ),
     "acl_binding_rule_and_login": (
-        _POLICY + _METHOD + _JWT + "code acl binding-rule create -auth-method $J -bind-type management -bind-name a;"
+        POLICY + METHOD + JWT + "code acl binding-rule create -auth-method $J -bind-type management -bind-name a;"
         "B=$(n acl binding-rule create -auth-method $J -bind-type policy -bind-name $J -t '{{.ID}}');"
         "quiet acl binding-rule update -description d $B; n acl binding-rule info -t '{{.Description}}' $B;"
         "n acl binding-rule list | grep -c $B; n login -method $J -login-token $T -t '{{len .Policies}}';"

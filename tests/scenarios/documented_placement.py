@@ -1,13 +1,13 @@
-"""Four nodes with different configuration files, where jobs land on them, and what their settings do to tasks."""
+"""Six nodes with different configuration files, where jobs land on them, and what their settings do to tasks."""
 
 from __future__ import annotations
 
 import shutil
 from typing import Final, NamedTuple
 
-from tests.scenarios.documented import Case
-from tests.scenarios.documented_tasks import template
-from tests.scenarios.harness import block
+from tests.scenarios.documented import Case, differs
+from tests.scenarios.documented_tasks import namespace_is, template
+from tests.scenarios.harness import FOREVER, block, task
 
 NODES: Final = {
     "a": """datacenter = "east1"
@@ -43,7 +43,14 @@ NODES: Final = {
           template { function_denylist = ["toUpper"] }
         }
         plugin "raw_exec" { config { enabled = true denied_host_uids = "1-2,4" denied_envvars = ["A_*"] } }
-        plugin "exec" { config { denied_host_gids = "1" default_pid_mode = "host" } }""",
+        plugin "exec" { config { denied_host_gids = "1" default_pid_mode = "host" default_ipc_mode = "host" } }""",
+    "e": """client {
+          node_pool         = "pinned"
+          reservable_cores  = "0-1"
+          network_interface = "{{ GetAllInterfaces | include \\"flags\\" \\"loopback\\" | limit 1 | attr \\"name\\" }}"
+          reserved { cores = "0" }
+        }""",
+    "f": 'client { node_pool = "small" node_max_allocs = 2 }',
 }
 
 
@@ -80,6 +87,10 @@ def port(**attributes: object) -> str:
     return block("network", block('port "p"', **attributes))
 
 
+def _other_task(name: str, more: str) -> str:
+    return task(name, FOREVER, more)
+
+
 _RACKS: Final = 'distinct_property = "${meta.rack}"'
 _TARGETS: Final = block('target "r1"', percent=25) + block('target "r2"', percent=75)
 _ROWS: Final = {
@@ -96,26 +107,43 @@ _ROWS: Final = {
         "version_is_pessimistic": where("a", "meta.v", "version", "~> 1.2"),
         "semver_takes_prereleases": where("ab", "meta.v", "semver", ">= 1.0.0, < 2.0.0"),
         "two_attributes": where("abc", "meta.rack", "=", "${meta.rack}"),
+        "order_includes_the_bound": where("a", "meta.size", "<=", "9"),
+        "interpolated_node_pool": where("abc", "node.pool", "=", "default"),
         "distinct_hosts": Placement("abc", block("constraint", distinct_hosts=True), 4),
         "distinct_property": Placement("ac|bc", block("constraint", _RACKS), 3),
         "two_for_each_property": Placement("aacc|abcc|bbcc", block("constraint", _RACKS, value="2"), 5),
     },
+    "block task": {
+        "constraints_of_tasks_combine": Placement("", _other_task("x", on("a")) + _other_task("y", on("b"))),
+        "affinity_of_a_task": Placement("c", _other_task("x", block("affinity", attribute="${meta.rack}", value="r2"))),
+    },
+    "block ephemeral_disk": {"size_counts": feasible("", block("ephemeral_disk", size=10**9))},
+    "block resources": {
+        "secrets_count_as_memory": feasible("ab", resources="memory = 39000\nsecrets = 2000"),
+        "missing_device": feasible("", resources='device "none/fpga" {}'),
+    },
     "block affinity": {
         "attracts": prefer("c", ("meta.rack", "=", "r2", 100)),
         "repels": prefer("c", ("meta.rack", "=", "r1", -100)),
+        "by_regexp": prefer("c", ("node.datacenter", "regexp", "^we", 50)),
+        "by_any_element": prefer("b", ("meta.tags", "set_contains_any", "q,z", 50)),
         "without_a_match": prefer("a|b|c", ("meta.rack", "=", "none", 100)),
         "heavier_wins": prefer("b", ("meta.tags", "set_contains_all", "y,z", 100), ("meta.v", "version", ">= 2", 10)),
     },
     "block spread": {
         "by_default_over_nodes": Placement("ab|ac|bc", count=2),
         "evenly": Placement("aacc|abcc|bbcc", block("spread", attribute="${meta.rack}", weight=100), 4),
+        "without_the_attribute": Placement("a|b|c", block("spread", attribute="${meta.none}", weight=100)),
+        "of_the_job": Placement(
+            "accc|bccc", count=4, job=block("spread", _TARGETS, attribute="${meta.rack}", weight=100)
+        ),
         "by_percentage": Placement("accc|bccc", block("spread", _TARGETS, attribute="${meta.rack}", weight=100), 4),
     },
     "block job": {
         "datacenter_pattern": feasible("ab", job='datacenters = ["east*"]'),
         "default_pool": feasible("abc"),
         "named_pool": feasible("d", job='node_pool = "strict"'),
-        "all_pools": feasible("abcd", job='node_pool = "all"'),
+        "all_pools": feasible("abcdef", job='node_pool = "all"'),
     },
     "block volume": {
         "writable": feasible("a", block('volume "v"', type="host", source="data")),
@@ -141,6 +169,14 @@ _DAEMON: Final = 'user = "daemon"'
 _SETTINGS: Final = {
     "configuration client": {
         "dynamic_ports": ("c", "raw_exec", Case("echo $NOMAD_PORT_p", "19883", group=port())),
+        "interface_from_a_template": ("e", "raw_exec", Case("echo $NOMAD_IP_p", "127.0.0.1", group=port())),
+        "shared_cores": (
+            "e",
+            "exec",
+            Case(
+                "grep Cpus_allowed_list /proc/self/status | cut -f2", differs("`reserved.cores`", orch="1", nomad="0-1")
+            ),
+        ),
         "denied_user": ("c", "raw_exec", Case("true", "FAILED", task=_DAEMON)),
         "unchecked_driver": ("c", "exec", Case("id -u", "1", task=_DAEMON)),
         "denied_function": ("d", "raw_exec", Case("true", "FAILED", task=template("a", '{{"a" | toUpper}}'))),
@@ -151,6 +187,8 @@ _SETTINGS: Final = {
         "other_capability": ("c", "exec", Case("true", "FAILED", 'cap_add = ["kill"]')),
         "denied_group": ("d", "exec", Case("true", "FAILED", task=_DAEMON)),
         "default_pid_mode": ("d", "exec", Case("test $$ != 1 && echo host", "host")),
+        "default_ipc_mode": ("d", "exec", Case(namespace_is("ipc"), "host")),
+        "own_ipc_mode": ("d", "exec", Case(namespace_is("ipc"), "own", 'ipc_mode = "private"')),
         "own_pid_mode": ("d", "exec", Case("echo $$", "1", 'pid_mode = "private"')),
     },
     "plugin raw_exec": {

@@ -9,18 +9,17 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
-from tests.scenarios.agents import NOMAD, configured_cluster
+from tests.scenarios.agents import HAS_PODMAN, configured_cluster
 from tests.scenarios.documented import MARKS, add, add_commands, check_rule, check_task
 from tests.scenarios.documented_commands import COMMANDS
+from tests.scenarios.documented_flags import FLAGS
 from tests.scenarios.documented_rules import RULES
-from tests.scenarios.documented_tasks import CASES, DOCKER_PLUGIN, JAVA, PROBE
+from tests.scenarios.documented_tasks import CASES, DOCKER_PLUGIN, JAVA, PROBE, TEMPLATES
 from tests.scenarios.harness import NO_RETRY, Run, Scenarios, block
 from tests.support.docker import docker_daemon
 from tests.support.podman import podman_service
 
 pytestmark = MARKS
-HAS_PODMAN = bool(shutil.which("podman")) and not NOMAD
-"""Nomad's podman driver is a separate program."""
 
 
 @contextmanager
@@ -53,13 +52,15 @@ scenarios = Scenarios(cluster=cluster)
 test_scenario = scenarios.test
 for driver, cases in CASES.items():
     for name, case in cases.items():
-        missing = "podman and orch" if driver == "podman" and not HAS_PODMAN else ""
+        missing = "podman" if driver == "podman" and not HAS_PODMAN else ""
         add(scenarios, f"{driver}-{name}", [f"driver {driver}"], partial(check_task, driver, case), missing=missing)
 for name, case in DOCKER_PLUGIN.items():
     add(scenarios, f"docker-{name}", ["plugin docker"], partial(check_task, "docker", case))
+for name, case in TEMPLATES.items():
+    add(scenarios, f"rendered-{name}", ["block template"], partial(check_task, "raw_exec", case))
 for name, (config, expected) in JAVA.items():
     missing = "" if shutil.which("javac") else "a JDK"
     add(scenarios, f"java-{name}", ["driver java"], partial(check_java, config, expected), missing=missing)
 for (page, name), rule in RULES.items():
     add(scenarios, f"{page}-{name}", [f"block {page}"], partial(check_rule, rule))
-add_commands(scenarios, COMMANDS)
+add_commands(scenarios, COMMANDS | FLAGS)

@@ -1,4 +1,4 @@
-"""Statements of Nomad's manual about placement, agent configuration and operations, on four nodes with ACLs."""
+"""Statements of Nomad's manual about placement, agent configuration and operations, on six nodes with ACLs."""
 
 from __future__ import annotations
 
@@ -6,14 +6,17 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from tests.scenarios.agents import configured_cluster
+from tests.scenarios.agents import NOMAD, configured_cluster
 from tests.scenarios.documented import MARKS, Case, add, add_commands, check_task, differs
+from tests.scenarios.documented_flags import ACL_FLAGS, DISRUPTIVE_FLAGS
 from tests.scenarios.documented_operations import DISRUPTIVE, OPERATIONS
 from tests.scenarios.documented_placement import NODES, PLACEMENTS, SETTINGS, Placement, on
 from tests.scenarios.harness import FOREVER, NO_RETRY, Json, Run, Scenario, Scenarios, block, task
 
 pytestmark = MARKS
-scenarios = Scenarios(cluster=partial(configured_cluster, nodes=NODES, server=block("acl", enabled=True)))
+SERVER: Final = block("acl", enabled=True) + (block("server", root_key_gc_interval="2s") if NOMAD else "")
+"""Nomad activates prepublished keys only at that interval."""
+scenarios = Scenarios(cluster=partial(configured_cluster, nodes=NODES, server=SERVER))
 test_scenario = scenarios.test
 QUICK: Final = block("update", min_healthy_time="100ms")
 PREFER_A: Final = block("affinity", attribute="${node.unique.name}", value="a", weight=100)
@@ -54,7 +57,7 @@ for (page, name), placement in PLACEMENTS.items():
     add(scenarios, f"{page.split()[1]}-{name}", [page], partial(check_placement, placement))
 for (page, name), setting in SETTINGS.items():
     add(scenarios, f"configured-{name}", [page], partial(check_setting, *setting))
-add_commands(scenarios, OPERATIONS)
+add_commands(scenarios, OPERATIONS | ACL_FLAGS)
 
 
 def order_after(run: Run, replace: Callable[[], object]) -> str:
@@ -143,6 +146,22 @@ def reserved_resources_are_reported(run: Run) -> None:
     assert (reserved["Cpu"]["CpuShares"], reserved["Disk"]["DiskMB"]) == (500, 100)
 
 
+@covers("configuration client")
+def reserved_cores_are_not_given_to_tasks(run: Run) -> None:
+    main = task("main", f"echo $NOMAD_CPU_CORES >>@DIR@/out; {FOREVER}", resources="memory = 64\ncores = 1")
+    run.group("service", "count = 2", on("e"), main, job='node_pool = "all"')
+    assert sorted(run.lines(len(placed(run)))) == differs("`reserved.cores`", orch=["1"], nomad=["0", "1"])
+
+
+@covers("configuration client", alone=True)
+def node_max_allocs_queues_the_rest(run: Run) -> None:
+    main = task("main", "echo start >>@DIR@/out; until [ -e @DIR@/release ]; do sleep 0.2; done")
+    run.group("batch", "count = 5", main, job='node_pool = "small"')
+    assert len(run.lines(2)) == 2 and placed(run) == "ff"
+    run.touch("release")
+    run.until(lambda: [one["ClientStatus"] for one in run.allocs()] == ["complete"] * 5, "the queued allocations")
+
+
 @covers("block job", alone=True)
 def preempted_allocation_is_awaited(run: Run) -> None:
     large = WRITER.replace("memory = 64", "memory = 150000")
@@ -174,4 +193,4 @@ def drain_waits_for_the_old_task_and_leaves_batch_jobs(run: Run) -> None:
     assert placed(run, "@JOB@-batch") == "a"
 
 
-add_commands(scenarios, DISRUPTIVE, alone=True)
+add_commands(scenarios, DISRUPTIVE | DISRUPTIVE_FLAGS, alone=True)

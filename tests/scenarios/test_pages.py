@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from orch.cli import tree
-from tests.scenarios import test_documented, test_documented_cluster  # noqa: F401
+from tests.scenarios import test_documented, test_documented_cluster, test_documented_containers  # noqa: F401
 from tests.scenarios.documented import COVERED, DIFFERENCES
 
 ROOT: Final = Path(__file__).parents[2]
