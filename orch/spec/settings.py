@@ -49,7 +49,6 @@ class ServerSettings:
     consul_service_identity: Identity | None = None
     consul_task_identity: Identity | None = None
     vault_identity: Identity | None = None
-    has_mesh: bool = False
     is_known: bool = True
     """Whether the settings come from a real cluster. If not, everything that a job names is assumed to exist."""
 

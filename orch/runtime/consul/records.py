@@ -48,11 +48,6 @@ def service_id(alloc: Allocation, task: str, service: Service) -> str:
     return f"_nomad-task-{alloc.id}-{owner}-{service.name}-{service.port_label}"
 
 
-def is_canary(alloc: Allocation) -> bool:
-    """Whether the allocation is an unpromoted canary."""
-    return alloc.deployment_status is not None and alloc.deployment_status.canary
-
-
 def service_body(alloc: Allocation, service: Service, service_id: str, place: Place) -> dict[str, Any]:
     """The body of a Consul service registration, without its checks."""
     address, port = place
