@@ -9,13 +9,6 @@ acl {
   enabled = true
 }
 
-client {
-  options {
-    # raycluster.yaml has no autoscaler. Remove this line if you set enableInTreeAutoscaling.
-    "ray.idle_timeout" = "off"
-  }
-}
-
 plugin "raw_exec" {
   config {
     enabled = true

@@ -12,7 +12,7 @@ import importlib
 import logging
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -75,8 +75,13 @@ def hosts() -> tuple[Host, ...]:
     """The hosts of the Ray cluster that are alive, in a stable order."""
     import ray
 
+    return hosts_among(ray.nodes())  # type: ignore[no-untyped-call]  # Ray does not type it
+
+
+def hosts_among(nodes: Iterable[Mapping[str, Any]]) -> tuple[Host, ...]:
+    """The live hosts among Ray's node records, in a stable order."""
     found = []
-    for node in ray.nodes():  # type: ignore[no-untyped-call]  # Ray does not type it
+    for node in nodes:
         if not node["Alive"]:
             continue
         names = sorted(node["Resources"])

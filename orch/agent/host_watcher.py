@@ -17,7 +17,9 @@ from orch.actors.supervisor import Host
 from orch.actors.telemetry import Telemetry
 from orch.agent import ray_launcher
 from orch.agent.config import Layer
+from orch.agent.config.layers import to_settings
 from orch.agent.host_calls import on_hosts
+from orch.agent.ledger.attach import asks_for_parking
 from orch.agent.ledger.autoscaler import watch_ray
 from orch.agent.ray_errors import is_outage
 from orch.agent.running import ask_actor, describe
@@ -58,10 +60,15 @@ async def watch_hosts(
         if not is_outage(error):
             loop.call_soon_threadsafe(partial(counts.fault, "hosts", is_logged=True))
 
-    watcher = HostWatcher(lambda: ray_launcher.cluster_layer(settings, directory), servers, state, count)
+    layer = partial(ray_launcher.cluster_layer, settings, directory)
+
+    def parks() -> bool:
+        return asks_for_parking(to_settings(layer()).node_options)
+
+    watcher = HostWatcher(layer, servers, state, count)
     duties = [partial(watcher.run, leads)]
     if state is not None:
-        duties.append(partial(watch_ray, state, leads, watcher.revisit, count))
+        duties.append(partial(watch_ray, state, leads, watcher.revisit, count, parks))
     await asyncio.gather(*(counts.supervised("hosts", duty) for duty in duties))
 
 

@@ -57,7 +57,28 @@ class Calls:
     def groups(self) -> list[str]:
         """The placement groups, as `RESOURCE` or `demand`."""
         names = (one["name"] for one in ray.util.placement_group_table().values() if one["state"] != "REMOVED")
+        names = (name for name in names if name.startswith("orch/"))
         return sorted("demand" if "/demand/" in name else name.split("/")[2] for name in names)
+
+    def removed(self) -> int:
+        return sum(one["state"] == "REMOVED" for one in ray.util.placement_group_table().values())
+
+    def scaling(self, worker_type: str) -> str:
+        from orch.agent.ledger.scaling import ask_head
+
+        return ask_head(worker_type).value
+
+    def demanded(self) -> list[str]:
+        from orch.agent.ledger.groups import HostGroups
+
+        return sorted(HostGroups().demanded())
+
+    def ask_for_memory(self, is_wanted: bool) -> None:
+        """A placement group that stays pending."""
+        if is_wanted:
+            ray.util.placement_group([{"memory": 2.0**45}], name="large")
+        else:
+            ray.util.remove_placement_group(ray.util.get_placement_group("large"))
 
     def orch_actors(self) -> list[str]:
         return [actor["name"] for actor in ray.util.list_named_actors(all_namespaces=True)]

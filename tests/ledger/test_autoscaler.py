@@ -19,6 +19,7 @@ def test_a_blocked_job_adds_a_worker_that_is_removed_when_idle() -> None:
         host.up("-option", "ray.idle_timeout=5s")
         [head] = eventually(host.api.nodes, "the head's node")
         host.api.set_eligibility(head["ID"], False)  # all fake hosts see the same fake GPU
+        assert [host.user("scaling", name) for name in ("gpu", "ray.head.default")] == ["elastic", "fixed"]
         host.submit("train", 1)
         assert host.running("train") == ["GPU-0"]
         assert host.user("nodes") == 2

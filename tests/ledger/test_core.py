@@ -38,6 +38,8 @@ class Host:
         self.running: dict[str, Claim] = {}
         self.waiting: dict[str, Claim] = {}
         self.notes: list[str] = []
+        self.in_ray: set[Slot] = set()
+        self.removed = 0
         self.restart_agent()
 
     def restart_agent(self) -> None:
@@ -59,12 +61,9 @@ class Host:
 
     def take(self, key: object, resource: str, size: int, into: dict[object, tuple[str, int, str]]) -> bool:
         if key not in into and self.free(resource) >= size:
-            taken = {card for _, _, card in (*self.work.values(), *self.granted.values())}
-            into[key] = (
-                resource,
-                size,
-                next((card for card in self.layout.cards.get(resource, ()) if card not in taken), ""),
-            )
+            taken = self.cards(self.work) | self.cards(self.granted)
+            free = [card for card in self.layout.cards.get(resource, ()) if f"GPU-{card}" not in taken]
+            into[key] = resource, size, " ".join(free[:size])
         return key in into
 
     def submit(self, name: str, claim: Claim) -> None:
@@ -88,16 +87,17 @@ class Host:
         self.ledger.plan(self.now)
         wanted = self.ledger.groups()
         self.granted = {slot: held for slot, held in self.granted.items() if slot in wanted}
+        self.removed, self.in_ray = self.removed + len(self.in_ray - wanted.keys()), set(wanted)
+        sizes = self.layout.slots()
         for slot, group in wanted.items():
-            pool = self.layout.pools.get(slot.resource)
-            if self.take(slot, slot.resource, pool.blocks[slot.number] if pool else 1, self.granted):
-                if group.is_granted and not pool and group.card is None:
+            if self.take(slot, slot.resource, sizes[slot], self.granted):
+                if group.is_granted and slot.resource == "GPU" and sizes[slot] == 1 and group.card is None:
                     self.ledger.identified(slot, self.granted[slot][2], self.now)
                 self.ledger.granted(slot)
         self.ledger.observe({name: self.free(name) for name in (CPU, MEMORY, "GPU")}, self.now)
 
     def cards(self, table: dict[object, tuple[str, int, str]]) -> set[str]:
-        return {f"GPU-{card}" for _, _, card in table.values() if card}
+        return {f"GPU-{card}" for _, _, cards in table.values() for card in cards.split()}
 
 
 def test_the_host_searches_for_its_gpu_and_releases_the_others() -> None:
@@ -193,8 +193,8 @@ def test_nothing_is_reserved_twice_and_nothing_leaks(seed: int) -> None:
                 host.take(next(names), resource, 1 if resource == "GPU" else rng.randint(1, 20), host.work)
             case 2 | 3 if host.work:
                 del host.work[rng.choice(list(host.work))]
-            case 4 | 5 if len(claims) < 5:
-                devices = frozenset(item.id for item in rng.sample(GPUS, rng.randint(0, 2)))
+            case 4 | 5 if len(claims) < 5 and not any(len(claim.devices) == 4 for claim in claims.values()):
+                devices = frozenset(item.id for item in rng.sample(GPUS, rng.choice((0, 1, 1, 2, 4))))
                 host.submit(next(names), Claim(rng.randint(1, 7_000), 500, devices, is_movable=rng.random() < 0.8))
             case 6 | 7 if claims:
                 host.stop(rng.choice(list(claims)))
@@ -212,6 +212,7 @@ def test_nothing_is_reserved_twice_and_nothing_leaks(seed: int) -> None:
     assert {name for name, claim in host.waiting.items() if claim.is_movable} == set(usage.declined_allocs)
     for name in (*host.running, *host.waiting):
         host.stop(name)
+    host.ledger.demanded = {CPU, MEMORY, "GPU"}
     host.run(20)
     assert host.granted == {}
     assert set((host.ledger.ray_usage() or RayUsage()).device_ids) == host.cards(host.work)

@@ -29,7 +29,12 @@ def host(cluster: SharedHost) -> Iterator[SharedHost]:
     yield cluster
     for job in cluster.api.jobs():
         cluster.api.stop_job(job["ID"], purge=True)
+    cluster.user("start", "greedy", 100, 100)  # once many groups were removed, only waiting work frees unused groups
+    cluster.user("ask_for_memory", True)
+    eventually(lambda: cluster.user("demanded") == ["CPU", "GPU", "memory"], "the demand")
     cluster.wait_for_groups()
+    cluster.user("stop", "greedy")
+    cluster.user("ask_for_memory", False)
     assert cluster.double_bookings() == []
 
 
@@ -53,6 +58,20 @@ def test_orch_and_ray_never_hold_the_same_gpu(host: SharedHost) -> None:
     host.api.stop_job("train")
     assert rays[0] not in eventually(lambda: host.user("gpus", "second"), "the actor to start")
     host.user("stop", "second")
+
+
+def test_a_job_with_all_gpus_has_one_group_which_a_smaller_job_does_not_inherit(host: SharedHost) -> None:
+    host.submit("whole", 3)
+    host.running("whole")
+    assert host.user("groups").count("GPU") == 1
+    host.user("start", "after", 2)
+    host.submit("part", 1)
+    assert host.user("scaling", "") == "fixed"
+    assert host.user("gpus", "after") is None
+    host.api.stop_job("whole")
+    rays = eventually(lambda: host.user("gpus", "after"), "the actor to start")
+    assert sorted(rays + host.running("part")) == ["GPU-0", "GPU-1", "GPU-2"]
+    host.user("stop", "after")
 
 
 def test_a_job_waits_for_cpus_that_ray_holds_and_keeps_its_attempts(host: SharedHost) -> None:
@@ -129,7 +148,7 @@ def churn(host: SharedHost, seed: int, steps: int, kill_every: int) -> None:
         names = actors if kind == "actor" else jobs
         if len(names) < rng.randint(1, 3):
             names.append(name := f"{kind}-{step}")
-            gpus = rng.choice((1, 1, 2))
+            gpus = rng.choice((1, 1, 2, 3))
             if kind == "actor":
                 host.user("start", name, gpus)
             else:

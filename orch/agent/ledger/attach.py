@@ -7,12 +7,14 @@ import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from orch.actors import supervisor
 from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.agent.ledger import groups
 from orch.agent.ledger.keeper import CLOSE_TIMEOUT, Keeper, remove_groups
+from orch.agent.ledger.scaling import Scaling, ScalingCache
 from orch.options.node import RAY_IDLE_TIMEOUT, RAY_LEDGER
 
 if TYPE_CHECKING:
@@ -27,17 +29,24 @@ def is_enabled(options: Mapping[str, str]) -> bool:
     return RAY_LEDGER.of(options)
 
 
+def asks_for_parking(options: Mapping[str, str]) -> bool:
+    """Whether the operator has set an idle timeout, which applies even if orch detects no autoscaler."""
+    return RAY_IDLE_TIMEOUT.given(options) not in (None, inf)
+
+
 def attach_ledger(agent: NodeAgent, client: Client, actor: str, options: Mapping[str, str]) -> None:
     """Make the client's allocations wait for their reservations. Call it in a Ray actor, before the agent starts."""
     if not is_enabled(options):
         threading.Thread(target=_remove_leftovers, args=(client,), name="ledger", daemon=True).start()
         return
+    scaling = ScalingCache()
     agent.ledger = client.admission = Keeper(
         groups.HostGroups(),
         lambda: client.node,
         on_change=agent.ray_usage_changed,
         on_idle=partial(agent.park, partial(supervisor.end_actor, actor)),
         idle_timeout=RAY_IDLE_TIMEOUT.of(options),
+        may_park=lambda worker_type: asks_for_parking(options) or scaling.get(worker_type) is Scaling.ELASTIC,
     )
 
 

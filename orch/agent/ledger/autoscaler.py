@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Any, Final, final
 
 from orch.actors import ray_internals, supervisor
 from orch.agent.ledger import groups
 from orch.agent.ledger.demand import Demand, Need, blocked_needs
 from orch.agent.ledger.layout import ACCELERATORS, CPU
+from orch.agent.ledger.scaling import Scaling, ScalingCache
 from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE
 from orch.state.snapshot import Snapshot
 
@@ -27,6 +28,7 @@ async def watch_ray(
     leads: Callable[[], bool],
     start_agent: Callable[[supervisor.Host], None],
     on_error: Callable[[Exception], None] = lambda error: None,
+    asks_for_parking: Callable[[], bool] = lambda: False,
 ) -> None:
     """Run on every server until cancelled; only the leader acts. `start_agent` must be idempotent."""
     cluster, problem = None, ""
@@ -35,7 +37,7 @@ async def watch_ray(
         if not leads():
             cluster = None
             continue
-        cluster = cluster or _RayCluster(start_agent)
+        cluster = cluster or _RayCluster(start_agent, asks_for_parking)
         try:
             if await asyncio.to_thread(cluster.refresh):
                 needs, awake = blocked_needs(state()), _unparked_agents(state())
@@ -59,8 +61,9 @@ def _unparked_agents(snapshot: Snapshot) -> set[str]:
 class _RayCluster:
     """What one leader knows about Ray. Its methods block."""
 
-    def __init__(self, start_agent: Callable[[supervisor.Host], None]) -> None:
-        self._start_agent = start_agent
+    def __init__(self, start_agent: Callable[[supervisor.Host], None], asks_for_parking: Callable[[], bool]) -> None:
+        self._start_agent, self._asks_for_parking = start_agent, asks_for_parking
+        self._scaling = ScalingCache()
         self._nodes: Mapping[str, Mapping[str, Any]] | None = None
         self._demand = Demand()
         self._created: dict[str, Any | None] = {}
@@ -68,16 +71,23 @@ class _RayCluster:
         self._wake_until = 0.0
 
     def refresh(self) -> bool:
-        """Clean up after earlier leaders and dead nodes. Returns whether the cluster has an autoscaler."""
+        """Clean up after earlier leaders and dead nodes. Returns whether the cluster may have an autoscaler."""
         nodes = groups.alive_nodes()
-        if self._nodes is None or self._nodes.keys() - nodes.keys():
-            groups.remove_stale(lambda name: name.removeprefix(groups.DEMAND) in self._created)
+        if self._nodes is None:
+            groups.remove_stale()
+        else:
+            for name in self._nodes.keys() - nodes.keys():
+                groups.remove_all_of(self._nodes[name])
         self._nodes = nodes
         return any(groups.NODE_GROUP in node.get("Labels", {}) for node in nodes.values())
 
     def scale(self, needs: Mapping[str, Need], unparked: Set[str]) -> None:
         """Make Ray's pending groups agree with the blocked jobs, and wake the parked hosts that are needed."""
         now = time.monotonic()
+        nodes = [node for node in (self._nodes or {}).values() if groups.NODE_GROUP in node["Labels"]]
+        parked = [host for host in supervisor.hosts_among(nodes) if f"node-{host.label}" not in unparked]
+        if needs and not parked and self._scaling.get() is Scaling.FIXED and not self._asks_for_parking():
+            needs = {}  # nothing would act on the demand, and Ray's head would keep a record of each group
         for name, group in self._created.items():
             if group is not None and groups.state_of(group) in ("CREATED", "REMOVED"):
                 self._demand.granted(name, now)
@@ -91,12 +101,11 @@ class _RayCluster:
             if self._created.setdefault(name, None) is None:
                 self._wake_until = now + WAKE_WINDOW
                 self._created[name] = groups.create(groups.DEMAND + name, need.bundles, is_spread=need.is_spread)
-        self._wake(unparked, is_needed=bool(needs) and now < self._wake_until)
+        self._wake(parked, is_needed=bool(needs) and now < self._wake_until)
 
-    def _wake(self, unparked: Set[str], *, is_needed: bool) -> None:
+    def _wake(self, parked: Sequence[supervisor.Host], *, is_needed: bool) -> None:
         """Start the agents of parked hosts: all for a blocked job, else those on which Ray has work again."""
-        nodes = {name: node for name, node in (self._nodes or {}).items() if groups.NODE_GROUP in node["Labels"]}
-        parked = [host for host in supervisor.hosts() if f"node-{host.label}" not in unparked and host.run in nodes]
+        nodes = self._nodes or {}
         available = ray_internals.available_by_node() if parked else {}
         for host in parked:
             totals, free = nodes[host.run]["Resources"], available.get(host.run, {})

@@ -1,8 +1,11 @@
-"""Which placement groups a host holds for its GPUs (or TPUs), one group for each card.
+"""Which placement groups a host holds for its GPUs (or TPUs): one for each card, or one for all cards.
 
 Ray chooses the card of a group, and says neither which card is free nor which card its own work uses. The host
 therefore searches: it takes free cards and keeps them until it has the cards that it wants, and then returns the rest.
 If a group stays pending during a search, every card that the host does not hold belongs to Ray's own work.
+
+A group cannot shrink, and Ray's own work could take a card between two groups. So only an allocation that has all cards
+to itself starts on the group for all cards.
 """
 
 from __future__ import annotations
@@ -36,9 +39,19 @@ class Cards:
     @property
     def held(self) -> set[str]:
         """The cards that Ray is known to have granted."""
-        if sum(group.is_granted for group in self.groups.values()) == len(self.ids):
+        if self._count_granted() == len(self.ids):
             return set(self.ids)
         return {group.card for group in self.groups.values() if group.is_granted and group.card is not None}
+
+    @property
+    def whole(self) -> Group | None:
+        """The group for all cards. While this group exists, there is no other."""
+        return self.groups.get(len(self.ids))
+
+    def _count_granted(self) -> int:
+        if self.whole is not None and self.whole.is_granted:
+            return len(self.ids)
+        return sum(group.is_granted for group in self.groups.values())
 
     @property
     def is_ray_idle(self) -> bool:
@@ -54,8 +67,7 @@ class Cards:
 
     def observe(self, available: float, now: float) -> None:
         """Take in how many cards Ray reports as free. A change that lasts for two observations causes a search."""
-        granted = sum(group.is_granted for group in self.groups.values())
-        use = max(len(self.ids) - granted - available, 0)
+        use = max(len(self.ids) - self._count_granted() - available, 0)
         is_steady = abs(use - self._ray_use) < EPSILON
         self._ray_use, self._observed_at = use, now
         if self._progress_at is not None:
@@ -69,8 +81,27 @@ class Cards:
         """A new allocation wants these cards: if Ray is believed to hold any of them, find out again."""
         self._is_stale = self._is_stale or bool(cards & self.rays)
 
+    def plan_whole(self, wanted: Set[str], now: float, linger: float, *, wants_all: bool, is_in_use: bool) -> None:
+        """Add or drop the group for all cards.
+
+        `wants_all`: an allocation has all cards to itself. `is_in_use`: an allocation runs on any card.
+        """
+        group, may_request = self.whole, wants_all and self.is_ray_idle and not is_in_use
+        if group is None:
+            if may_request and len(self.ids) > 1 and not self.groups and self._progress_at is None:
+                self.groups[len(self.ids)] = Group(needed_at=now)
+        elif not group.is_granted:
+            if not may_request or now - group.needed_at >= SETTLE:  # a search finds out which cards Ray holds
+                self.groups.clear()
+        elif wants_all or is_in_use:
+            group.needed_at, self._is_stale = now, False
+        elif wanted or now - group.needed_at >= linger:
+            self.groups.clear()
+
     def plan(self, wanted: Set[str], now: float, linger: float) -> None:
         """Add and drop groups so that they come to hold the wanted cards."""
+        if self.whole is not None:
+            return
         missing = wanted - self.held
         if self._progress_at is None and (self._is_stale or missing - self.rays):
             self._progress_at = now

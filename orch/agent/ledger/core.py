@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from math import ceil
 from typing import Final, final
 
-from orch.agent.ledger.blocks import LINGER, Blocks, Group
+from orch.agent.ledger.blocks import Blocks, Group
 from orch.agent.ledger.cards import Cards
 from orch.agent.ledger.layout import ANCHOR, CPU, MEMORY, Card, Layout, Slot
 from orch.model.node import RayUsage
 
 RESERVATION_TIMEOUT: Final = 3.0
 """How long an allocation waits for CPU or memory that Ray's work holds before it is declined."""
+LINGER: Final = 2.0
+"""Seconds for which a granted group is kept after it was last needed, at least."""
+REMOVALS_PER_DOUBLING: Final = 32
+"""Ray's head keeps a record of every removed group forever. Unless Ray's own work waits for a resource, the time for
+which its unused groups are kept therefore doubles again and again: to a year after about 770 removals."""
+MAX_DOUBLINGS: Final = 32
 NOTICE_AFTER: Final = 1.0
 FAIL_OPEN_AFTER: Final = 10.0
 """How long an allocation waits for CPU or memory when Ray does not respond. It never starts without its GPUs."""
@@ -28,6 +34,7 @@ class Claim:
     devices: frozenset[str] = frozenset()
     is_movable: bool = True
     is_system: bool = False
+    has_shares: bool = False
 
 
 @dataclass(slots=True)
@@ -53,6 +60,9 @@ class Ledger:
         self._declined: dict[str, None] = {}
         self._notes: dict[str, str] = {}
         self._is_failing_open = False
+        self._removals = 0
+        self.demanded: Set[str] = frozenset()
+        """The resources for which Ray's own work waits, anywhere in the cluster. The caller updates the set."""
 
     # --- allocations ---------------------------------------------------------------------------------------
 
@@ -143,32 +153,52 @@ class Ledger:
         for name, owner in owners.items():
             owner.observe(available.get(name, 0), now)
 
-    def plan(self, now: float, linger: float = LINGER) -> None:
+    def keeps_unused(self, now: float) -> bool:
+        """Whether `demanded` matters: a group is unused, and would be removed sooner if Ray's own work waited."""
+        is_unused = (group.is_granted and group.needed_at < now for group in self.groups().values())
+        return self._removals >= REMOVALS_PER_DOUBLING and any(is_unused)
+
+    def plan(self, now: float, linger: float | None = None) -> None:
         """Bring `groups` in line with the allocations."""
         if self.layout is None:
             return
-        used = self._used(claim for claim, _ in self._waiting.values())
+        if linger is None:
+            linger = LINGER * (1 << min(self._removals // REMOVALS_PER_DOUBLING, MAX_DOUBLINGS))
+        lingers = dict.fromkeys(self.demanded, min(linger, LINGER))
+        before, used = self.groups(), self._used(claim for claim, _ in self._waiting.values())
         for name, blocks in self._blocks.items():
-            blocks.plan(used[name], now, linger)
+            blocks.plan(used[name], now, lingers.get(name, linger))
         for name, cards in self._cards.items():
-            cards.plan(self._to_hold(name), now, linger)
+            wanted = self._to_hold(name, self._claims())
+            wants_all = any(self._has_all_cards(name, claim) for claim in self._claims())
+            is_in_use = bool(self._to_hold(name, self._running.values()))
+            cards.plan_whole(wanted, now, lingers.get(name, linger), wants_all=wants_all, is_in_use=is_in_use)
+            cards.plan(wanted, now, lingers.get(name, linger))
         if self.layout.needs_anchor and self.has_work:
             self._anchor.setdefault(0, Group()).needed_at = now
         elif self._anchor and now - self._anchor[0].needed_at >= linger:
             self._anchor.clear()
+        self._removals += len(before.keys() - self.groups().keys())
 
     def wind_down(self, now: float) -> None:
         """The agent is stopping: keep only the groups that running allocations need."""
         self._waiting.clear()
         self.plan(now, linger=0)
         for name, cards in self._cards.items():
-            cards.trim(self._to_hold(name))
+            cards.trim(self._to_hold(name, self._claims()))
 
-    def _to_hold(self, resource: str) -> set[str]:
-        """The cards that allocations need. While NVML fails, a running task's card could be any of the held cards."""
+    def _has_all_cards(self, resource: str, claim: Claim) -> bool:
+        """Whether the scheduler can give no other allocation a part of any card."""
+        if not claim.devices or claim.has_shares or self.layout is None:
+            return False
+        devices = {name for name, card in self.layout.devices.items() if card and card.resource == resource}
+        return devices <= claim.devices and self._wanted(resource, [claim]) == set(self._cards[resource].ids)
+
+    def _to_hold(self, resource: str, claims: Iterable[Claim]) -> set[str]:
+        """The cards that these claims need. While NVML fails, a running task's card could be any of the held cards."""
         known = self.layout.devices.keys() if self.layout else set()
         has_unknown = any(claim.devices - known for claim in self._running.values() if claim.devices)
-        return self._wanted(resource, self._claims()) | (self._cards[resource].held if has_unknown else set())
+        return self._wanted(resource, claims) | (self._cards[resource].held if has_unknown else set())
 
     def _used(self, more: Iterable[Claim] = ()) -> dict[str, float]:
         cpu, memory = self._cpu_mhz, self._memory_mb
@@ -191,7 +221,8 @@ class Ledger:
         used = self._used([claim])
         lacking = {name: 0 for name, blocks in self._blocks.items() if not blocks.covers(used[name])}
         for name, cards in self._cards.items() if claim.devices else ():
-            if missing := self._wanted(name, [claim]) - cards.held:
+            usable = cards.held if cards.whole is None or self._has_all_cards(name, claim) else set()
+            if missing := self._wanted(name, [claim]) - usable:
                 lacking[name] = len(missing)
         return lacking
 

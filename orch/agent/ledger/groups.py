@@ -9,12 +9,14 @@ from typing import Any, Final, final
 
 from orch.actors import ray_internals
 from orch.actors.supervisor import PIN
-from orch.agent.ledger.layout import ANCHOR, MEMORY, MIB, Slot
+from orch.agent.ledger.layout import ACCELERATORS, ANCHOR, CPU, MEMORY, MIB, Slot, layout_of
+from orch.model.node import Node
 
 PREFIX: Final = "orch/"
 DEMAND: Final = f"{PREFIX}demand/"
 NODE_GROUP: Final = "ray.io/node-group"
-"""A label of the nodes that Ray's autoscaler manages."""
+"""A label with the worker type, which `ray up` and KubeRay set whether or not an autoscaler runs."""
+HEAD: Final = "node:__internal_head__"
 MASKS: Final = {
     "GPU": ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK"),
     "TPU": ("TPU_VISIBLE_CHIPS",),
@@ -70,13 +72,24 @@ def existing() -> list[str]:
     return sorted(group["name"] for group in table if group["name"].startswith(PREFIX) and group["state"] != "REMOVED")
 
 
-def remove_stale(keep_demand: Callable[[str], bool] = lambda name: False) -> None:
+def remove_stale() -> None:
     """Remove demand, and the groups of dead Ray nodes, which Ray would keep trying to place."""
     names = existing()
     alive = alive_nodes()  # after the listing, so that a node that has just joined is included
     for name in names:
-        if not (keep_demand(name) if name.startswith(DEMAND) else name.split("/")[1] in alive):
+        if name.startswith(DEMAND) or name.split("/")[1] not in alive:
             remove(name)
+
+
+def name_of(node_id: str, slot: Slot) -> str:
+    """The name of a Ray node's group."""
+    return f"{PREFIX}{node_id}/{slot.resource}/{slot.number}"
+
+
+def remove_all_of(node: Mapping[str, Any]) -> None:
+    """Remove a Ray node's groups by their names: a listing would include every group that was ever removed."""
+    for slot in layout_of(Node(), node["Resources"], {}).slots():
+        remove(name_of(node["NodeID"], slot))
 
 
 @cache
@@ -99,7 +112,8 @@ class HostGroups:
         self._handles: dict[Slot, Any] = {}
         self._pin = ""
         self.totals: Mapping[str, float] = {}
-        self.is_autoscaled = False
+        self.worker_type = ""
+        """Empty on a node that no autoscaler could remove."""
         self.cluster_size = 1
 
     def connect(self) -> None:
@@ -108,7 +122,7 @@ class HostGroups:
         node = nodes[self._node_id]
         self.totals, self.cluster_size = node["Resources"], len(nodes)
         self._pin = f"node:{node['NodeManagerAddress']}"
-        self.is_autoscaled = NODE_GROUP in node.get("Labels", {}) and "node:__internal_head__" not in self.totals
+        self.worker_type = "" if HEAD in self.totals else node.get("Labels", {}).get(NODE_GROUP, "")
 
     def visible(self) -> dict[str, list[str]]:
         """The accelerator IDs to which the raylet was restricted when it started."""
@@ -127,6 +141,14 @@ class HostGroups:
         self.cluster_size = len(nodes)
         return {**nodes[self._node_id], MEMORY: nodes[self._node_id].get(MEMORY, 0) / MIB}
 
+    def demanded(self) -> set[str]:
+        """The resources for which anything in the cluster waits, except the nodes' own groups."""
+        requests = ray_internals.pending_requests()
+        if requests is None:
+            return {CPU, MEMORY, *ACCELERATORS}
+        others = (names for group, names in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
+        return {name for names in others for name in names}
+
     def actors(self) -> list[ray_internals.LiveActor]:
         """The actors on this node."""
         return ray_internals.live_actors(self._node_id)
@@ -136,7 +158,7 @@ class HostGroups:
         return [one for one in ray_internals.live_groups(self._node_id) if not one.name.startswith(PREFIX)]
 
     def _name(self, slot: Slot) -> str:
-        return f"{PREFIX}{self._node_id}/{slot.resource}/{slot.number}"
+        return name_of(self._node_id, slot)
 
     def exists(self, slot: Slot) -> bool:
         """Whether Ray has the group."""

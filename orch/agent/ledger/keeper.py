@@ -36,6 +36,7 @@ log: Final = logging.getLogger("orch.ledger")
 
 TICK: Final = 0.5
 OBSERVE_PERIOD: Final = 2.0
+"""Seconds between two observations of Ray's free resources; half as long while an allocation waits."""
 NODES_PER_SECOND: Final = 25
 """Each observation lists every node, so in a large cluster the period grows to keep the head's load linear."""
 VERIFY_PERIOD: Final = 30.0
@@ -57,6 +58,7 @@ def claim_of(runner: AllocRunner) -> Claim:
         devices=frozenset(name for device in held for name in device.device_ids),
         is_movable=job.type not in (SYSTEM, SYSBATCH) and not inherits,
         is_system=job.type == SYSTEM,
+        has_shares=any(device.memory_mb for device in held),
     )
 
 
@@ -64,8 +66,8 @@ def claim_of(runner: AllocRunner) -> Claim:
 class Keeper:
     """Admits a node's allocations once Ray has granted their resources.
 
-    `on_change` is called when `ray_usage` changes. `on_idle` is called when neither orch nor Ray has used an autoscaled
-    worker for `idle_timeout` seconds. Both are called from the keeper's threads.
+    `on_change` is called when `ray_usage` changes. `on_idle` is called when neither orch nor Ray has used a worker for
+    `idle_timeout` seconds, if `may_park` accepts the worker's type. All are called from the keeper's threads.
     """
 
     def __init__(
@@ -76,9 +78,11 @@ class Keeper:
         on_change: Callable[[], None],
         on_idle: Callable[[], None],
         idle_timeout: float = inf,
+        may_park: Callable[[str], bool] = lambda worker_type: True,
     ) -> None:
         self._groups, self._node = groups, node
         self._on_change, self._on_idle, self._idle_timeout = on_change, on_idle, idle_timeout
+        self._may_park = may_park
         self._core = Ledger()
         self._actors = HeadQuery(groups.actors)
         self._foreign_groups = HeadQuery(groups.foreign_groups)
@@ -94,7 +98,7 @@ class Keeper:
         """The groups that may exist in Ray; False: the outcome of the last call is unknown."""
         self._identifying: dict[Slot, Callable[[], str | None]] = {}
         self._busy_at = self._changed_at = self._verified_at = time.monotonic()
-        self._observed_at = -inf
+        self._observed_at = self._demand_read_at = -inf
 
     # --- for the runtime and the agent ---------------------------------------------------------------------
 
@@ -198,10 +202,12 @@ class Keeper:
         """One round. Returns the seconds until the next round."""
         layout = self._layout()
         with self._lock:
+            now = time.monotonic()
             if is_last:
-                self._core.wind_down(time.monotonic())
+                self._core.wind_down(now)
             else:
-                self._core.plan(time.monotonic())
+                self._core.plan(now)
+            keeps_unused = self._core.keeps_unused(now)
             wanted, has_waiting = self._core.groups(), self._core.has_waiting
         for slot in self._in_ray.keys() - wanted.keys():
             self._in_ray[slot] = False
@@ -213,16 +219,19 @@ class Keeper:
         for slot in wanted:
             if not self._in_ray.get(slot):
                 self._in_ray[slot], self._changed_at = False, time.monotonic()
-                pool = layout.pools.get(slot.resource)
-                self._groups.create(slot, pool.blocks[slot.number] if pool else 1)
+                self._groups.create(slot, layout.slots()[slot])
                 self._in_ray[slot] = True
         now = time.monotonic()
         period = max(OBSERVE_PERIOD, self._groups.cluster_size / NODES_PER_SECOND)
         must_verify = now - self._verified_at >= VERIFY_PERIOD
         self._verified_at = now if must_verify else self._verified_at
         advanced = [self._advance(slot, group, layout, must_verify) for slot, group in wanted.items()]
-        if now - self._observed_at >= (TICK if has_waiting else period):
+        if now - self._observed_at >= (period / 2 if has_waiting else period):
             self._observe()
+        if not keeps_unused:
+            self._core.demanded = frozenset()
+        elif now - self._demand_read_at >= period:
+            self._demand_read_at, self._core.demanded = now, self._groups.demanded()
         if any(advanced):
             self._changed_at = time.monotonic()
             if not self._closing.is_set():
@@ -238,7 +247,8 @@ class Keeper:
             return known
         if known is None:
             self._groups.connect()
-        layout = layout_of(node, self._groups.totals, self._groups.visible(), needs_anchor=self._groups.is_autoscaled)
+        is_worker = bool(self._groups.worker_type)
+        layout = layout_of(node, self._groups.totals, self._groups.visible(), needs_anchor=is_worker)
         granted = {}
         if known is None:
             for slot in filter(self._groups.exists, layout.slots()):
@@ -271,7 +281,7 @@ class Keeper:
                     self._core.granted(slot)
                     return True
         ids = layout.cards.get(slot.resource)
-        if not ids or not group.is_granted or group.card is not None:
+        if not ids or slot.number == len(ids) or not group.is_granted or group.card is not None:
             return False
         card: str | None = ids[0]
         if len(ids) > 1:
@@ -293,9 +303,9 @@ class Keeper:
         with self._lock:
             self._core.observe(available, now)
             is_busy = self._core.has_work or not self._core.is_ray_idle
-        if is_busy or pins > 1.5 * PIN or not self._groups.is_autoscaled:  # a second pin is a server or a scheduler
+        if is_busy or pins > 1.5 * PIN or not self._groups.worker_type:  # a second pin is a server or a scheduler
             self._busy_at = now
-        elif now - self._busy_at >= self._idle_timeout:
+        elif now - self._busy_at >= self._idle_timeout and self._may_park(self._groups.worker_type):
             self._busy_at = now
             self._on_idle()
 

@@ -38,7 +38,7 @@ class Pool:
     """CPU in cores, or memory in MiB.
 
     Allocations may use `usable` in total. The first `private` of it needs no reservation, because Ray does not
-    advertise it. `blocks` are the sizes of the groups that add up to what Ray advertises.
+    advertise it. `blocks` are the sizes of the smallest groups, which add up to what Ray advertises.
     """
 
     usable: float
@@ -48,6 +48,14 @@ class Pool:
     def need(self, used: float) -> float:
         """How much must be reserved in Ray when allocations use this much."""
         return min(max(round(used - self.private, 6), 0), sum(self.blocks))
+
+    def sizes(self) -> dict[int, int]:
+        """The size of each group by its slot number: the blocks, then large groups that each take half of the rest."""
+        sizes, rest, number = dict(enumerate(self.blocks)), len(self.blocks), MAX_BLOCKS
+        while (count := rest // 2) > 1:
+            sizes[number] = count * self.blocks[0]
+            rest, number = rest - count, number + 1
+        return sizes
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,11 +68,12 @@ class Layout:
     devices: Mapping[str, Card | None] = field(default_factory=dict)
     needs_anchor: bool = False
 
-    def slots(self) -> list[Slot]:
-        """Every group that this host can have."""
-        sizes = {name: len(pool.blocks) for name, pool in self.pools.items()}
-        sizes |= {name: len(ids) for name, ids in self.cards.items()} | {ANCHOR: 1}
-        return [Slot(name, number) for name, size in sizes.items() for number in range(size)]
+    def slots(self) -> dict[Slot, int]:
+        """Every group that this host can have, with its size. An accelerator's last slot is for all cards together."""
+        sizes = {name: pool.sizes() for name, pool in self.pools.items()} | {ANCHOR: {0: 1}}
+        for name, ids in self.cards.items():
+            sizes[name] = dict.fromkeys(range(len(ids)), 1) | {len(ids): len(ids)}
+        return {Slot(name, number): size for name, table in sizes.items() for number, size in table.items()}
 
 
 def layout_of(
