@@ -18,14 +18,14 @@ as_root() {
 
 find_python() {
     local candidate
-    for candidate in python3 python3.13 python3.12 python3.11; do
+    for candidate in python3 python3.14 python3.13 python3.12 python3.11; do
         if command -v "$candidate" >/dev/null &&
-            "$candidate" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 13))'; then
+            "$candidate" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))'; then
             command -v "$candidate"
             return
         fi
     done
-    fail "orch needs Python 3.11, 3.12 or 3.13; found $(python3 --version 2>&1 || echo none). Install python3.12."
+    fail "orch needs Python 3.11 to 3.14; found $(python3 --version 2>&1 || echo none). Install python3.12."
 }
 
 missing_packages() {

@@ -14,7 +14,6 @@ _PROBLEMS: Final = {
     "Expecting ':'": "expected a colon after the key, but found {}",
     "Expecting ','": "expected a comma or a closing bracket, but found {}",
     "Extra data": "expected nothing after the value, but found {}",
-    "Illegal trailing comma": "remove the comma after the last item",
     "Unterminated string": "the string has no closing quote",
     "Invalid control character": "the control character {} must be escaped in a string",
     "Invalid \\escape": "unknown escape sequence; write \\\\ for a backslash",
@@ -42,6 +41,10 @@ def describe_error(text: str, error: ValueError) -> str:
     if not isinstance(error, json.JSONDecodeError):
         before = _BEFORE_CONSTANT.match(text)
         return f"{position(text, len(before[0].removesuffix('-')) if before else 0)}: {error}"
-    problem = next((problem for start, problem in _PROBLEMS.items() if error.msg.startswith(start)), error.msg)
-    found = quoted(text[error.pos]) if error.pos < len(text) else "the end of the input"
-    return f"{position(text, error.pos)}: {problem.replace('{}', found)}"
+    message, offset = error.msg, error.pos
+    if message.startswith("Illegal trailing comma"):  # only from Python 3.13 on; all versions give one message
+        offset = len(text) - len(text[offset + 1 :].lstrip())
+        message = "Expecting value" if text[offset] == "]" else "Expecting property name"
+    problem = next((problem for start, problem in _PROBLEMS.items() if message.startswith(start)), message)
+    found = quoted(text[offset]) if offset < len(text) else "the end of the input"
+    return f"{position(text, offset)}: {problem.replace('{}', found)}"

@@ -21,6 +21,7 @@ from typing import Final
 MIN_RETRANSMISSIONS: Final = 3
 """A connection with fewer tries again within a second."""
 _ESTABLISHED: Final = "01"
+_SYS_PIDFD_OPEN: Final = 434
 _SYS_PIDFD_GETFD: Final = 438
 _ABORT_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
@@ -65,9 +66,11 @@ def reset_stalled(pids: Iterable[int], peers: Set[str]) -> int:
 def _reset(pid: int, number: int, inodes: Set[int]) -> bool:
     if sys.platform != "linux":
         raise NotImplementedError
-    process = os.pidfd_open(pid)
+    syscall = ctypes.CDLL(None, use_errno=True).syscall
+    if (process := syscall(_SYS_PIDFD_OPEN, pid, 0)) < 0:  # conda's Python lacks `os.pidfd_open`
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     try:
-        copy = ctypes.CDLL(None, use_errno=True).syscall(_SYS_PIDFD_GETFD, process, number, 0)
+        copy = syscall(_SYS_PIDFD_GETFD, process, number, 0)
     finally:
         os.close(process)
     if copy < 0:

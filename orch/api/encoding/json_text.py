@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from importlib import import_module
 from typing import Any, Final, cast
 
@@ -23,6 +24,8 @@ SMALL_PIECE: Final = 32 << 10
 SAMPLE: Final = 4096
 TINY: Final = 8
 """Size up to which a value is decoded in one step, estimated from the first `SAMPLE` bytes."""
+MAX_DEPTH: Final = 10_000
+"""Go's limit. Before 3.14, Python's own recursion limit is no higher."""
 MAX_LARGE_DEPTH: Final = 20
 """Maximum nesting depth of a value that is larger than `SMALL_PIECE`."""
 _list: Final = msgspec.json.Decoder(list[msgspec.Raw])
@@ -55,7 +58,19 @@ def read_json(data: bytes, invalid: str = _INVALID, decoder: json.JSONDecoder | 
         raise BadRequest(f"{invalid}: {describe_error(text, error)}") from None
     except RecursionError:
         raise BadRequest(_TOO_DEEP) from None
+    if sys.version_info >= (3, 14) and len(data) > 2 * MAX_DEPTH:
+        _check_depth(value)
     return value
+
+
+def _check_depth(value: Any) -> None:
+    level = [value]
+    for _ in range(MAX_DEPTH + 1):
+        containers = [one for one in level if isinstance(one, dict | list)]
+        if not containers:
+            return
+        level = [item for one in containers for item in (one.values() if isinstance(one, dict) else one)]
+    raise BadRequest(_TOO_DEEP)
 
 
 def read_large_json(data: bytes, max_entries: int = MAX_VALUES) -> Any:
