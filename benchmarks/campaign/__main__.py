@@ -2,16 +2,19 @@
 
     python -m benchmarks.campaign isolate:leader:20 kill-gcs:head:5     these faults, in order
     python -m benchmarks.campaign --random 20 --seed 7                  faults drawn from a seed
+    python -m benchmarks.campaign --random 20 --regions 2               with a fourth host as a second region
     python -m benchmarks.campaign --summarize DIRECTORY...              one table for earlier runs
 
 A fault is KIND:TARGET:SECONDS, and kill-host+kill-server:head+plain:45 is two faults at once. TARGET is a host:
-`leader` has only the Raft leader, `head` only Ray's head, `both` has both, and `plain` neither.
+`leader` has only the Raft leader, `head` only Ray's head, `both` has both, and `plain` neither. `far` is
+the second region's host, through which clients also use the first region.
 
     isolate, mute, deaf   drop the host's packets: all, outgoing, incoming
     cut                   drop the packets between the host and Ray's head
     split                 drop the packets between all hosts
     loss                  drop a fifth of the host's packets
     full                  fill the host's disk
+    takeover              kill Ray's head, and isolate the host that starts the next head
     stop-X, kill-X        pause or kill X: server, broker, scheduler, node, raylet, gcs, agent, host, or all hosts.
                           A killed host loses what it has not synced to its disk
 
@@ -56,10 +59,14 @@ def say(text: object) -> None:
     print(time.strftime("%H:%M:%S"), text, flush=True)
 
 
-def _clients(variables: Variables, workload: Workload, seed: int) -> list[tuple[Callable[[], None], float]]:
+def _clients(
+    hosts: Hosts, variables: Variables, workload: Workload, seed: int
+) -> list[tuple[Callable[[], None], float]]:
     """Each client's step, and the pause between its steps."""
     clients = [(workload.dispatch, 4.0), (workload.keep_gangs, 3.0)]
-    for host in HOSTS:
+    if hosts.has_far:
+        clients += [(partial(variables.add_far, host), 0.5) for host in HOSTS]
+    for host in hosts.net.hosts:
         clients.append((partial(variables.add, host), 0.2))
         clients.append((partial(variables.use_register, host, Random(f"{seed} {host}")), 0.3))
         clients.append((partial(variables.use_lock, host), 0.7))
@@ -88,7 +95,7 @@ def _run_faults(
     return outcomes, []
 
 
-def run_campaign(root: Path, faults: Sequence[Fault], seed: int) -> Report:
+def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 1) -> Report:
     """One run, which keeps its files in `root`. That path must be short enough for Ray's sockets."""
     checker, done = build_checker(root), threading.Event()
 
@@ -96,12 +103,12 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int) -> Report:
         while not done.wait(pause):
             step()
 
-    with running_hosts(root) as hosts:
+    with running_hosts(root, regions) as hosts:
         variables, workload = Variables(hosts, done), Workload(hosts)
         _wait_until_whole(partial(cluster_problem, hosts))
         workload.register()
         _wait_until_whole(workload.service_problem)
-        clients = _clients(variables, workload, seed)
+        clients = _clients(hosts, variables, workload, seed)
         with ThreadPoolExecutor(len(clients)) as threads:
             running = [threads.submit(repeat, *client) for client in clients]
             try:
@@ -117,7 +124,7 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int) -> Report:
     return report
 
 
-def _run_in_new_directory(faults: Sequence[Fault], seed: int) -> Report:
+def _run_in_new_directory(faults: Sequence[Fault], seed: int, regions: int) -> Report:
     if sys.platform != "linux" or os.geteuid() != 0:
         sys.exit("the campaign makes network namespaces and mounts disks: run it as root on Linux")
     if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
@@ -125,8 +132,8 @@ def _run_in_new_directory(faults: Sequence[Fault], seed: int) -> Report:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))  # so that the hosts are removed
     root = Path(tempfile.mkdtemp(prefix="campaign-", dir="/tmp"))
     root.chmod(0o755)
-    say(f"starting three hosts in {root}")
-    return run_campaign(root, faults, seed)
+    say(f"starting the hosts in {root}")
+    return run_campaign(root, faults, seed, regions)
 
 
 def main() -> None:
@@ -137,17 +144,19 @@ def main() -> None:
     parser.add_argument("faults", nargs="*", metavar="FAULT")
     parser.add_argument("--random", type=int, default=0, metavar="COUNT", help="how many faults to draw")
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--regions", type=int, choices=(1, 2), default=1)
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
     options = parser.parse_args()
     try:
-        faults = [*map(parse, options.faults), *draw(options.random, options.seed)]
+        faults = [parse(text, options.regions) for text in options.faults]
+        faults += draw(options.random, options.seed, options.regions)
         reports = [msgspec.json.decode((one / REPORT_FILE).read_bytes(), type=Report) for one in options.summarize]
     except (ValueError, OSError) as error:
         parser.error(str(error))
     if not faults and not reports:
         parser.error("name a fault, or pass --random or --summarize")
     if faults:
-        reports.append(_run_in_new_directory(faults, options.seed))
+        reports.append(_run_in_new_directory(faults, options.seed, options.regions))
     print(render(reports))
     sys.exit(any(report.violations for report in reports))
 

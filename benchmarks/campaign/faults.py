@@ -12,12 +12,12 @@ from typing import Final, NamedTuple
 
 import psutil
 
-from benchmarks.campaign.hosts import HOSTS, PROGRAMS, Hosts
+from benchmarks.campaign.hosts import HOSTS, PROGRAMS, Hosts, until
 from tests.support.network import run
 
 NETWORK_KINDS: Final = ("isolate", "mute", "deaf", "split", "cut", "loss")
 SIGNAL_KINDS: Final = tuple(f"{how}-{what}" for how in ("stop", "kill") for what in (*PROGRAMS, "host", "all"))
-KINDS: Final = (*NETWORK_KINDS, "full", *SIGNAL_KINDS)
+KINDS: Final = (*NETWORK_KINDS, "full", "takeover", *SIGNAL_KINDS)
 TARGETS: Final = ("head", "leader", "both", "plain")
 DURATIONS: Final = (5, 20, 45, 70)
 LOSS: Final = ("-m", "statistic", "--mode", "random", "--probability", "0.2")
@@ -38,14 +38,17 @@ class Fault(NamedTuple):
         return f"{self.name}:{self.seconds}"
 
 
-def targets_of(kind: str) -> tuple[str, ...]:
+def targets_of(kind: str, regions: int = 1) -> tuple[str, ...]:
     """The hosts on which a kind of fault can happen."""
-    if kind.endswith("-gcs"):
+    far = ("far",) if regions > 1 and kind != "split" and not kind.endswith("-all") else ()
+    if kind == "takeover":
         return ("head", "both")
-    return ("leader", "plain") if kind == "cut" else TARGETS
+    if kind.endswith("-gcs"):
+        return ("head", "both", *far)
+    return ("leader", "plain", *far) if kind == "cut" else (*TARGETS, *far)
 
 
-def parse(text: str) -> Fault:
+def parse(text: str, regions: int = 1) -> Fault:
     """Read `KIND:TARGET:SECONDS`. Raises: ValueError."""
     fields = text.split(":")
     if len(fields) != 3 or not fields[2].isdecimal() or fields[0].count("+") != fields[1].count("+"):
@@ -54,16 +57,16 @@ def parse(text: str) -> Fault:
     for kind, target in parts:
         if kind not in KINDS:
             raise ValueError(f"{text!r} has an unknown kind: choose from {', '.join(KINDS)}")
-        if target not in targets_of(kind):
-            raise ValueError(f"{text!r} has a wrong target: for {kind}, choose from {', '.join(targets_of(kind))}")
+        if target not in (targets := targets_of(kind, regions)):
+            raise ValueError(f"{text!r} has a wrong target: for {kind}, choose from {', '.join(targets)}")
     return Fault(parts, int(fields[2]))
 
 
-def draw(count: int, seed: int) -> list[Fault]:
+def draw(count: int, seed: int, regions: int = 1) -> list[Fault]:
     """Random faults. No kind repeats before every kind has been drawn."""
     rng = Random(seed)
     kinds = [kind for _ in range(count // len(KINDS) + 1) for kind in rng.sample(KINDS, len(KINDS))]
-    return [Fault(((kind, rng.choice(targets_of(kind))),), rng.choice(DURATIONS)) for kind in kinds[:count]]
+    return [Fault(((kind, rng.choice(targets_of(kind, regions))),), rng.choice(DURATIONS)) for kind in kinds[:count]]
 
 
 def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:
@@ -75,6 +78,11 @@ def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:
         return hosts.net.heal
     if kind == "full":
         return _fill_disk(hosts, host)
+    if kind == "takeover":
+        inject(hosts, "kill-gcs", host)
+        if not (successors := until(lambda: set(hosts.heads()) - {host}, 60)):
+            raise LookupError("no other host starts a Ray head")
+        return inject(hosts, "isolate", min(successors))
     how, _, what = kind.partition("-")
     victims = HOSTS if what == "all" else (host,)
     if kind in ("kill-host", "kill-all"):
@@ -91,7 +99,7 @@ def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:
 
 def _links(hosts: Hosts, kind: str, host: str) -> list[tuple[str, str]]:
     """The pairs of a sender and a receiver that a network fault affects."""
-    links, heads = list(permutations(HOSTS, 2)), hosts.heads()
+    links, heads = list(permutations(hosts.net.hosts, 2)), hosts.heads()
     outgoing, incoming = [one for one in links if one[0] == host], [one for one in links if one[1] == host]
     to_head = [one for one in outgoing + incoming if set(one) & set(heads)]
     return {"split": links, "mute": outgoing, "deaf": incoming, "cut": to_head}.get(kind, outgoing + incoming)

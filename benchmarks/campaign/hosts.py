@@ -23,9 +23,14 @@ from urllib.error import HTTPError
 
 import psutil
 
+from orch.client.base import TLS
+from tests.support import certificates
 from tests.support.network import Network, run
 
 HOSTS: Final = ("a", "b", "c")
+FAR: Final = "d"
+"""The only host of the second region, if there is one."""
+REGION, FAR_REGION = "global", "far"
 PROGRAMS: Final = {
     "server": "ray::OrchServer",
     "broker": "ray::OrchBroker",
@@ -40,13 +45,13 @@ DISK_BYTES: Final = 3 << 30
 LOOP_MAJOR: Final = 7
 EXT4_IOC_SHUTDOWN: Final = 0x8004587D
 NO_LOG_FLUSH: Final = struct.pack("I", 2)
-WEB: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 CONFIG: Final = """
+region    = "{region}"
 data_dir  = "{home}/disk"
 bind_addr = "{address}"
 server {{
   enabled          = true
-  bootstrap_expect = 3
+  bootstrap_expect = {servers}
   server_join {{ retry_join = {peers} }}
 }}
 client {{
@@ -58,6 +63,15 @@ plugin "raw_exec" {{
 }}
 ray {{ token_file = "{root}/token" }}
 """
+TLS_CONFIG: Final = """
+tls {{
+  http      = true
+  ca_file   = "{directory}/nomad-agent-ca.pem"
+  cert_file = "{directory}/{region}-server-nomad.pem"
+  key_file  = "{directory}/{region}-server-nomad-key.pem"
+}}
+"""
+"""Regions on different hosts federate only with TLS."""
 INIT: Final = """
 hostname {host}; mount --bind ../hosts /etc/hosts; mount -o loop disk.img disk; echo ready
 exec >>agent.log 2>&1
@@ -89,20 +103,38 @@ class Hosts:
     def __init__(self, root: Path, net: Network) -> None:
         self.root, self.net = root, net
         self._inits: dict[str, subprocess.Popen[bytes]] = {}
+        self.has_far = FAR in net.hosts
+        self.tls: TLS | None = None
+        self._web = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def _make_certificates(self) -> None:
+        addresses = [f"-additional-ipaddress={self.net.address(host)}" for host in self.net.hosts]
+        for region in (REGION, FAR_REGION):
+            certificates.make(self.root / "tls", "-server", f"-region={region}", *addresses)
+        self.tls = TLS(ca=str(self.root / "tls/nomad-agent-ca.pem"))
+        self._web = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls.context())
+        )
 
     def install(self) -> None:
         """Format the disks and write the configuration."""
         (self.root / "token").write_text(secrets.token_hex(32))
-        names = "".join(f"{self.net.address(host)} {host}\n" for host in HOSTS)
+        names = "".join(f"{self.net.address(host)} {host}\n" for host in self.net.hosts)
         (self.root / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
-        peers = json.dumps([self.net.address(host) for host in HOSTS])
-        for host in HOSTS:
+        if self.has_far:
+            self._make_certificates()
+        for host in self.net.hosts:
+            region, servers = (FAR_REGION, (FAR,)) if host == FAR else (REGION, HOSTS)
+            peers = [*map(self.net.address, servers), *([self.url(HOSTS[0])] if host == FAR else [])]
             home = self.root / host
             (home / "disk").mkdir(parents=True)
             with (home / "disk.img").open("wb") as image:
                 image.truncate(DISK_BYTES)
             run("mkfs.ext4", "-q", "-m", "0", "-b", "4096", str(home / "disk.img"))
-            text = CONFIG.format(home=home, root=self.root, address=self.net.address(host), peers=peers)
+            text = (CONFIG + TLS_CONFIG * self.has_far).format(
+                home=home, root=self.root, directory=self.root / "tls", address=self.net.address(host),
+                region=region, servers=len(servers), peers=json.dumps(peers),
+            )  # fmt: skip
             (home / "agent.hcl").write_text(text)
 
     def boot(self, *hosts: str) -> None:
@@ -177,10 +209,14 @@ class Hosts:
 
     def url(self, host: str) -> str:
         """The address of a host's API."""
-        return f"http://{self.net.address(host)}:4646"
+        return f"{'https' if self.has_far else 'http'}://{self.net.address(host)}:4646"
 
-    def request(self, host: str, path: str, body: Any = None, *, key: str = "", timeout: float = 5) -> Response:
-        """A GET, or a PUT of `body` with the idempotency key `key`."""
+    def request(
+        self, host: str, path: str, body: Any = None, *, key: str = "", timeout: float = 5, region: str = REGION
+    ) -> Response:
+        """A GET, or a PUT of `body` with the idempotency key `key`. A host of another region forwards the request."""
+        if self.has_far:
+            path += f"{'&' if '?' in path else '?'}region={region}"
         request = urllib.request.Request(
             f"{self.url(host)}/v1/{path}",
             None if body is None else json.dumps(body).encode(),
@@ -189,7 +225,7 @@ class Hosts:
         )
         try:
             try:
-                response = WEB.open(request, timeout=timeout)
+                response = self._web.open(request, timeout=timeout)
             except HTTPError as error:
                 response = error
             with response:
@@ -208,18 +244,18 @@ class Hosts:
 
 
 @contextmanager
-def running_hosts(root: Path) -> Iterator[Hosts]:
+def running_hosts(root: Path, regions: int = 1) -> Iterator[Hosts]:
     """Booted hosts. Their processes, disks and namespaces are removed afterwards, and their logs stay in `root`."""
-    net = Network(HOSTS)
+    net = Network(HOSTS if regions == 1 else (*HOSTS, FAR))
     hosts = Hosts(root, net)
     try:
         net.start()
         hosts.install()
         try:
-            hosts.boot(*HOSTS)
+            hosts.boot(*net.hosts)
             yield hosts
         finally:
-            hosts.power_off(*HOSTS)
+            hosts.power_off(*net.hosts)
     finally:
         net.close()
         for image in root.glob("*/disk.img"):

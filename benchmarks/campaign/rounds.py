@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from benchmarks.campaign.faults import Fault, inject
-from benchmarks.campaign.hosts import HOSTS, Hosts, until
+from benchmarks.campaign.hosts import FAR, FAR_REGION, HOSTS, REGION, Hosts, until
 from benchmarks.campaign.report import Outcome
 from benchmarks.campaign.variables import Variables
 from benchmarks.campaign.workload import Workload
@@ -38,7 +38,18 @@ def cluster_problem(hosts: Hosts) -> str:
     for node in nodes:
         if not hosts.api(f"client/stats?node_id={node['ID']}", timeout=2):
             return f"the node agent of {node['Name']} does not respond"
-    return "" if (hosts.api("operator/autopilot/health") or {}).get("Healthy") else "a server is unhealthy"
+    if not (hosts.api("operator/autopilot/health") or {}).get("Healthy"):
+        return "a server is unhealthy"
+    return _federation_problem(hosts) if hosts.has_far else ""
+
+
+def _federation_problem(hosts: Hosts) -> str:
+    """Empty if every host forwards writes to the other region, and the second region's node is ready."""
+    for host, region in ((FAR, REGION), *((host, FAR_REGION) for host in HOSTS)):
+        if hosts.request(host, "var/probe", {"Items": {"v": "1"}}, timeout=2, region=region).status != 200:
+            return f"host {host} forwards no write to region {region}"
+    status, nodes = hosts.request(FAR, "nodes", region=FAR_REGION)
+    return "" if status == 200 and [one["Status"] for one in nodes] == ["ready"] else f"node {FAR} is not ready"
 
 
 def arrange_roles(hosts: Hosts, *, is_together: bool) -> dict[str, str]:
@@ -59,7 +70,7 @@ def arrange_roles(hosts: Hosts, *, is_together: bool) -> dict[str, str]:
     if not (leader := until(placed_leader, 60)):
         raise TimeoutError(f"cannot transfer leadership to host {wanted}")
     plain = next(host for host in HOSTS if host not in (head, leader))
-    return {"head": head, "both": head, "leader": leader, "plain": plain}
+    return {"head": head, "both": head, "leader": leader, "plain": plain, "far": FAR}
 
 
 def outages(acknowledged: Iterable[float], start: float, end: float) -> list[tuple[float, float]]:
@@ -77,7 +88,7 @@ def run_round(hosts: Hosts, variables: Variables, workload: Workload, fault: Fau
     roles = arrange_roles(hosts, is_together=any(target == "both" for _, target in fault.parts))
     victims = [roles[target] for _, target in fault.parts]
     workload.start_map(min(HOSTS, key=victims.count), f"round {variables.round} ({fault})")
-    tasks, raylets = workload.service_processes(), {host: hosts.processes(host, "raylet") for host in HOSTS}
+    tasks, raylets = workload.service_processes(), {host: hosts.processes(host, "raylet") for host in hosts.net.hosts}
     start = time.monotonic()
     repairs = [inject(hosts, kind, roles[target]) for kind, target in fault.parts]
     time.sleep(fault.seconds)
@@ -101,6 +112,6 @@ def run_round(hosts: Hosts, variables: Variables, workload: Workload, fault: Fau
         whole_after=None if whole_since is None else round(whole_since - repaired, 1),
         last_problem=last_problem,
         tasks_replaced=sorted(host for name, host in tasks.items() if name not in remaining),
-        ray_restarted=[host for host in HOSTS if hosts.processes(host, "raylet") != raylets[host]],
+        ray_restarted=[host for host in raylets if hosts.processes(host, "raylet") != raylets[host]],
         load=round(os.getloadavg()[0], 1),
     )

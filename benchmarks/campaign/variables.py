@@ -11,7 +11,7 @@ from itertools import count
 from random import Random
 from typing import Any, Final
 
-from benchmarks.campaign.hosts import HOSTS, Hosts, Response, until
+from benchmarks.campaign.hosts import FAR, FAR_REGION, Hosts, Response, until
 
 HISTORY_FILE: Final = "history.jsonl"
 LOCK_ATTEMPTS: Final = 40
@@ -27,6 +27,7 @@ class Variables:
         self._hosts, self._done = hosts, done
         self._numbers = count()
         self._added: set[str] = set()
+        self._added_far: set[str] = set()
         self._history: list[dict[str, Any]] = []
 
     def add(self, host: str) -> None:
@@ -35,6 +36,19 @@ class Variables:
         if self._hosts.request(host, f"var/{path}", {"Items": {"v": "1"}}, timeout=2).status == 200:
             self._added.add(path)
             self.acknowledged.append((time.monotonic(), host))
+
+    def add_far(self, host: str) -> None:
+        """Write a new variable in the second region. Such writes do not count against an outage of the first."""
+        path = f"set/{next(self._numbers)}"
+        if self._hosts.request(host, f"var/{path}", {"Items": {"v": "1"}}, timeout=2, region=FAR_REGION).status == 200:
+            self._added_far.add(path)
+
+    def _stored_far(self) -> set[str]:
+        def listed() -> Any:
+            status, body = self._hosts.request(FAR, "vars?prefix=set/&consistent", timeout=60, region=FAR_REGION)
+            return status == 200 and body
+
+        return {one["Path"] for one in until(listed, 120) or ()}
 
     def use_register(self, host: str, rng: Random) -> None:
         """Write a shared variable, or read the variable and write it with check-and-set."""
@@ -67,8 +81,9 @@ class Variables:
         """Repeats a request of unknown outcome on other hosts, under one idempotency key."""
         request = {"Lock": {"ID": lock_id, "TTL": "12h"}, **({"Items": {"v": host}} if kind == "acquire" else {})}
         name, call, response, attempt = f"lock-{next(self._numbers)}", time.monotonic_ns(), Response(0, ""), 0
+        hosts = self._hosts.net.hosts
         for attempt in range(LOCK_ATTEMPTS):
-            host = HOSTS[(HOSTS.index(host) + bool(attempt)) % len(HOSTS)]
+            host = hosts[(hosts.index(host) + bool(attempt)) % len(hosts)]
             response = self._hosts.request(host, f"var/{key}?lock-{kind}", request, key=name)
             if response.status in (200, 400, 409) or self._done.wait(1):
                 break
@@ -90,9 +105,14 @@ class Variables:
         (self._hosts.root / HISTORY_FILE).write_text("".join(f"{json.dumps(one)}\n" for one in self._history))
         stored = until(lambda: self._hosts.api("vars?prefix=set/&consistent", timeout=60), 120) or ()
         lost = sorted(self._added - {one["Path"] for one in stored})
+        lost += sorted(self._added_far - self._stored_far()) if self._hosts.has_far else ()
         locks = sum(one["Kind"] == "acquire" and one["Result"] == "ok" for one in self._history)
         counts = {"acknowledged writes": len(self.acknowledged), "lost writes": len(lost), "locks acquired": locks}
         violations = [f"{len(lost)} acknowledged writes are lost, such as {lost[0]}"] if lost else []
+        if self._hosts.has_far:
+            counts["writes forwarded to the first region"] = sum(host == FAR for _, host in self.acknowledged)
+            counts["writes forwarded to the second region"] = len(self._added_far)
+            violations += [f"the run had no {name}" for name in counts if "forwarded" in name and not counts[name]]
         if not locks:
             violations.append("no client acquired a lock")
         return Counter({**counts, "operations checked for linearizability": len(self._history)}), violations

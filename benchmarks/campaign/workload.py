@@ -138,7 +138,8 @@ class Workload:
             if results != [number * number for number in range(CALLS)]:
                 self._violations.append(f"the map of {label} returned {results}")
 
-        function = orch.function(cpu=20, memory=128, retries=3, cluster=orch.connect(self._hosts.url(host)))(square)
+        cluster = orch.connect(self._hosts.url(host), tls=self._hosts.tls)
+        function = orch.function(cpu=20, memory=128, retries=3, cluster=cluster)(square)
         job = function.map(range(CALLS), max_parallel=2)
         self._maps.append(threading.Thread(target=collect, name=label, daemon=True))
         self._maps[-1].start()
