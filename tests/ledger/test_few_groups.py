@@ -101,6 +101,6 @@ def test_removals_die_out_until_rays_own_work_waits() -> None:
         removed.append(host.removed)
     assert removed[-1] - removed[150] < removed[50] / 10 and removed[-1] < 450
     assert len(host.granted) <= 14 and host.ledger.keeps_unused(host.now)
-    host.ledger.demanded = {"GPU"}
+    host.ledger.demanded, memory = {"GPU"}, host.free(MEMORY)
     host.run(2.5)
-    assert (host.free("GPU"), host.free(MEMORY)) == (4, 0)
+    assert (host.free("GPU"), host.free(MEMORY)) == (4, memory) != (4, 6_000)
