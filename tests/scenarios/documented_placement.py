@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from typing import Final, NamedTuple
 
-from tests.scenarios.documented import Case, differs
+from tests.scenarios.documented import Case
 from tests.scenarios.documented_tasks import namespace_is, template
 from tests.scenarios.harness import FOREVER, block, task
 
@@ -170,13 +170,6 @@ _SETTINGS: Final = {
     "configuration client": {
         "dynamic_ports": ("c", "raw_exec", Case("echo $NOMAD_PORT_p", "19883", group=port())),
         "interface_from_a_template": ("e", "raw_exec", Case("echo $NOMAD_IP_p", "127.0.0.1", group=port())),
-        "shared_cores": (
-            "e",
-            "exec",
-            Case(
-                "grep Cpus_allowed_list /proc/self/status | cut -f2", differs("`reserved.cores`", orch="1", nomad="0-1")
-            ),
-        ),
         "denied_user": ("c", "raw_exec", Case("true", "FAILED", task=_DAEMON)),
         "unchecked_driver": ("c", "exec", Case("id -u", "1", task=_DAEMON)),
         "denied_function": ("d", "raw_exec", Case("true", "FAILED", task=template("a", '{{"a" | toUpper}}'))),

@@ -166,7 +166,7 @@ DOCKER: Final = {
     "other_user_reads_secrets": Case("cat /secrets/a", "text", task='user = "12"\n' + template("secrets/a")),
     "interpolated_hostname": Case("hostname", "main-0", 'hostname = "${NOMAD_TASK_NAME}-${NOMAD_ALLOC_INDEX}"'),
     "file_volume": Case(
-        "cat /etc/a; echo >/etc/a || echo ro", "textro", 'volumes = ["local/a:/etc/a:ro"]', template("local/a")
+        "cat /etc/a; (echo >/etc/a) 2>&- || echo ro", "textro", 'volumes = ["local/a:/etc/a:ro"]', template("local/a")
     ),
     "missing_volume_source_is_created": Case("touch /v/a && ls /local/new", "a", 'volumes = ["local/new:/v"]'),
     "volume_of_the_shared_directory": Case("cat /v/a", "text", 'volumes = ["../alloc/data:/v"]', SHARED),
@@ -197,7 +197,7 @@ DOCKER: Final = {
     "ulimit": Case("ulimit -Sn; ulimit -Hn", "99 100", block("ulimit", nofile="99:100", nproc="999")),
     "mac_address": Case("cat /sys/class/net/eth0/address", "02:00:00:00:00:09", 'mac_address = "02:00:00:00:00:09"'),
     "security_opt": Case("grep NoNewPrivs /proc/self/status", "NoNewPrivs: 1", 'security_opt = ["no-new-privileges"]'),
-    "cap_drop": Case("touch /a; chown 1 /a || echo denied", "denied", 'cap_drop = ["CHOWN"]'),
+    "cap_drop": Case("touch /a; chown 1 /a 2>&- || echo denied", "denied", 'cap_drop = ["CHOWN"]'),
     "other_user_has_no_capability": Case(
         "grep CapEff /proc/self/status", "CapEff: 0000000000000000", task='user = "1"'
     ),
@@ -233,8 +233,9 @@ DOCKER_PLUGIN: Final = {
 _AS_DOCKER: Final = (
     "memory_limit pids_limit user_and_group interpolated_hostname file_volume volume_of_the_shared_directory "
     "extra_hosts ulimit_without_a_hard_limit no_network group_name_servers published_port "
-    "read_only_root_keeps_local_writable ulimit security_opt own_namespaces resolver_options"
+    "read_only_root_keeps_local_writable ulimit own_namespaces resolver_options"
 )
+_NEWER_KEYS: Final = "podman's `security_opt` and `shm_size`"
 _SWAP: Final = "(" + in_cgroup("memory.swap.max", "memory/memory.memsw.limit_in_bytes") + ")"
 PODMAN: Final = {
     **{name: DOCKER[name] for name in _AS_DOCKER.split()},
@@ -245,10 +246,15 @@ PODMAN: Final = {
     ),
     "working_dir": Case("pwd", "/tmp", 'working_dir = "/tmp"'),
     "tmpfs": Case("stat -fc %T /v", "tmpfs", 'tmpfs = ["/v"]'),
-    "shm_size_with_a_unit": Case("df -k /dev/shm | awk 'END {print $2}'", "2048", 'shm_size = "2m"'),
+    "shm_size_with_a_unit": Case(
+        "df -k /dev/shm | awk 'END {print $2}'", differs(_NEWER_KEYS, orch="2048", nomad="FAILED"), 'shm_size = "2m"'
+    ),
+    "security_opt": DOCKER["security_opt"]._replace(
+        expected=differs(_NEWER_KEYS, orch="NoNewPrivs: 1", nomad="FAILED")
+    ),
     "entrypoint_as_a_string": Case("echo done", "done", 'entrypoint = "/bin/env"'),
     "sysctl": Case("cat /proc/sys/kernel/msgmax", "9000", 'sysctl = { "kernel.msgmax" = "9000" }'),
-    "cap_drop": Case("touch /a; chown 1 /a || echo denied", "denied", 'cap_drop = ["CHOWN"]'),
+    "cap_drop": Case("touch /a; chown 1 /a 2>&- || echo denied", "denied", 'cap_drop = ["CHOWN"]'),
     "terminal": Case("test -t 1 && echo tty", "tty", "tty = true"),
     "memory_swap": Case(_SWAP + " | sed s/104857600/37748736/", str(36 << 20), 'memory_swap = "100m"'),
     "unlimited_swap": Case(

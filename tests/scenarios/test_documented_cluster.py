@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from orch.runtime.cgroups import usable_cores
 from tests.scenarios.agents import NOMAD, configured_cluster
 from tests.scenarios.documented import MARKS, Case, add, add_commands, check_task, differs
 from tests.scenarios.documented_flags import ACL_FLAGS, DISRUPTIVE_FLAGS
@@ -146,11 +147,18 @@ def reserved_resources_are_reported(run: Run) -> None:
     assert (reserved["Cpu"]["CpuShares"], reserved["Disk"]["DiskMB"]) == (500, 100)
 
 
-@covers("configuration client")
 def reserved_cores_are_not_given_to_tasks(run: Run) -> None:
+    shared = task("main", "grep Cpus_allowed_list /proc/self/status | cut -f2", driver="exec")
+    run.group("batch", on("e"), shared, job='node_pool = "all"', suffix="-shared")
+    assert run.output(job="@JOB@-shared") == "1"
     main = task("main", f"echo $NOMAD_CPU_CORES >>@DIR@/out; {FOREVER}", resources="memory = 64\ncores = 1")
     run.group("service", "count = 2", on("e"), main, job='node_pool = "all"')
-    assert sorted(run.lines(len(placed(run)))) == differs("`reserved.cores`", orch=["1"], nomad=["0", "1"])
+    assert run.lines(1) == ["1"] and placed(run) == "e"
+
+
+# Nomad's agents on one host share their cpusets, so its result depends on the other nodes' tasks.
+_MISSING: Final = "orch" if NOMAD else "" if {0, 1} <= usable_cores() else "the cores 0 and 1"
+add(scenarios, "reserved_cores", ["configuration client"], reserved_cores_are_not_given_to_tasks, missing=_MISSING)
 
 
 @covers("configuration client", alone=True)
