@@ -15,6 +15,8 @@ from orch.cli.flags import Flag
 
 FIRST: Final = ("dev", "run", "status", "logs")
 """What a new user needs, in the order of use."""
+EXAMPLE_WIDTH: Final = 78
+"""Help indents examples by two columns."""
 
 
 def write_group(out: HelpFormatter, group: str, program: str) -> None:
@@ -77,10 +79,13 @@ def own_flags(command: Command) -> Iterable[Flag]:
 
 
 def example_lines(name: str, program: str) -> list[str]:
-    """A command's examples as shell lines with aligned comments."""
+    """A command's examples as shell lines with aligned comments, which move above lines that would be too wide."""
     lines = [(f"{program} {name} {words}".rstrip(), comment) for words, comment in EXAMPLES.get(name, ())]
     width = max((len(line) for line, _ in lines), default=0)
-    return [f"{line.ljust(width)}  # {comment}" for line, comment in lines]
+    aligned = [f"{line.ljust(width)}  # {comment}" for line, comment in lines]
+    if all(len(one) <= EXAMPLE_WIDTH for one in aligned):
+        return aligned
+    return [text for line, comment in lines for text in (f"# {comment}", line)]
 
 
 def flag_row(flag: Flag) -> tuple[str, str]:

@@ -138,10 +138,10 @@ def find_alloc(call: Call, prefix: str) -> Json:
         return _by_name(call, prefix)
     begin = even(prefix)
     if not HEX.issuperset(prefix):
-        raise Failure(
-            f'"{prefix}" is not an allocation: use an ID prefix or job.group[0]. '
-            f"`{call.program} job allocs {prefix}` lists a job's allocations"
-        )
+        advice = f"`{call.program} job allocs {prefix}` lists a job's allocations"
+        if call.name.endswith("logs") and call.program != "nomad":
+            advice = f"`{call.program} job logs {prefix}` prints the logs of a whole job"
+        raise Failure(f'"{prefix}" is not an allocation: use an ID prefix or job.group[0]. {advice}')
     with call.trying("Error: cannot get the allocation"):
         found = call.read("AllocationListStub", "/v1/allocations", prefix=begin, namespace=call.namespace or "*")
     if not found:

@@ -36,6 +36,14 @@ def test_an_unknown_command_prints_only_the_error(run: Run) -> None:
     assert run("stauts") == (127, "", "orch has no command 'stauts'. Did you mean 'status'?\n")
 
 
+def test_the_examples_of_run_fit_80_columns(run: Run) -> None:
+    assert [line for line in run("run", "-h").out.splitlines()[1:] if len(line) > 80] == []
+
+
+def test_logs_of_a_job_name_lead_to_job_logs(run: Run) -> None:
+    assert "`orch job logs night`" in run("logs", "night").err
+
+
 def test_a_missing_cluster_names_dev(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     use_terminal(monkeypatch)
     assert "`orch dev` starts a cluster" in run("status").err
