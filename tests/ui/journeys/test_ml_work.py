@@ -200,6 +200,7 @@ async def test_a_collected_job_is_read_only(browser: Browser, tmp_path: Path) ->
         await asyncio.to_thread(world.collect, "night")
         async with browser.page(world.address) as page:
             await page.open("jobs")
+            await page.see("There are no current jobs")
             await page.click("History")
             await page.see("failed", row="night")
             await page.audit("jobs-history")

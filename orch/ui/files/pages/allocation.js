@@ -6,7 +6,7 @@ import { Chart, DeviceCharts, SAMPLE_MS, UNITS, afterHistory, seriesOf } from ".
 import { CheckTable } from "../components/checks.js";
 import { Log } from "../components/logs.js";
 import { lacks, listedNamespace, put, useApi } from "../lib/api.js";
-import { ago, allocLink, count, encode, jobLink, nodeLink, short, sum } from "../lib/format.js";
+import { ago, allocLink, count, encode, jobLink, millis, nodeLink, short, sum } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { rounded } from "../lib/messages.js";
 import { go, href, param, setParams } from "../lib/state.js";
@@ -100,7 +100,7 @@ function Summary({ alloc, health, task }) {
   return html`
     <${Table} label="Tasks" rows=${tasksOf(alloc)} rowKey=${(row) => row.Name} empty="The node has not started the tasks yet." columns=${{
       Task: (row) => html`<a href=${href(`allocations/${alloc.ID}/${encode(row.Name)}`)}>${row.Name}</a>`,
-      Status: (row) => chip(row.Name === health.Task && health.Status === "crash loop" ? health.Status : row.Failed ? "failed" : row.State === "dead" ? "exited" : row.State),
+      Status: (row) => chip(row.Name === health.Task && health.Status === "crash loop" ? health.Status : row.Failed ? "failed" : row.State === "dead" ? (millis(row.StartedAt) ? "exited" : "not started") : row.State),
       Restarts: (row) => row.Restarts,
       Started: (row) => ago(row.StartedAt),
       Shell: isLive(alloc) && ((row) => terminalLink(alloc, health, row)),

@@ -3,7 +3,7 @@ import { Load, NamespaceSelect, Search, Table, chip } from "../components/basic.
 import { lacks, useApi } from "../lib/api.js";
 import { ago, jobLink, number } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { param } from "../lib/state.js";
+import { href, param } from "../lib/state.js";
 
 const MAX_LISTED = 1000;
 
@@ -11,6 +11,12 @@ const MAX_LISTED = 1000;
 export function useIsCollected(id, namespace, isFinished) {
   const past = useApi(isFinished && "history/jobs", { prefix: id, namespace });
   return isFinished && !past.error ? past.data?.some((one) => one.ID === id) : false;
+}
+
+/** The start of the text for an empty list of current jobs. */
+export function NoJobs() {
+  const past = useApi(!lacks("*", "list-jobs") && "history/jobs", { namespace: "*" }, { once: true }).data;
+  return past?.length ? html`There are no current jobs; earlier batch jobs are in <a href=${href("jobs", { view: "history" })}>history</a>.` : "There are no jobs yet.";
 }
 
 export function CollectedJobs({ namespace }) {

@@ -4,7 +4,7 @@ import { lacks, listedNamespace, useApi } from "../lib/api.js";
 import { ago, duration, jobLink, millis, now, number } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { app, href, param, setParams } from "../lib/state.js";
-import { CollectedJobs } from "./job-history.js";
+import { CollectedJobs, NoJobs } from "./job-history.js";
 
 /** How long a batch job has run; empty before its first allocation. */
 export const runTime = ({ StartTime, EndTime }) => (StartTime ? duration(((millis(EndTime) || now()) - millis(StartTime)) / 1000) : "");
@@ -45,5 +45,5 @@ export function Jobs() {
   return html`
     <${Header} title="Jobs"><a class="button primary" href=${href("jobs/run")}>Run a job</a><//>
     <${Tabs} label="Jobs" current=${isHistory ? "History" : "Current"} tabs=${{ Current: tab(""), History: tab("history") }} />
-    <${isHistory ? CollectedJobs : JobList} namespace=${listedNamespace()} empty="There are no jobs yet. Choose Run a job to start from an example." />`;
+    <${isHistory ? CollectedJobs : JobList} namespace=${listedNamespace()} empty=${html`<${NoJobs} /> Choose Run a job to start from an example.`} />`;
 }

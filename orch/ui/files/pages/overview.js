@@ -8,6 +8,7 @@ import { html } from "../lib/html.js";
 import { rounded } from "../lib/messages.js";
 import { href } from "../lib/state.js";
 import { deploymentProgress } from "./deployments.js";
+import { NoJobs } from "./job-history.js";
 
 export const isAboutDeployment = (job) => job.Status.startsWith("deploy") || job.Status === "needs promotion";
 
@@ -56,7 +57,7 @@ function Tile({ title, path, counts }) {
 function Summary({ data }) {
   const { Capacity: total, BrokenNodes } = data;
   const [seesJobs, seesNodes] = [!lacks("*", "read-job"), !lacksLevel("node:read")];
-  const nothing = Object.keys(data.Jobs).length ? "No job is broken." : html`There are no jobs yet. <a href=${href("jobs/run")}>Run the example job</a>.`;
+  const nothing = Object.keys(data.Jobs).length ? "No job is broken." : html`<${NoJobs} /> <a href=${href("jobs/run")}>Run the example job</a>.`;
   return html`<div class="overview">
     <div class="cards tiles">
       ${seesJobs && html`<${Tile} title="Jobs" path="jobs" counts=${data.Jobs} /><${Tile} title="Current allocations" path="allocations" counts=${data.Allocations} />`}

@@ -34,7 +34,7 @@ export function RayHolders({ holders, deviceId }) {
   if (!distinct.length) return html`<div>Ray${unnamed && html`<span class="muted">: ${unnamed}</span>`}</div>`;
   return distinct.map((one) => html`<div>
     Ray ${one.Kind} <b>${one.Name}</b>${one.JobID && ` of Ray job ${one.JobID}`}${one.Pid > 0 && `, PID ${one.Pid}`}${one.Since > 0 && html`, ${ago(one.Since)}`}
-    ${deviceId && !one.IsCertain && html` <span class="muted">(this card or another: Ray does not record which)</span>`}
+    ${deviceId && one.IsCertain === false && html` <span class="muted">(this card or another: Ray does not record which)</span>`}
   </div>`);
 }
 
