@@ -39,6 +39,7 @@ async def test_who_holds_the_gpus_and_who_waits(page: Page, api: Secured, nvml: 
     await page.see("Free 1.5 of 4 GPUs", "Held 2.5 1.5 by jobs, 1 by Ray", "Idle 0.5", "Queued 2.25")
     assert await cells(page, "GPUs by model") == [["nvidia Fake H200", "1.5", "1.5", "1", "0.5", "2.25"]]
     assert await cells(page, "GPUs by team") == [["speech", "0", "0", "2"], ["vision", "1.5", "0.5", "0.25"]]
+    await page.see_no("this card or another")
     await page.audit("gpus")
     jobs = {job["ID"]: job["GPUs"] for job in (await api.ok("GET", "/v1/ui/jobs?namespace=vision"))["Items"]}
     assert jobs == {"finetune": 1, "notebook": 0.5, "embed": 0.25}

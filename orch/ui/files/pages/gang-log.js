@@ -83,7 +83,7 @@ function AttemptLog({ job, gang, initial }) {
     <${Select} label="Stream" value=${type} options=${optionsOf(["stdout", "stderr"])} onChange=${(value) => setParams({ type: value })} />`;
   if (!members.length) return html`${all.length > 0 && html`<div class="toolbar">${menus}</div>`}<p class="empty">No rank has started, so there is no log.</p>`;
   return html`<${Merged} members=${members} namespace=${job.Namespace} type=${type}>${menus}<//>
-    <p class="muted">Attempt ${gang.Attempt}. Earlier lines are grouped by rank, and new lines appear as they arrive.</p>`;
+    <p class="muted">Attempt ${gang.Attempt}. ${members.some((one) => one.IsLive) ? "Earlier lines are grouped by rank, and new lines appear as they arrive." : "Lines are grouped by rank."}</p>`;
 }
 
 export function GangLog({ job, health }) {
