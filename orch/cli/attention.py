@@ -13,7 +13,6 @@ from orch.cli.lookup import path
 from orch.cli.quarantine import faults_of, summary_of
 from orch.cli.render import age, short, wrapped
 from orch.model.errors import OrchError
-from orch.model.termination import Reason
 
 Json = Mapping[str, Any]
 MOST_SHOWN: Final = 5
@@ -113,7 +112,7 @@ def _failures(call: Call, jobs: Sequence[Json]) -> Iterator[Item]:
     for job in jobs:
         outcome = _optional(call, path("outcome", "job", job["ID"]), namespace=job["Namespace"]) or {}
         ends = [one["Termination"] for one in outcome.get("Failures") or ()]
-        verb = "logs" if any(one["Task"] and one["Reason"] != Reason.START_FAILURE for one in ends) else "status"
+        verb = "logs" if any(one["Task"] and one["Reason"] != "start failure" for one in ends) else "status"
         text = f"{job['ID']} failed: {outcome['Message']}" if outcome else f"{job['ID']} failed"
         yield Item(text, ("job", verb, *_space(job["Namespace"]), job["ID"]))
 
