@@ -62,11 +62,11 @@ def take_text(stream: SupportsRead[bytes], where: str) -> bytes:
     return source
 
 
-def host_at(folder: Path) -> Host:
+def host_at(directory: Path) -> Host:
     """The I/O that the functions of a job file in this directory may use."""
     from orch.lang.hcl.scope import Host
 
-    return Host(_Files(folder.absolute().as_posix()), os.urandom)
+    return Host(_Files(directory.absolute().as_posix()), os.urandom)
 
 
 class _Files:

@@ -8,17 +8,17 @@ from typing import Any
 from orch.acl.acl import ACL
 
 
-def may_submit(rights: ACL, namespace: str, job: Any, capability: str) -> bool:
+def may_submit(acl: ACL, namespace: str, job: Any, capability: str) -> bool:
     """Whether the ACL allows registering the job, or planning it if `capability` is plan-job."""
-    if namespace == "*" or not rights.allows(namespace, "submit-job", capability):
+    if namespace == "*" or not acl.allows(namespace, "submit-job", capability):
         return False
     tasks = tuple(_items(_items([job], "taskgroups"), "tasks"))
-    if any(_all_values(tasks, "csipluginconfig")) and not rights.allows(namespace, "csi-register-plugin"):
+    if any(_all_values(tasks, "csipluginconfig")) and not acl.allows(namespace, "csi-register-plugin"):
         return False
     is_ray_driver = any(_all_values(_all_values(tasks, "orch"), "raydriver"))
-    if is_ray_driver and not rights.allows(namespace, "submit-ray-driver"):  # the Ray token is root on every host
+    if is_ray_driver and not acl.allows(namespace, "submit-ray-driver"):  # the Ray token is root on every host
         return False
-    return all(_may_mount(rights, namespace, volume) for volume in _volumes(job))
+    return all(_may_mount(acl, namespace, volume) for volume in _volumes(job))
 
 
 def _may_mount(acl: ACL, namespace: str, volume: Mapping[str, Any]) -> bool:

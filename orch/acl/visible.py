@@ -42,15 +42,15 @@ OF_JOB: Final[Mapping[str, Any]] = {
 Shows = Callable[[ACL, Any], bool]
 
 OTHERWISE: Final[Mapping[type, Shows]] = {
-    ServiceRegistration: lambda rights, one: rights.allows_services(one.namespace),
-    HostVolume: lambda rights, one: rights.allows(one.namespace, "host-volume-read"),
-    HostVolumeClaim: lambda rights, one: rights.allows(one.namespace, "host-volume-read"),
-    CSIVolume: lambda rights, one: rights.allows(one.namespace, "csi-list-volume", "csi-read-volume"),
-    CSIPlugin: lambda rights, one: rights.allows_level("plugin", "list"),
-    StoredVariable: lambda rights, one: rights.allows_variable(one.namespace, one.path, "list"),
-    Namespace: lambda rights, one: rights.knows(one.name),
-    NodePool: lambda rights, one: rights.allows_pool(one.name, "read"),
-    Node: lambda rights, one: rights.allows_level("node", "read"),
+    ServiceRegistration: lambda acl, one: acl.allows_services(one.namespace),
+    HostVolume: lambda acl, one: acl.allows(one.namespace, "host-volume-read"),
+    HostVolumeClaim: lambda acl, one: acl.allows(one.namespace, "host-volume-read"),
+    CSIVolume: lambda acl, one: acl.allows(one.namespace, "csi-list-volume", "csi-read-volume"),
+    CSIPlugin: lambda acl, one: acl.allows_level("plugin", "list"),
+    StoredVariable: lambda acl, one: acl.allows_variable(one.namespace, one.path, "list"),
+    Namespace: lambda acl, one: acl.knows(one.name),
+    NodePool: lambda acl, one: acl.allows_pool(one.name, "read"),
+    Node: lambda acl, one: acl.allows_level("node", "read"),
 }
 """Records with a permission of their own. All others need read access to the jobs of their namespace."""
 
@@ -58,22 +58,22 @@ OTHERWISE: Final[Mapping[type, Shows]] = {
 EVENTS: Final[Mapping[str, Callable[[ACL, Event], bool]]] = {
     **dict.fromkeys(
         ("Job", "Evaluation", "Allocation", "Deployment"),
-        lambda rights, event: rights.allows(event.namespace, "read-job"),
+        lambda acl, event: acl.allows(event.namespace, "read-job"),
     ),
-    "Service": lambda rights, event: rights.allows_services(event.namespace),
-    "Node": lambda rights, event: rights.allows_level("node", "read"),
-    "NodePool": lambda rights, event: rights.allows_pool(event.key, "read"),
-    "HostVolume": lambda rights, event: rights.allows(event.namespace, "host-volume-read"),
-    "CSIVolume": lambda rights, event: rights.allows(event.namespace, "csi-read-volume"),
-    "CSIPlugin": lambda rights, event: rights.allows_level("plugin", "read"),
+    "Service": lambda acl, event: acl.allows_services(event.namespace),
+    "Node": lambda acl, event: acl.allows_level("node", "read"),
+    "NodePool": lambda acl, event: acl.allows_pool(event.key, "read"),
+    "HostVolume": lambda acl, event: acl.allows(event.namespace, "host-volume-read"),
+    "CSIVolume": lambda acl, event: acl.allows(event.namespace, "csi-read-volume"),
+    "CSIPlugin": lambda acl, event: acl.allows_level("plugin", "read"),
 }
 """The permission for each event topic. All other topics require a management token."""
 
 
-def hears(rights: ACL, event: Event) -> bool:
+def hears(acl: ACL, event: Event) -> bool:
     """Whether a caller with these privileges may receive an event."""
     allows = EVENTS.get(event.topic)
-    return rights.is_management or (allows is not None and allows(rights, event))
+    return acl.is_management or (allows is not None and allows(acl, event))
 
 
 class VisibleState(Snapshot):
@@ -81,10 +81,10 @@ class VisibleState(Snapshot):
 
     __slots__ = ("_acl", "_capabilities", "_spaces")
 
-    def __init__(self, state: Snapshot, rights: ACL, capabilities: tuple[str, ...]) -> None:
+    def __init__(self, state: Snapshot, acl: ACL, capabilities: tuple[str, ...]) -> None:
         """Any one of `capabilities` makes a namespace's jobs and their related records visible."""
         super().__init__(state._tables, state.index)
-        self._acl = rights
+        self._acl = acl
         self._capabilities = capabilities
         self._spaces: dict[str, bool] = {}
 

@@ -141,8 +141,8 @@ class Notifier:
         found = await in_time_slices(
             degraded(state, [one for one in state.jobs() if webhooks_for(one, "degraded")], now)
         )
-        told = state.rows(DEGRADED_JOBS)
-        self._last_degraded = {key: self._last_degraded.get(key, moment) for key in told}
+        notified = state.rows(DEGRADED_JOBS)
+        self._last_degraded = {key: self._last_degraded.get(key, moment) for key in notified}
         self._last_degraded |= {(one.namespace, one.job_id): moment for one in found}
         new = tuple(
             DegradedJob(
@@ -152,8 +152,8 @@ class Notifier:
                 message=(f"{first.name}: {first.message}" if first.name else first.message)[:MAX_MESSAGE],
             )
             for one in found
-            if (one.namespace, one.job_id) not in told
+            if (one.namespace, one.job_id) not in notified
         )
-        recovered = tuple(key for key in told if self._last_degraded[key] < moment - RECOVERY_SECONDS)
+        recovered = tuple(key for key in notified if self._last_degraded[key] < moment - RECOVERY_SECONDS)
         if new or recovered:
             await self._server.replica.propose(DegradedJobsUpdate(time=now, degraded=new, recovered=recovered))

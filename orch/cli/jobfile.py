@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from orch.cli.command import POLICY_OVERRIDE, Call, option, switch
 from orch.cli.failure import Failure
-from orch.cli.wrong_file import JobFile, told
+from orch.cli.wrong_file import JobFile, format_problems
 from orch.jobfiles import NoJobFile, host_at, read_text, take_text
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def read_job(call: Call, where: str) -> JobFile:
 def reject_unsafe(call: Call, found: JobFile) -> None:
     """Raises: Failure if the job uses a driver setting that orch does not support and cannot safely ignore."""
     if not all(one.is_warning for one in found.warnings):
-        raise Failure(told(call, found.warnings, found.name))
+        raise Failure(format_problems(call, found.warnings, found.name))
 
 
 def _source(where: str) -> bytes:
@@ -117,7 +117,7 @@ def _of_hcl(call: Call, source: bytes, where: str) -> JobFile:
     if call.program != "nomad":
         from orch.spec.load import all_problems
 
-        raise Failure(told(call, all_problems(parsed, name), name))
+        raise Failure(format_problems(call, all_problems(parsed, name), name))
     errors = [one for one in parsed.diagnostics if one.severity == "error"]
     wrong = "\n".join(map(str, errors))
     raise Failure(f"Error: the job file {where} is invalid:\n{wrong}")

@@ -46,7 +46,7 @@ class _Follower:
             while evaluation.get("Status") not in DONE:
                 found, meta = call.client.get(path("evaluation", eval_id), index=index or None, wait=POLL)
                 evaluation, index = shaped("Evaluation", found), meta.index
-                self._tell(evaluation)
+                self._print_eval(evaluation)
         if not evaluation["FailedTGAllocs"]:
             self._head(f'Evaluation "{name}" finished with status "{evaluation["Status"]}"')
         else:
@@ -71,7 +71,7 @@ class _Follower:
             return 0 if status == "successful" and not evaluation["FailedTGAllocs"] else UNPLACED
         return UNPLACED if evaluation["FailedTGAllocs"] else 0
 
-    def _tell(self, evaluation: Json) -> None:
+    def _print_eval(self, evaluation: Json) -> None:
         """Print the changes since the last poll."""
         if not self._status:
             if evaluation["TriggeredBy"] == "node-update" or not evaluation["JobID"]:
@@ -80,7 +80,7 @@ class _Follower:
                 self._line(f'Evaluating job "{evaluation["JobID"]}"')
         allocs = self._call.read("AllocationListStub", path("evaluation", evaluation["ID"], "allocations"))
         for one in allocs:
-            self._tell_alloc(one)
+            self._print_alloc(one)
         if evaluation["DeploymentID"] and not self._deployment:
             self._deployment = evaluation["DeploymentID"]
             self._line(f'Part of deployment "{short(self._deployment, self._verbose)}"')
@@ -89,7 +89,7 @@ class _Follower:
             self._line(f'Evaluation went from "{self._status or "pending"}" to "{status}"')
         self._status = status
 
-    def _tell_alloc(self, alloc: Json) -> None:
+    def _print_alloc(self, alloc: Json) -> None:
         before = self._allocs.get(alloc["ID"])
         name, status = short(alloc["ID"], self._verbose), alloc["ClientStatus"]
         self._allocs[alloc["ID"]] = status

@@ -31,7 +31,7 @@ class JobFile(NamedTuple):
     warnings: tuple[Problem, ...] = ()
 
 
-def told(call: Call, problems: Iterable[Problem], where: str) -> str:
+def format_problems(call: Call, problems: Iterable[Problem], where: str) -> str:
     """The problems in file order, followed by their count."""
     found = sorted(problems, key=in_file)
     wrong = sum(not one.is_warning for one in found)
@@ -85,7 +85,7 @@ def show_warnings(call: Call, text: str, found: JobFile) -> None:
             call.say(call.colour(f"Job Warnings:\n{text}", YELLOW) + "\n")
         return
     if warnings := found.warnings + located(text, found, are_warnings=True):
-        call.warn(told(call, warnings, found.name) + "\n")
+        call.warn(format_problems(call, warnings, found.name) + "\n")
 
 
 @contextmanager
@@ -98,7 +98,7 @@ def showing_places(call: Call, found: JobFile) -> Iterator[None]:
         problems = located(result, found) if call.program != "nomad" else ()
         if not problems:
             raise
-        raise Failure(told(call, problems, found.name)) from error
+        raise Failure(format_problems(call, problems, found.name)) from error
 
 
 def _points(text: str) -> Iterator[str]:

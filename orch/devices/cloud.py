@@ -143,25 +143,25 @@ def _google(url: str) -> Attributes:
         {"Metadata-Flavor": "Google"},
         proof="Metadata-Flavor: Google",
     )
-    told = json.loads(text)
-    scheduling = told.get("scheduling") or {}
+    metadata = json.loads(text)
+    scheduling = metadata.get("scheduling") or {}
     found = {
-        "unique.platform.gce.id": str(told["id"]),
-        "unique.platform.gce.hostname": told.get("hostname", ""),
-        "platform.gce.cpu-platform": told.get("cpuPlatform", ""),
-        "platform.gce.machine-type": told.get("machineType", "").rpartition("/")[2],
-        "platform.gce.zone": told.get("zone", "").rpartition("/")[2],
+        "unique.platform.gce.id": str(metadata["id"]),
+        "unique.platform.gce.hostname": metadata.get("hostname", ""),
+        "platform.gce.cpu-platform": metadata.get("cpuPlatform", ""),
+        "platform.gce.machine-type": metadata.get("machineType", "").rpartition("/")[2],
+        "platform.gce.zone": metadata.get("zone", "").rpartition("/")[2],
         "platform.gce.scheduling.automatic-restart": str(scheduling.get("automaticRestart", "")),
         "platform.gce.scheduling.on-host-maintenance": str(scheduling.get("onHostMaintenance", "")),
     }
-    for card in told.get("networkInterfaces") or ():
+    for card in metadata.get("networkInterfaces") or ():
         network = str(card.get("network", "")).rpartition("/")[2]
         found[f"platform.gce.network.{network}"] = "true"
         found[f"unique.platform.gce.network.{network}.ip"] = str(card.get("ip", ""))
         for number, access in enumerate(card.get("accessConfigs") or ()):
             found[f"unique.platform.gce.network.{network}.external-ip.{number}"] = str(access.get("externalIp", ""))
-    found |= {f"platform.gce.tag.{tag}": "true" for tag in told.get("tags") or ()}
-    return found | {f"platform.gce.attr.{key}": str(value) for key, value in _short(told.get("attributes"))}
+    found |= {f"platform.gce.tag.{tag}": "true" for tag in metadata.get("tags") or ()}
+    return found | {f"platform.gce.attr.{key}": str(value) for key, value in _short(metadata.get("attributes"))}
 
 
 def _short(attributes: Mapping[str, Any] | None) -> Iterator[tuple[str, Any]]:
@@ -170,17 +170,17 @@ def _short(attributes: Mapping[str, Any] | None) -> Iterator[tuple[str, Any]]:
 
 
 def _azure(url: str) -> Attributes:
-    told = json.loads(_get(f"{url}/metadata/instance?api-version=2019-06-04&format=json", {"Metadata": "true"}))
-    if not told["compute"]["vmId"]:
+    metadata = json.loads(_get(f"{url}/metadata/instance?api-version=2019-06-04&format=json", {"Metadata": "true"}))
+    if not metadata["compute"]["vmId"]:
         return {}
-    found = {name: _at(told, path) for name, path in AZURE.items()}
-    tags = (tag.partition(":") for tag in str(told["compute"].get("tags") or "").split(";") if tag)
+    found = {name: _at(metadata, path) for name, path in AZURE.items()}
+    tags = (tag.partition(":") for tag in str(metadata["compute"].get("tags") or "").split(";") if tag)
     return found | {f"platform.azure.tag.{name}": value for name, _, value in tags}
 
 
 def _ocean(url: str) -> Attributes:
-    told = json.loads(_get(f"{url}/metadata/v1.json", {}))
-    return {name: _at(told, path) for name, path in OCEAN.items()} if told["droplet_id"] else {}
+    metadata = json.loads(_get(f"{url}/metadata/v1.json", {}))
+    return {name: _at(metadata, path) for name, path in OCEAN.items()} if metadata["droplet_id"] else {}
 
 
 def _at(tree: Any, path: str) -> str:

@@ -65,8 +65,8 @@ def find_wrong(
     meant = {name: difflib.get_close_matches(name, fields, 1) for name in config if name not in fields}
     for name, field in fields.items():
         if field.required and config.get(name) in (None, "", ()) and [name] not in meant.values():
-            told = f'"{where}{name}" is required in the task\'s config block'
-            yield Wrong(where + name, told)
+            message = f'"{where}{name}" is required in the task\'s config block'
+            yield Wrong(where + name, message)
     for name, value in config.items():
         if name in meant:
             hint = f' Did you mean "{meant[name][0]}"?' if meant[name] else ""

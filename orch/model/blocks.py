@@ -85,10 +85,10 @@ def _norm_scores(first: Allocation, rest: Iterable[Allocation]) -> tuple[float, 
     model, found = first.metrics.score_meta_data[0].scores, []
     for alloc in rest:
         assert alloc.metrics is not None, "either all allocations of a block have metrics, or none does"
-        told = alloc.metrics.score_meta_data
-        if len(told) != 1 or told[0].node_id != alloc.node_id or told[0].scores != model:
+        ranked = alloc.metrics.score_meta_data
+        if len(ranked) != 1 or ranked[0].node_id != alloc.node_id or ranked[0].scores != model:
             return ()
-        found.append(told[0].norm_score)
+        found.append(ranked[0].norm_score)
     return tuple(found)
 
 

@@ -60,24 +60,24 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | ignore
   cancelUnneededCanaries | alloc_status.cancel_unneeded_canaries | allocs view rollout | stop give_up
   filterByTainted | classify.classify | allocs view | -
-  filterByRescheduleable | reschedule.tell_reschedulable | allocs view is_disconnecting | -
-  computeReconnecting | alloc_status.reconcile_reconnecting | stock reconnecting allocs view | mark_returned stop
+  filterByRescheduleable | reschedule.split_reschedulable | allocs view is_disconnecting | -
+  computeReconnecting | alloc_status.reconcile_reconnecting | classified reconnecting allocs view | mark_returned stop
   reconcileReconnecting | reconnect.decide_reconnects | reconnecting present view | -
   appendReconnectingUpdates | reconnect.reconnecting_updates | back view | -
-  computeDisconnecting | alloc_status.reconcile_disconnecting | stock view | follow_up count_reschedules
+  computeDisconnecting | alloc_status.reconcile_disconnecting | classified view | follow_up count_reschedules
   appendUnknownDisconnectingUpdates | alloc_status.disconnecting_updates | allocs followup_of now | -
   createTimeoutLaterEvals | followups.plan_timeouts | dues view | -
   createLaterEvals | followups.plan_reschedules | dues view trigger | -
-  createRescheduleLaterEvals | alloc_status.reschedule_later | stock allocs view | follow_up count_reschedules annotate
+  createRescheduleLaterEvals | alloc_status.reschedule_later | classified allocs view | follow_up count_reschedules annotate
   initializeDeploymentState | rollout.progress_of | group rollout | -
-  computeStop | surplus.stop_surplus | stock canaries group view is_canarying | stop
+  computeStop | surplus.stop_surplus | classified canaries group view is_canarying | stop
   computeUpdates | placements.update_outdated | untainted group view | update_in_place ignore
   requiresCanaries | placements.needs_canaries | group progress canaries destructive | -
   computeCanaries | placements.place_canaries | group canaries destructive kept rollout | place_canaries
   computeUnderProvisionedBy | rollout.update_limit | group untainted changing rollout | -
-  computePlacements | placements.find_missing | group kept stock owed is_canarying | -
-  placeAllocs | placements.place_all | missing kept stock | place stop
-  placeAllocs | placements.place_urgent | missing stock view rollout | place stop
+  computePlacements | placements.find_missing | group kept classified owed is_canarying | -
+  placeAllocs | placements.place_all | missing kept classified | place stop
+  placeAllocs | placements.place_urgent | missing classified view rollout | place stop
   computeDestructiveUpdates | placements.replace_outdated | destructive group limit | replace ignore
   computeMigrations | placements.migrate | migrating view group is_canarying | migrate
   createDeployment | rollout.joined | view progress present rollout is_updating | -
@@ -88,7 +88,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   computeForNode | node_rules.judge | system | -
   computeForNode | node.find_gaps | system concerned | -
   NodeReconciler.createDeployment | system_rollout.join_rollout | system places outdated rollout | -
-"""
+"""  # noqa: E501
 
 from orch.reconcile.cluster import reconcile_cluster
 from orch.reconcile.node import reconcile_nodes

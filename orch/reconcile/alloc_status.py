@@ -14,12 +14,12 @@ from orch.model.record import Record
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes
-from orch.reconcile.classify import classify, tell_steady
+from orch.reconcile.classify import classify, split_steady
 from orch.reconcile.facts import client_stop_time, is_older, lost_after
 from orch.reconcile.followups import plan_reschedules, plan_timeouts
 from orch.reconcile.group import GroupView
 from orch.reconcile.reconnect import decide_reconnects, reconnecting_updates, with_status_noted
-from orch.reconcile.reschedule import Due, tell_reschedulable
+from orch.reconcile.reschedule import Due, split_reschedulable
 from orch.reconcile.rollout import Rollout
 
 
@@ -111,11 +111,11 @@ def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> Clas
     """Classify each allocation, and handle reconnects, disconnects, failures and losses."""
     if not allocs:
         return NO_ALLOCS
-    steady, others = tell_steady(allocs, view)
+    steady, others = split_steady(allocs, view)
     buckets = classify(others, view)
     into.ignore(buckets.ignored, because="it needs no action")
-    failed = tell_reschedulable(buckets.untainted, view)
-    moved = tell_reschedulable(buckets.migrating, view)
+    failed = split_reschedulable(buckets.untainted, view)
+    moved = split_reschedulable(buckets.migrating, view)
     classified = ClassifiedAllocs(
         untainted=steady.joined(failed.stay),
         migrating=buckets.migrating,
@@ -138,7 +138,7 @@ def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> Clas
 
 
 def reconcile_reconnecting(
-    stock: ClassifiedAllocs, reconnecting: AllocSet, allocs: AllocSet, view: GroupView, *, into: Changes
+    classified: ClassifiedAllocs, reconnecting: AllocSet, allocs: AllocSet, view: GroupView, *, into: Changes
 ) -> ClassifiedAllocs:
     """Choose between each reconnecting allocation and its replacements.
 
@@ -150,32 +150,32 @@ def reconcile_reconnecting(
     into.mark_returned(reconnecting_updates(returns.back, view))
     losers = AllocSet([stop.alloc for stop in returns.stops])
     return replace(
-        stock,
-        untainted=(stock.untainted - losers) | returns.back,
-        migrating=stock.migrating - losers,
-        lost=stock.lost - losers,
-        disconnecting=stock.disconnecting - losers,
+        classified,
+        untainted=(classified.untainted - losers) | returns.back,
+        migrating=classified.migrating - losers,
+        lost=classified.lost - losers,
+        disconnecting=classified.disconnecting - losers,
     )
 
 
-def reconcile_disconnecting(stock: ClassifiedAllocs, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
+def reconcile_disconnecting(classified: ClassifiedAllocs, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
     """Mark allocations on disconnected nodes as unknown, and give them time to reconnect (R-227).
 
     They keep their slot. If their group allows it, the reschedule policy replaces them meanwhile.
     """
-    told = tell_reschedulable(stock.disconnecting, view, is_disconnecting=True)
+    split = split_reschedulable(classified.disconnecting, view, is_disconnecting=True)
     timeouts = plan_timeouts(
-        [Due(alloc=alloc, at=view.now + lost_after(view.group_of(alloc))) for alloc in stock.disconnecting], view
+        [Due(alloc=alloc, at=view.now + lost_after(view.group_of(alloc))) for alloc in classified.disconnecting], view
     )
     into.follow_up(timeouts.evals)
-    disconnected = disconnecting_updates(stock.disconnecting, timeouts.eval_of, view.now)
-    due = stock.due | told.now
+    disconnected = disconnecting_updates(classified.disconnecting, timeouts.eval_of, view.now)
+    due = classified.due | split.now
     into.count_reschedules(now=len(due))
     return replace(
-        stock,
-        untainted=stock.untainted | told.stay,
+        classified,
+        untainted=classified.untainted | split.stay,
         due=due.updated(disconnected),
-        waiting=stock.waiting + told.later,
+        waiting=classified.waiting + split.later,
         silent=disconnected,
         followup_of=timeouts.eval_of,
     )
@@ -196,28 +196,30 @@ def disconnecting_updates(allocs: AllocSet, followup_of: Mapping[str, str], now:
     )
 
 
-def await_client_stops(stock: ClassifiedAllocs, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
+def await_client_stops(classified: ClassifiedAllocs, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
     """Wait for unreachable nodes to stop their lost allocations by themselves (stop_on_client_after; R-210/12)."""
-    stops = [(alloc, client_stop_time(alloc, view.group_of(alloc), view.now)) for alloc in stock.lost]
+    stops = [(alloc, client_stop_time(alloc, view.group_of(alloc), view.now)) for alloc in classified.lost]
     dues = [Due(alloc=alloc, at=at) for alloc, at in stops if at > view.now]
     followups = plan_reschedules(dues, view, trigger=ALLOC_FAILURE)
     into.follow_up(followups.evals)
-    return replace(stock, followup_of={**followups.eval_of, **stock.followup_of}, is_blocked=bool(dues))
+    return replace(classified, followup_of={**followups.eval_of, **classified.followup_of}, is_blocked=bool(dues))
 
 
-def reschedule_later(stock: ClassifiedAllocs, allocs: AllocSet, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
+def reschedule_later(
+    classified: ClassifiedAllocs, allocs: AllocSet, view: GroupView, *, into: Changes
+) -> ClassifiedAllocs:
     """Plan follow-up evaluations for delayed replacements, and record each allocation's evaluation (R-231)."""
-    followups = plan_reschedules(stock.waiting, view, trigger=ALLOC_RESCHEDULE)
+    followups = plan_reschedules(classified.waiting, view, trigger=ALLOC_RESCHEDULE)
     into.follow_up(followups.evals)
-    into.count_reschedules(later=len(stock.waiting))
+    into.count_reschedules(later=len(classified.waiting))
 
     def noted(members: AllocSet) -> AllocSet:
         mine = (alloc for alloc in members if alloc.id in followups.eval_of)
         return AllocSet([replace(alloc, followup_eval_id=followups.eval_of[alloc.id]) for alloc in mine])
 
-    into.annotate(noted(allocs - stock.silent - stock.migrating))
+    into.annotate(noted(allocs - classified.silent - classified.migrating))
     return replace(
-        stock,
-        silent=stock.silent.updated(noted(stock.silent)),
-        migrating=stock.migrating.updated(noted(stock.migrating)),
+        classified,
+        silent=classified.silent.updated(noted(classified.silent)),
+        migrating=classified.migrating.updated(noted(classified.migrating)),
     )

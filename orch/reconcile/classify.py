@@ -56,7 +56,7 @@ class RuleInput(Record):
         return self.alloc.client_status
 
     @property
-    def wish(self) -> DesiredTransition:
+    def transition(self) -> DesiredTransition:
         """The desired transition, which servers and operators set."""
         return self.alloc.desired_transition
 
@@ -93,13 +93,13 @@ RULES: Final = (
     Rule(
         UNTAINTED,
         "it was drained, and its slot stays taken",
-        lambda s: s.alloc.is_server_terminal and not s.returns and bool(s.wish.migrate_disable_placement),
+        lambda s: s.alloc.is_server_terminal and not s.returns and bool(s.transition.migrate_disable_placement),
     ),
     Rule(IGNORED, "it was already stopped", lambda s: s.has_ended and s.alloc.is_server_terminal),
     Rule(
         MIGRATING,
         "it is a canary that is terminal and marked for migration",
-        lambda s: s.has_ended and s.alloc.is_canary and bool(s.wish.migrate),
+        lambda s: s.has_ended and s.alloc.is_canary and bool(s.transition.migrate),
     ),
     Rule(UNTAINTED, "it is terminal on its node", lambda s: s.has_ended),
     # Disconnected nodes, and unknown allocations.
@@ -122,7 +122,7 @@ RULES: Final = (
     ),
     Rule(DISCONNECTING, "its node disconnected", lambda s: s.is_node(DISCONNECTED)),
     # Working nodes. A draining node keeps its allocations until the drainer marks them for migration.
-    Rule(MIGRATING, "it is marked for migration", lambda s: bool(s.wish.migrate)),
+    Rule(MIGRATING, "it is marked for migration", lambda s: bool(s.transition.migrate)),
     Rule(RECONNECTING, "its node reconnected", lambda s: s.is_node_usable and s.returns),
     Rule(UNTAINTED, "it needs no change", lambda s: s.is_node_usable),
     # Nodes that are down or deregistered.
@@ -171,7 +171,7 @@ def rule_for(alloc: Allocation, view: GroupView) -> Rule:
     return next(rule for rule in RULES if rule.holds(rule_input))
 
 
-def tell_steady(allocs: AllocSet, view: GroupView) -> tuple[AllocSet, AllocSet]:
+def split_steady(allocs: AllocSet, view: GroupView) -> tuple[AllocSet, AllocSet]:
     """Separate the many allocations that run normally from those that need the rules.
 
     The former are untainted by the table above, and no policy replaces them, so this saves checking each.

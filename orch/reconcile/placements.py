@@ -74,23 +74,23 @@ def find_owed(view: GroupView) -> AllocSet:
 
 
 def find_missing(
-    group: TaskGroup, kept: Kept, stock: ClassifiedAllocs, owed: AllocSet = NOTHING, *, is_canarying: bool
+    group: TaskGroup, kept: Kept, classified: ClassifiedAllocs, owed: AllocSet = NOTHING, *, is_canarying: bool
 ) -> tuple[tuple[Placement, ...], NameIndex]:
     """The placements that reach the count: replacements of failed, then of lost allocations, then new ones (R-252).
 
     Every due failure is replaced, even beyond the count. Returns the placements and the remaining names. `owed` are
     lost allocations whose replacement found no capacity earlier.
     """
-    if stock.is_blocked:
+    if classified.is_blocked:
         return (), kept.names
     failed = [
         replacement_of(alloc, group, is_canarying=is_canarying, is_reschedule=True)
-        for alloc in doubles_last(in_order(stock.due))
+        for alloc in doubles_last(in_order(classified.due))
     ]
     missing = max(0, group.count - len(kept.untainted) - len(kept.migrating) - len(failed))
     lost = [
         replacement_of(alloc, group, is_canarying=is_canarying, is_lost=True)
-        for alloc in [*doubles_last(in_order(stock.lost)), *in_order(owed)][:missing]
+        for alloc in [*doubles_last(in_order(classified.lost)), *in_order(owed)][:missing]
     ]
     fresh, names = kept.names.take(missing - len(lost))
     new = [Placement(name=name, group=group, is_downgrade=is_canarying) for name in fresh]
@@ -116,16 +116,16 @@ def replacement_of(
     )
 
 
-def place_all(missing: Sequence[Placement], kept: Kept, stock: ClassifiedAllocs, *, into: Changes) -> None:
+def place_all(missing: Sequence[Placement], kept: Kept, classified: ClassifiedAllocs, *, into: Changes) -> None:
     """Place all missing allocations and stop those due for rescheduling (R-254, when nothing blocks the group)."""
     into.place(missing)
-    moving = kept.migrating.ids | stock.silent.ids
-    failed = stock.due.where(lambda alloc: alloc.id not in moving and alloc.client_status != UNKNOWN)
+    moving = kept.migrating.ids | classified.silent.ids
+    failed = classified.due.where(lambda alloc: alloc.id not in moving and alloc.client_status != UNKNOWN)
     into.stop(failed, because=descriptions.RESCHEDULED)
 
 
 def place_urgent(
-    missing: Sequence[Placement], stock: ClassifiedAllocs, view: GroupView, rollout: Rollout, *, into: Changes
+    missing: Sequence[Placement], classified: ClassifiedAllocs, view: GroupView, rollout: Rollout, *, into: Changes
 ) -> None:
     """Replace only lost and failed allocations, while the deployment or its canaries hold back the rest (R-254).
 
@@ -133,7 +133,7 @@ def place_urgent(
     the list, where the failures are, so with both present it replaces failures twice and lost allocations never.
     """
     into.place([place for place in missing if place.is_lost])
-    disconnected = stock.silent.ids
+    disconnected = classified.silent.ids
     for placement in missing:
         previous = placement.previous
         if previous is None or not placement.is_reschedule:

@@ -62,7 +62,7 @@ class Rescheduling(Record):
 NOBODY: Final = Rescheduling()
 
 
-def tell_reschedulable(allocs: AllocSet, view: GroupView, *, is_disconnecting: bool = False) -> Rescheduling:
+def split_reschedulable(allocs: AllocSet, view: GroupView, *, is_disconnecting: bool = False) -> Rescheduling:
     """Decide which allocations are replaced now, which later, and which stay (R-213).
 
     `is_disconnecting`: their node has just disconnected, so the policy's delay counts from now.

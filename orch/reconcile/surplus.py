@@ -26,7 +26,13 @@ class Kept(Record):
 
 
 def stop_surplus(
-    stock: ClassifiedAllocs, canaries: AllocSet, group: TaskGroup, view: GroupView, *, is_canarying: bool, into: Changes
+    classified: ClassifiedAllocs,
+    canaries: AllocSet,
+    group: TaskGroup,
+    view: GroupView,
+    *,
+    is_canarying: bool,
+    into: Changes,
 ) -> Kept:
     """Stop lost allocations and those beyond the count, and return the allocations that stay.
 
@@ -34,38 +40,38 @@ def stop_surplus(
     they may be stopped. The order is: allocations whose promoted canary has the same name, failed allocations,
     allocations that must migrate anyway, duplicate names, and then the highest names.
     """
-    holders = stock.untainted | stock.migrating | stock.due | stock.lost
+    holders = classified.untainted | classified.migrating | classified.due | classified.lost
     names = NameIndex.of(view.job_id, group.name, group.count, holders)
     if not holders:
         return Kept(untainted=NOTHING, migrating=NOTHING, names=names)
-    into.stop(stock.lost, because=descriptions.NODE_DOWN, client_status=LOST, followups=stock.followup_of)
-    standing = stock.untainted - canaries if is_canarying else stock.untainted
-    surplus = len(standing) + len(stock.migrating) - group.count
+    into.stop(classified.lost, because=descriptions.NODE_DOWN, client_status=LOST, followups=classified.followup_of)
+    standing = classified.untainted - canaries if is_canarying else classified.untainted
+    surplus = len(standing) + len(classified.migrating) - group.count
     if surplus > 0:
         surplus -= sum([alloc.client_status == UNKNOWN for alloc in standing])
     if surplus <= 0:
-        return Kept(untainted=stock.untainted, migrating=stock.migrating, names=names)
+        return Kept(untainted=classified.untainted, migrating=classified.migrating, names=names)
 
     stoppable = first_to_go(standing.where(lambda alloc: not alloc.is_server_terminal))
     promoted = frozenset([canary.name for canary in canaries if not is_canarying])
     replaced = [alloc for alloc in stoppable - canaries if alloc.name in promoted]
     failed = [alloc for alloc in stoppable - replaced if alloc.client_status == FAILED]
-    candidates = [*replaced, *failed, *first_to_go(stock.migrating), *(stoppable - replaced - failed)]
+    candidates = [*replaced, *failed, *first_to_go(classified.migrating), *(stoppable - replaced - failed)]
     stopped = AllocSet(candidates[:surplus])
     into.stop(stopped, because=descriptions.NOT_NEEDED)
     return Kept(
-        untainted=stock.untainted - stopped,
-        migrating=stock.migrating - stopped,
+        untainted=classified.untainted - stopped,
+        migrating=classified.migrating - stopped,
         names=names.holding(holders - stopped),
     )
 
 
-def until_promotion(group: TaskGroup, stock: ClassifiedAllocs, view: GroupView, progress: Progress) -> TaskGroup:
+def until_promotion(group: TaskGroup, classified: ClassifiedAllocs, view: GroupView, progress: Progress) -> TaskGroup:
     """The group with the count that applies now. A lower count is part of the version that canaries try out."""
     job = view.job
     if job is None or group.update is None or not group.update.canary or progress.state.promoted:
         return group
-    running = {alloc.job_version: alloc for alloc in stock.untainted if not alloc.is_terminal}
+    running = {alloc.job_version: alloc for alloc in classified.untainted if not alloc.is_terminal}
     versions = [version_of(alloc, job, view.versions) for alloc in running.values()]
     counts = [
         before.count

@@ -83,8 +83,8 @@ class Reporter:
                         return
                     self._condition.wait(RETRY_DELAY)
             else:
-                told = sum(report is not None and report.client_status != PENDING for report in reports)
-                time.sleep(min(BATCH_DELAY * told, MAX_BATCH_DELAY))
+                started = sum(report is not None and report.client_status != PENDING for report in reports)
+                time.sleep(min(BATCH_DELAY * started, MAX_BATCH_DELAY))
 
     def _read(self, alloc_id: str) -> Allocation | None:
         """An allocation whose state cannot be read is tried again later, and does not delay the others."""

@@ -12,10 +12,10 @@ from orch.platform import processes
 from orch.runtime.supervisor.kill import kill_cgroup
 
 
-def read_state(folder: Path) -> dict[str, Any]:
+def read_state(directory: Path) -> dict[str, Any]:
     """The state that the supervisor recorded at task start; empty if unreadable."""
     try:
-        state = json.loads((folder / "state.json").read_text())
+        state = json.loads((directory / "state.json").read_text())
     except (OSError, ValueError):
         return {}
     return state if isinstance(state, dict) else {}
@@ -43,21 +43,21 @@ def is_alive(state: Mapping[str, Any]) -> bool:
     )
 
 
-def kill_orphan(folder: Path, cgroups: Sequence[str] = ()) -> None:
+def kill_orphan(directory: Path, cgroups: Sequence[str] = ()) -> None:
     """Kill a task that lost its supervisor. An unrelated process that has reused the pid is not killed."""
     kill_cgroup(cgroups)
-    state = read_state(folder)
+    state = read_state(directory)
     if is_alive(state):
         processes.kill_tree(state["pid"])
         processes.kill_group(state["pid"])
 
 
-def read_exit(folder: Path) -> ExitResult:
+def read_exit(directory: Path) -> ExitResult:
     """The exit that this run directory records, once its supervisor is gone."""
     try:
-        return exit_result(json.loads((folder / "exit.json").read_text()))
+        return exit_result(json.loads((directory / "exit.json").read_text()))
     except (OSError, ValueError):
-        kill_orphan(folder)
+        kill_orphan(directory)
         return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
 
 

@@ -320,7 +320,7 @@ class TaskRunner:
             for hook in reversed(self._hooks):
                 hook.dead()
 
-    def stop(self, signal: str, timeout: int, told: str = "") -> None:
+    def stop(self, signal: str, timeout: int, reported: str = "") -> None:
         """Send a signal and kill the task after `timeout` ns. Retries while the driver does not respond."""
         if self.handle is None or self._exit is not None:
             return  # the task has exited
@@ -335,7 +335,7 @@ class TaskRunner:
             problem = str(error)
             if self.handle is None:
                 return
-            if problem != told:
+            if problem != reported:
                 self._note(events.driver_message(f"cannot stop the task yet: {problem}"))
             self._retry("stop", lambda: self.stop(signal, timeout, problem))
 

@@ -26,14 +26,14 @@ def wait_for_secrets(
     task: Task, readers: Mapping[str, Reader], note: Callable[[TaskEvent], None], cancellation: threading.Event
 ) -> dict[str, str]:
     """All values by reference name. Retries while a secret cannot be read, and says why in a task event."""
-    backoff, told = Backoff(FIRST_DELAY, MAX_DELAY), ""
+    backoff, reported = Backoff(FIRST_DELAY, MAX_DELAY), ""
     while not cancellation.is_set():
         try:
             return read_secrets(task, readers)
         except OrchError as error:
-            if str(error) != told:
-                told = str(error)
-                note(events.hook_message(f"The task waits for {told}"))
+            if str(error) != reported:
+                reported = str(error)
+                note(events.hook_message(f"The task waits for {reported}"))
         cancellation.wait(backoff.take())
     return {}
 

@@ -216,7 +216,7 @@ class JobHandle:
 
     def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]:
         """The job's progress at each change, or at once without `blocks`. Raises: Timeout, with the job's state."""
-        index, has_told, is_confirming = 0, False, False
+        index, has_warned, is_confirming = 0, False, False
         while True:
             threads.checker()()
             left = timeout - (time.monotonic() - begun)
@@ -233,12 +233,12 @@ class JobHandle:
                 raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {self._state(progress)}")
             if (
                 (progress.unplaced or progress.description)
-                and not has_told
+                and not has_warned
                 and not progress.is_gang_stopping
                 and time.monotonic() - begun > QUIET_SECONDS
             ):
                 log.warning("job %r is waiting: %s", self.id, self._state(progress))
-                has_told = True
+                has_warned = True
             is_confirming = bool(progress.dead_end(goal)) and not is_confirming
             index = 0 if is_confirming or not blocks else index
 

@@ -43,7 +43,7 @@ class World(Protocol):
     probes: Counter[str]
     is_healing: bool
 
-    def tell(self, text: str) -> None: ...
+    def trace(self, text: str) -> None: ...
     def mark(self, server: int, state: str) -> None: ...
     def after(self, delay_ms: int, action: Callable[..., None], *args: object) -> None: ...
     def after_in(self, server: Server, delay_ms: int, action: Callable[..., None], *args: object) -> None: ...
@@ -79,13 +79,13 @@ class Nemesis:
         fault = self._rng.choice(options.faults)
         if self._number not in options.skipped:
             self._world.probes[fault] += 1
-            self._world.tell(f"fault {self._number}: {fault}")
+            self._world.trace(f"fault {self._number}: {fault}")
             getattr(self, "_" + fault)()
         self._number += 1
 
     def heal(self) -> None:
         """Heal all faults, so that the cluster must recover by itself."""
-        self._world.tell("all faults are healed")
+        self._world.trace("all faults are healed")
         self._world.cut = frozenset()
         self._world.slow.clear()
         self._resume(*tuple(self._world.paused))
@@ -144,7 +144,7 @@ class Nemesis:
 
     def _stop(self, server: Server) -> None:
         server.crash(self._rng)
-        self._world.tell(f"server {server.id} dies")
+        self._world.trace(f"server {server.id} dies")
         self._world.mark(server.id, "dead")
         self._world.paused.pop(server.id, None)
         self._world.after(1 + self._rng.randrange(5_000), self._restart, server.id)
@@ -157,7 +157,7 @@ class Nemesis:
         if running := self._running():
             server = self._rng.choice(running).id
             self._world.paused[server] = self._world.now
-            self._world.tell(f"server {server} is paused")
+            self._world.trace(f"server {server} is paused")
             self._world.mark(server, "stopped")
             self._world.after(1 + self._rng.randrange(4_000), self._resume, server)
 
@@ -206,7 +206,7 @@ class Nemesis:
 
     def _cut(self, links: set[tuple[int, int]]) -> None:
         self._world.cut = frozenset(links)
-        self._world.tell("cut: " + ", ".join(f"{a} to {b}" for a, b in sorted(links)))
+        self._world.trace("cut: " + ", ".join(f"{a} to {b}" for a, b in sorted(links)))
         self._world.after(1 + self._rng.randrange(6_000), self._mend)
 
     def _mend(self) -> None:
@@ -304,7 +304,7 @@ class Nemesis:
 
     def _propose(self, leader: Server, change: ConfChange) -> None:
         changes = ", ".join(f"{one.kind.name.lower()} {one.server}" for one in change.changes)
-        self._world.tell(f"server {leader.id} receives a membership change: {changes}")
+        self._world.trace(f"server {leader.id} receives a membership change: {changes}")
         leader.core.propose_conf_change(change)
         leader.drain()
 

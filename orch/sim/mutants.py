@@ -95,7 +95,7 @@ def _keep_conflicts(self: RaftLog, index: int, term: int, entries: Sequence[Entr
     return index + len(entries)
 
 
-def _tell_whole_commit(original: Callable[..., None]) -> Callable[..., None]:
+def _send_whole_commit(original: Callable[..., None]) -> Callable[..., None]:
     def mutated(self: Leadership, kind: MessageKind, to: int, **fields: Any) -> None:
         if kind is MessageKind.HEARTBEAT:
             fields["commit"] = self._log.commit
@@ -256,7 +256,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant("leader counts itself before saving", Leadership, "append", then(_count_unsaved)),
     Mutant("late append cuts the log", RaftLog, "merge", instead(_cut_on_every_append)),
     Mutant("conflicting entries stay", RaftLog, "merge", instead(_keep_conflicts)),
-    Mutant("heartbeat commits what is not there", Leadership, "_send", _tell_whole_commit),
+    Mutant("heartbeat commits what is not there", Leadership, "_send", _send_whole_commit),
     Mutant("messages of old terms are taken", Member, "_accept_term", _accept_old_term),
     Mutant("rejected append is repeated forever", Progress, "refused", instead(_never_step_back)),
     Mutant("uncommitted size is never reduced", Leadership, "on_applied", then(_never_free_space)),

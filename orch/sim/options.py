@@ -117,7 +117,7 @@ def simpler_options(options: Options) -> Iterator[Options]:
             yield replace(options, faults=tuple(name for name in options.faults if name != fault))
     if options.duration_ms > 1_000:
         yield replace(options, duration_ms=options.duration_ms // 2)
-    calm: dict[str, object] = {
+    simplest_values: dict[str, object] = {
         "loss": 0.0,
         "duplicate": 0.0,
         "late": 0.0,
@@ -129,6 +129,6 @@ def simpler_options(options: Options) -> Iterator[Options]:
         "max_inflight_bytes": 2**20,
         "servers": 3,
     }
-    for name, value in calm.items():
+    for name, value in simplest_values.items():
         if getattr(options, name) != value:
             yield replace(options, **{name: value})  # type: ignore[arg-type]  # values of the table above

@@ -25,7 +25,7 @@ class Story:
         self.lines: list[tuple[float, str]] = []
         self._states: dict[str, list[tuple[float, str]]] = {}
 
-    def tell(self, when: float, text: str) -> None:
+    def trace(self, when: float, text: str) -> None:
         """Add a line."""
         self.lines.append((when, text))
 

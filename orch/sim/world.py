@@ -74,10 +74,10 @@ class World:
             self.add_server(server, state.snapshot)
         self.nemesis = Nemesis(self)
 
-    def tell(self, text: str) -> None:
+    def trace(self, text: str) -> None:
         """Add a line to the trace, if one is recorded."""
         if self._story is not None:
-            self._story.tell(self.now / 1000, text)
+            self._story.trace(self.now / 1000, text)
 
     def mark(self, server: int, state: str) -> None:
         """Record a server's new state in the trace."""
@@ -154,7 +154,7 @@ class World:
 
     def start(self, server: int) -> None:
         """Start a server from its disk."""
-        self.tell(f"server {server} starts")
+        self.trace(f"server {server} starts")
         self.mark(server, "up")
         self._count += 1
         rng = Random(f"server/{server}/{self._count}/{self.options.seed}")
@@ -182,7 +182,7 @@ class World:
 
     def on_new_leader(self, server: Server) -> None:
         """A server has just won an election."""
-        self.tell(f"server {server.id} is leader in term {server.core.member.term}")
+        self.trace(f"server {server.id} is leader in term {server.core.member.term}")
         self.mark(server.id, "leads")
         self.nemesis.on_new_leader(server)
 

@@ -42,12 +42,12 @@ class ArtifactPlan(NamedTuple):
     chown: bool
 
 
-def plan_artifact(artifact: Artifact, env: TaskEnvironment, folder: str) -> ArtifactPlan:
-    """Everything that the node needs to fetch the artifact. Relative sources start at `folder`.
+def plan_artifact(artifact: Artifact, env: TaskEnvironment, directory: str) -> ArtifactPlan:
+    """Everything that the node needs to fetch the artifact. Relative sources start at `directory`.
 
     Raises: ArtifactError.
     """
-    source, subdir = split_subdir(detect(source_url(artifact, env.replace), folder))
+    source, subdir = split_subdir(detect(source_url(artifact, env.replace), directory))
     getter, url = _forced(source)
     return ArtifactPlan(
         getter=getter,
@@ -94,7 +94,7 @@ def _header(name: str) -> str:
     return "-".join(part.capitalize() for part in name.split("-")) if _TOKEN.fullmatch(name) else name
 
 
-def detect(source: str, folder: str) -> str:
+def detect(source: str, directory: str) -> str:
     """The full form of a source: `git::https://github.com/o/r.git` for `github.com/o/r`. Raises: ArtifactError."""
     forced, short = _forced(source)
     short, subdir = split_subdir(short)
@@ -106,7 +106,7 @@ def detect(source: str, folder: str) -> str:
     else:
         if not short:
             raise ArtifactError(f'unrecognized source "{source}": write a URL')
-        found = f"file://{posixpath.normpath(posixpath.join(folder, short))}"
+        found = f"file://{posixpath.normpath(posixpath.join(directory, short))}"
     getter, url = _forced(found)
     url, inner = split_subdir(url)
     if subdir := posixpath.normpath(posixpath.join(inner, subdir)) if inner and subdir else inner or subdir:

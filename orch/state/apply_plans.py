@@ -204,5 +204,5 @@ def _changed(alloc: Allocation, existing: Allocation, index: int) -> Allocation:
 
 def _newest_health(alloc: Allocation, existing: Allocation) -> AllocDeploymentStatus | None:
     known = existing.deployment_status
-    is_told = known is not None and known.healthy is not None and alloc.deployment_id == existing.deployment_id
-    return known if is_told and alloc.deployment_status is None else alloc.deployment_status
+    has_health = known is not None and known.healthy is not None and alloc.deployment_id == existing.deployment_id
+    return known if has_health and alloc.deployment_status is None else alloc.deployment_status

@@ -15,12 +15,12 @@ def merge_transitions(old: DesiredTransition, new: DesiredTransition) -> Desired
     return replace(old, **said)
 
 
-def write_transition(alloc: Allocation, wish: DesiredTransition, view: Snapshot, *, into: Tables) -> None:
+def write_transition(alloc: Allocation, transition: DesiredTransition, view: Snapshot, *, into: Tables) -> None:
     """Merge a desired transition into a stored allocation."""
     into.allocs.put(
         replace(
             alloc,
-            desired_transition=merge_transitions(alloc.desired_transition, wish),
+            desired_transition=merge_transitions(alloc.desired_transition, transition),
             modify_index=view.index,
             alloc_modify_index=view.index,
         )

@@ -47,49 +47,49 @@ def own_directory(path: str | Path, *, mode: int) -> Path:
     return directory
 
 
-def lock_directory(folder: Path) -> int:
+def lock_directory(directory: Path) -> int:
     """Lock the directory for this process, creating it if needed; returns the descriptor that holds the lock.
 
     Raises: StorageError that names the process which holds the lock.
     """
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        lock = disk.open_file(folder / LOCK_FILE, os.O_RDWR | os.O_CREAT)
+        directory.mkdir(parents=True, exist_ok=True)
+        lock = disk.open_file(directory / LOCK_FILE, os.O_RDWR | os.O_CREAT)
     except OSError as error:
-        raise StorageError(f"cannot use the directory {folder}: {error.strerror}") from error
+        raise StorageError(f"cannot use the directory {directory}: {error.strerror}") from error
     try:
         disk.lock(lock, wait=False)
     except OSError as error:
         owner = disk.read_at(lock, 32, 0).decode(errors="replace").strip() or "unknown"
         os.close(lock)
         raise StorageError(
-            f"the directory {folder} is in use by process {owner}: stop that process, or use another directory"
+            f"the directory {directory} is in use by process {owner}: stop that process, or use another directory"
         ) from error
     os.ftruncate(lock, 0)
     disk.write_at(lock, f"{os.getpid()}\n".encode(), 0)
     return lock
 
 
-def read_identity(folder: Path) -> Identity | None:
+def read_identity(directory: Path) -> Identity | None:
     """The identity of a data directory; None for a new directory."""
     try:
-        data = (folder / IDENTITY_FILE).read_bytes()
+        data = (directory / IDENTITY_FILE).read_bytes()
     except FileNotFoundError:
         return None
     try:
         return msgspec.json.decode(data, type=Identity)
     except msgspec.DecodeError as error:
-        raise StorageError(f"{folder / IDENTITY_FILE} is not a valid identity file: {error}") from error
+        raise StorageError(f"{directory / IDENTITY_FILE} is not a valid identity file: {error}") from error
 
 
-def claim_directory(folder: Path, identity: Identity) -> Identity:
+def claim_directory(directory: Path, identity: Identity) -> Identity:
     """Record this server as the owner of a new directory; returns the directory's identity.
 
     Raises: StorageError when the directory belongs to another server or cluster.
     """
-    existing = read_identity(folder)
+    existing = read_identity(directory)
     if existing is None:
-        write_file(folder / IDENTITY_FILE, msgspec.json.encode(identity) + b"\n")
+        write_file(directory / IDENTITY_FILE, msgspec.json.encode(identity) + b"\n")
         return identity
     for field, wanted, found in (
         ("server", identity.server_id, existing.server_id),
@@ -97,7 +97,7 @@ def claim_directory(folder: Path, identity: Identity) -> Identity:
     ):
         if wanted and found and wanted != found:
             raise StorageError(
-                f"the directory {folder} belongs to {field} {found}, and this is {field} {wanted}: "
+                f"the directory {directory} belongs to {field} {found}, and this is {field} {wanted}: "
                 "two identities must never share a log, so give this server its own directory"
             )
     return existing

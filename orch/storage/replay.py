@@ -31,14 +31,14 @@ class Replayed(NamedTuple):
     end: int
 
 
-def replay(folder: Path) -> Replayed:
+def replay(directory: Path) -> Replayed:
     """Read all segments. A torn write at the very end is truncated and reported.
 
     Raises: StorageError with file and offset for any other damage.
     """
     memory = _Memory()
     notes = []
-    segments = list_segments(folder)
+    segments = list_segments(directory)
     end = len(MAGIC)
     for place, segment in enumerate(segments):
         frames = read_segment(segment.path)
@@ -50,7 +50,7 @@ def replay(folder: Path) -> Replayed:
         if frames.is_torn:
             clear_after(segment.path, end)
             notes.append(f"{segment.path} ended in an unfinished write at offset {end}, which was cut off")
-    recovered = Recovered(memory.hard_state, memory.snapshot, memory.rest(folder), tuple(notes))
+    recovered = Recovered(memory.hard_state, memory.snapshot, memory.rest(directory), tuple(notes))
     return Replayed(recovered, memory.serial, segments, end)
 
 

@@ -27,18 +27,18 @@ class Segment(NamedTuple):
     last_index: int = 0
 
 
-def segment_path(folder: Path, number: int) -> Path:
+def segment_path(directory: Path, number: int) -> Path:
     """File name of a segment; names sort by number."""
-    return folder / f"{number:012d}.log"
+    return directory / f"{number:012d}.log"
 
 
-def list_segments(folder: Path) -> list[Segment]:
+def list_segments(directory: Path) -> list[Segment]:
     """The segments in a directory, oldest first. Raises: StorageError when there is a gap."""
-    found = [Segment(path, int(path.stem)) for path in sorted(folder.glob("*.log")) if path.stem.isdigit()]
+    found = [Segment(path, int(path.stem)) for path in sorted(directory.glob("*.log")) if path.stem.isdigit()]
     for before, after in itertools.pairwise(found):
         if after.number != before.number + 1:
             raise StorageError(
-                f"{segment_path(folder, before.number + 1)} is missing between {before.path.name} and "
+                f"{segment_path(directory, before.number + 1)} is missing between {before.path.name} and "
                 f"{after.path.name}: restore the file, or remove this server and let it rejoin"
             )
     return found
@@ -117,8 +117,8 @@ def clear_after(path: Path, end: int) -> None:
 class SegmentWriter:
     """Manages the current segment, the older segments, and the preallocated next segment."""
 
-    def __init__(self, folder: Path, segments: list[Segment], end: int, segment_bytes: int) -> None:
-        self._directory = folder
+    def __init__(self, directory: Path, segments: list[Segment], end: int, segment_bytes: int) -> None:
+        self._directory = directory
         self._segment_bytes, self._least_bytes = segment_bytes, segment_bytes // LEAST_SHARE
         self._file, self._offset, self._size = -1, 0, 0
         self.is_tight = False

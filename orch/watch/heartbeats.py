@@ -51,8 +51,8 @@ class Heartbeats:
     def __init__(self, *, rng: Rng, policy: HeartbeatPolicy | None = None) -> None:
         self._rng = rng
         self._policy = policy or HeartbeatPolicy()
-        self._deadlines: TimerHeap[str] = TimerHeap()  # on a clock that excludes `_deaf`
-        self._deaf = 0
+        self._deadlines: TimerHeap[str] = TimerHeap()  # on a clock that excludes `_stalled`
+        self._stalled = 0
         self._awake: int | None = None
         """Time of the leader's last tick."""
 
@@ -64,12 +64,12 @@ class Heartbeats:
         self._deadlines = TimerHeap()
         for node in snapshot.nodes():
             if node.status != DOWN:
-                self._deadlines.put(node.id, now - self._deaf + self._policy.failover_ttl)
+                self._deadlines.put(node.id, now - self._stalled + self._policy.failover_ttl)
 
     def look(self, *, now: int) -> None:
         """Record a leader tick. Call every second."""
         if self._awake is not None and now - self._awake > LONGEST_PAUSE:
-            self._deaf += now - self._awake
+            self._stalled += now - self._awake
         self._awake = now
 
     def hear(self, node_id: str, *, now: int) -> int:
@@ -78,12 +78,12 @@ class Heartbeats:
             self.look(now=now)
         interval = self._policy.interval(len(self._deadlines))
         ttl = interval + self._rng.randrange(max(interval, 1))
-        self._deadlines.put(node_id, now - self._deaf + ttl + self._policy.grace)
+        self._deadlines.put(node_id, now - self._stalled + ttl + self._policy.grace)
         return ttl
 
     def shorten(self, node_id: str, *, since: int) -> None:
         """The node's host has been unreachable from `since`: allow only the minimum TTL and the grace period."""
-        deadline = since - self._deaf + self._policy.min_ttl + self._policy.grace
+        deadline = since - self._stalled + self._policy.min_ttl + self._policy.grace
         current = self._deadlines.time_of(node_id)
         if current is not None and deadline < current:
             self._deadlines.put(node_id, deadline)
@@ -99,16 +99,16 @@ class Heartbeats:
     def silent(self, *, now: int) -> tuple[str, ...]:
         """Expired nodes, oldest deadline first, each reported once, at most `MAX_EXPIRED_AT_ONCE` per call."""
         found: list[str] = []
-        while len(found) < MAX_EXPIRED_AT_ONCE and (node_id := self._deadlines.take(now - self._deaf)) is not None:
+        while len(found) < MAX_EXPIRED_AT_ONCE and (node_id := self._deadlines.take(now - self._stalled)) is not None:
             found.append(node_id)
         return tuple(found)
 
     def retry(self, node_id: str, *, at: int) -> None:
         """An expiry was not recorded: report the node again, unless it has sent a heartbeat since."""
         if self._deadlines.time_of(node_id) is None:
-            self._deadlines.put(node_id, at - self._deaf)
+            self._deadlines.put(node_id, at - self._stalled)
 
     def next_wake(self) -> int | None:
         """The earliest deadline."""
         due = self._deadlines.next_time()
-        return None if due is None else due + self._deaf
+        return None if due is None else due + self._stalled

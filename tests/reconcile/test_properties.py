@@ -16,13 +16,13 @@ from msgspec.structs import replace
 
 from orch.reconcile import descriptions, reconcile_cluster, reconcile_nodes
 from orch.reconcile.allocs import AllocSet
-from orch.reconcile.classify import UNTAINTED, classify, rule_for, tell_steady
+from orch.reconcile.classify import UNTAINTED, classify, rule_for, split_steady
 from orch.reconcile.cluster import groups_of
 from orch.reconcile.node import survey
 from orch.reconcile.node_rules import judge
 from orch.reconcile.node_rules import rule_for as node_rule_for
 from orch.reconcile.reconnect import decide_reconnects, replacements_of
-from orch.reconcile.reschedule import tell_reschedulable
+from orch.reconcile.reschedule import split_reschedulable
 from orch.reconcile.rollout import open_rollout
 from tests.reconcile.invariants import check_cluster, check_nodes
 from tests.reconcile.worlds import cluster_view, nodes_view
@@ -73,10 +73,10 @@ def test_fast_paths_agree_with_the_rule_tables() -> None:
     def check(draw: Random) -> None:
         view = cluster_view(draw)
         for group in groups_of(view, open_rollout(view.job, view.deployment)[0]):
-            steady, others = tell_steady(group.allocs, group)
+            steady, others = split_steady(group.allocs, group)
             assert {*steady.ids, *others.ids} == group.allocs.ids
             assert {rule_for(alloc, group).bucket for alloc in steady} <= {UNTAINTED}
-            told = tell_reschedulable(steady, group)
+            told = split_reschedulable(steady, group)
             assert (told.stay, told.now, told.later) == (steady, (), ())
         fleet = survey(nodes_view(draw))
         for outcome, allocs in judge(fleet).items():

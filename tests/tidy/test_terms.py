@@ -29,7 +29,9 @@ STANDARD_TERMS: Final = {
 }
 """Paraphrases that are never the right word. Everyday words such as "answer" have harmless uses, and are not listed."""
 
-RETIRED_WORDS: Final = {"desk", "door", "folder", "folders", "patience", "pretended", "refusal", "remedy", "wish"}
+RETIRED_WORDS: Final = {
+    "desk", "door", "folder", "folders", "patience", "pretended", "refusal", "remedy", "stock", "wish",
+}  # fmt: skip
 """Only the parameters and public members of release 0.1.0 have these words; CONTRIBUTING.md translates them."""
 
 

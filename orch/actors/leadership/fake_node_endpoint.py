@@ -25,15 +25,15 @@ class _Agent:
         self.nodes: set[str] = set()
         self.news = asyncio.Event()
         self.open: dict[str, int] = {}
-        self.told: dict[str, int] = {}
+        self.sent: dict[str, int] = {}
         """The nodes of the last response, which are sent again unless the agent confirms that response."""
-        self.told_index = 0
+        self.sent_index = 0
 
     def confirm(self, index: int) -> None:
         """The agent has applied all responses up to this index."""
-        if index < self.told_index:
-            self.open |= self.told
-        self.told = {}
+        if index < self.sent_index:
+            self.open |= self.sent
+        self.sent = {}
 
 
 @final
@@ -129,7 +129,7 @@ class FakeNodeEndpoint:
         if not agent.open:
             return response
         for node_id in list(agent.open)[:MAX_NODES]:
-            agent.told[node_id] = agent.open.pop(node_id)
-        work = self._endpoint.changes(agent.told)
-        agent.told_index = work.index
+            agent.sent[node_id] = agent.open.pop(node_id)
+        work = self._endpoint.changes(agent.sent)
+        agent.sent_index = work.index
         return replace(response, work=replace(work, allocs=()), allocs=to_blocks(work.allocs))

@@ -227,8 +227,8 @@ class PlanApplier:
             if any(snapshot.alloc(alloc.id) is None for alloc in _placed(result)):
                 # The job was stopped meanwhile. The scheduler must not keep counting these allocations.
                 is_whole, result = False, replace(result, node_allocation={}, refresh_index=index)
-            told = None if is_whole else replace(result, alloc_index=index)
-            response.set_result(PlanResponse(is_whole=is_whole, alloc_index=index, result=told))
+            partial_result = None if is_whole else replace(result, alloc_index=index)
+            response.set_result(PlanResponse(is_whole=is_whole, alloc_index=index, result=partial_result))
 
 
 def _plan_of(proposal: Proposal) -> Plan:

@@ -106,7 +106,7 @@ class Flow:
             if isinstance(self._source, Generator):
                 self._source.close()  # release its files now, instead of at garbage collection
             self._is_over = True
-            self._tell()
+            self._notify()
 
     def _put(self, part: bytes) -> bool:
         with self._lock:
@@ -116,10 +116,10 @@ class Flow:
             self._lock.wait_for(lambda: self._size < MAX_WAITING or self._is_closed)
         if part or not self._has_begun:
             self._has_begun = True
-            self._tell()
+            self._notify()
         return not self._is_closed
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._changed.set)
 

@@ -21,7 +21,7 @@ from orch.actors.consensus.server_status import BUILD, ServerFacts
 from orch.actors.server import Server
 from orch.api.encoding.agent_config import config_json, is_debug
 from orch.api.encoding.wire import rfc3339
-from orch.api.server.members import full_name, leader_address, members, remote_members, tell_leader
+from orch.api.server.members import call_leader, full_name, leader_address, members, remote_members
 from orch.api.server.node_proxy import HOSTNAME, chosen_node
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
@@ -192,7 +192,7 @@ class SchedulersRequest(Record):
 async def schedulers(server: Server, query: Query) -> Any:
     """The schedulers that dequeue evaluations, and the broker actor that the leader uses."""
     own, _ = await _own(server)
-    facts = await tell_leader(server, "facts")
+    facts = await call_leader(server, "facts")
     assert facts is not None, "the leader responds with its status"
     return {
         "server_id": full_name(own),
@@ -214,7 +214,7 @@ async def schedulers(server: Server, query: Query) -> Any:
 async def scheduler_config(server: Server, query: Query) -> Any:
     """The number and types of schedulers."""
     own, _ = await _own(server)
-    facts = await tell_leader(server, "facts")
+    facts = await call_leader(server, "facts")
     assert facts is not None, "the leader responds with its status"
     return {
         "server_id": full_name(own),

@@ -187,7 +187,7 @@ class Hub:
                 await callers.rest()
         self._encoded.put(number, encoded, sum(map(len, encoded.values())))
 
-    async def follow(self, position: int, wish: Subscription, write: Write) -> int:
+    async def follow(self, position: int, subscription: Subscription, write: Write) -> int:
         """Write new events to an up-to-date subscriber until its buffer is full.
 
         Returns the position that was reached. Raises: ConnectionError.
@@ -195,7 +195,7 @@ class Hub:
         if position < self.published:
             return position
         left: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        followers = self._followers.setdefault(wish, {})
+        followers = self._followers.setdefault(subscription, {})
         followers[left] = write
         if self._heartbeat is None:
             self._heartbeat = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._beat)
@@ -203,8 +203,8 @@ class Hub:
             return await left
         finally:
             followers.pop(left, None)
-            if not self._followers.get(wish):
-                self._followers.pop(wish, None)
+            if not self._followers.get(subscription):
+                self._followers.pop(subscription, None)
 
     def close(self) -> None:
         """The API stops: end the streams of all current subscribers."""
@@ -344,13 +344,13 @@ def read_topics(texts: tuple[str, ...]) -> frozenset[tuple[str, str]]:
     return frozenset(wanted or {(ALL, ALL)})
 
 
-def is_wanted(event: Event, wish: Subscription) -> bool:
+def is_wanted(event: Event, subscription: Subscription) -> bool:
     """Whether a subscription matches this event."""
-    if event.namespace and wish.namespace not in (ALL, event.namespace):
+    if event.namespace and subscription.namespace not in (ALL, event.namespace):
         return False
     keys = (ALL, event.key, *event.filter_keys)
-    is_asked = any((topic, key) in wish.topics for topic in (event.topic, ALL) for key in keys)
-    return is_asked and (wish.rights is MANAGEMENT or hears(wish.rights, event))
+    is_asked = any((topic, key) in subscription.topics for topic in (event.topic, ALL) for key in keys)
+    return is_asked and (subscription.rights is MANAGEMENT or hears(subscription.rights, event))
 
 
 @raw("GET", "/v1/event/stream", gives=bytes, params={"index": str, "topic": list[str]})

@@ -86,8 +86,10 @@ async def plan(server: Server, query: Query) -> Any:
         evaluation=_without_hidden_victims(timed_eval(done.evaluation, took), server.state(), query.holder.rights),
         created=tuple(timed_eval(one, took) for one in done.created),
     )
-    tell = partial(_planned, done, query.holder.rights, with_diff=request.diff, warnings=prepared.warnings, now=now)
-    shown = Deferred(lambda: tell() | ({"Explanations": full(done.groups)} if request.explain else {}))
+    describe_plan = partial(
+        _planned, done, query.holder.rights, with_diff=request.diff, warnings=prepared.warnings, now=now
+    )
+    shown = Deferred(lambda: describe_plan() | ({"Explanations": full(done.groups)} if request.explain else {}))
     index = done.existing.modify_index if done.existing else 0
     # the diff of thousands of tasks takes seconds
     return ApiResponse(await asyncio.to_thread(shown.encode), headers={"X-Nomad-Index": str(index)})

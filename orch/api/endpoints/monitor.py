@@ -106,13 +106,13 @@ def _as_text(line: LogLine) -> str:
 
 
 def _as_json(line: LogLine) -> str:
-    told: dict[str, Any] = {
+    entry: dict[str, Any] = {
         "@level": _level(line).lower(),
         "@message": line.text,
         "@module": line.source,
         "@timestamp": _when(line),
     }
-    return json.dumps(told) + "\n"
+    return json.dumps(entry) + "\n"
 
 
 def _when(line: LogLine) -> str:

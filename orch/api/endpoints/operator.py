@@ -14,7 +14,7 @@ from orch.actors.server import Server
 from orch.api.backup import pack_snapshot
 from orch.api.encoding.wire import full
 from orch.api.endpoints.raft import cas
-from orch.api.server.members import tell_leader
+from orch.api.server.members import call_leader
 from orch.api.server.query import Query
 from orch.api.server.request_body import chunks
 from orch.api.server.routes import ApiResponse, Found, ask, call, raw, read
@@ -106,7 +106,7 @@ async def collect_garbage(server: Server, query: Query) -> None:
     """Run garbage collection now, once history has the jobs that have just finished."""
     with suppress(OrchError):
         await server.handle("blob.flush", pack(""))
-    await tell_leader(server, "gc")
+    await call_leader(server, "gc")
 
 
 @call("/v1/system/reconcile/summaries", methods=("PUT",), gives=None)

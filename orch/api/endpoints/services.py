@@ -72,12 +72,12 @@ def one_service(state: Snapshot, query: Query) -> Found:
     return Found(body, state.table_index("service_registrations"))
 
 
-def choose(found: Iterable[ServiceRegistration], wish: str) -> list[ServiceRegistration]:
+def choose(found: Iterable[ServiceRegistration], selector: str) -> list[ServiceRegistration]:
     """The requested number of instances, by rendezvous hashing: losing an instance moves only its own clients.
 
     Raises: BadRequest.
     """
-    count, _, key = wish.partition("|")
+    count, _, key = selector.partition("|")
     if not key or not count.isascii() or not count.isdecimal():
         raise BadRequest("write the parameter choose as COUNT|KEY, such as 2|web")
     ranked = sorted(found, key=lambda one: hashlib.sha256(f"{key}\0{one.id}".encode()).digest())

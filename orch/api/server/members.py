@@ -49,7 +49,7 @@ async def leader_address(server: Server) -> str:
     return facts.address
 
 
-async def tell_leader(server: Server, what: str) -> LeaderFacts | None:
+async def call_leader(server: Server, what: str) -> LeaderFacts | None:
     """Send the leader a request that is not a write. Raises: NoLeader, or the leader's error."""
     return unpack(await server.handle("tell", pack(Tell(what=what))), LeaderFacts | None)  # type: ignore[arg-type]  # a union is a type for msgspec
 

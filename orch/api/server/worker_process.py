@@ -34,7 +34,7 @@ from orch.spec.submission import API_VARIABLES
 SECONDS: Final = 20
 """The CPU time limit of one request."""
 MEMORY: Final = 2 << 30
-POLITE: Final = 10
+NICENESS: Final = 10
 """The worker's nice increment, so that other processes get the CPU first."""
 REJECTED: Final = 3
 """The exit code that marks the output as an error message."""
@@ -134,7 +134,7 @@ def _main(task: str) -> int:
     if sys.platform != "win32":
         import resource
 
-        os.nice(POLITE)
+        os.nice(NICENESS)
         resource.setrlimit(resource.RLIMIT_CPU, (SECONDS, SECONDS))
         if LINUX:  # macOS rejects a limit below the address space that its shared libraries reserve
             resource.setrlimit(resource.RLIMIT_AS, (MEMORY, MEMORY))

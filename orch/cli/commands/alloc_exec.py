@@ -80,8 +80,8 @@ def run_in(
 def connect(call: Call, socket: WebSocket, is_interactive: bool, with_terminal: bool, escape: bytes) -> int:
     over = threading.Event()
     if with_terminal:
-        _tell_size(socket)
-        terminal.on_resize(lambda: _tell_size(socket))
+        _send_size(socket)
+        terminal.on_resize(lambda: _send_size(socket))
     if is_interactive:
         what = (socket, escape if with_terminal else b"", over, with_terminal and is_terminal(sys.stdin))
         threading.Thread(target=_pass_on, args=what, daemon=True).start()
@@ -121,7 +121,7 @@ def _typed() -> bytes:
         return b""
 
 
-def _tell_size(socket: WebSocket) -> None:
+def _send_size(socket: WebSocket) -> None:
     try:
         size = os.get_terminal_size()
     except OSError:

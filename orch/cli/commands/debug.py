@@ -149,8 +149,8 @@ def _listen(call: Call, events: list[Any]) -> None:
     try:
         for part in call.client.read("/v1/event/stream", **asked):
             *lines, rest = (rest + part).split(b"\n")
-            for told in map(json.loads, filter(None, lines)):
-                events += map(_about, told.get("Events") or ())
+            for frame in map(json.loads, filter(None, lines)):
+                events += map(_about, frame.get("Events") or ())
     except OrchError as error:
         events.append({"error": said(error)})
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from orch.cli.command import Call, command, switch
 from orch.cli.failure import Failure
 from orch.cli.hcl_file import read_source
-from orch.cli.wrong_file import told
+from orch.cli.wrong_file import format_problems
 
 SUFFIXES = (".nomad", ".hcl")
 
@@ -100,6 +100,6 @@ def _formatted(call: Call, source: bytes, where: str) -> bytes:
 
     text, diagnostics = formatted(source, where)
     if diagnostics:
-        wrong = told(call, problems_of(diagnostics), where)
+        wrong = format_problems(call, problems_of(diagnostics), where)
         raise Failure("\n".join(map(str, diagnostics)) if call.program == "nomad" else wrong)
     return text

@@ -46,11 +46,11 @@ def scale(call: Call) -> int:
         call.say(call.colour(f"Job Warnings:\n{response['Warnings']}", "1;33") + "\n")
     if call.on("detach") or not response["EvalID"]:
         call.say("Scaled the job")
-        return _tell(call, response["EvalID"])
+        return _print_eval_id(call, response["EvalID"])
     return monitor(call, response["EvalID"], verbose=call.on("verbose"))
 
 
-def _tell(call: Call, eval_id: str) -> int:
+def _print_eval_id(call: Call, eval_id: str) -> int:
     if eval_id:
         call.say(f"Evaluation ID: {eval_id}")
     return 0
@@ -74,7 +74,7 @@ def revert(call: Call) -> int:
         data = call.client.put(path("job", job_id, "revert"), request, namespace=namespace).data
     response = shaped("JobRegisterResponse", data)
     if call.on("detach") or not response["EvalID"]:
-        return _tell(call, response["EvalID"])
+        return _print_eval_id(call, response["EvalID"])
     return monitor(call, response["EvalID"], verbose=call.on("verbose"))
 
 
@@ -107,5 +107,5 @@ def promote(call: Call) -> int:
     with call.trying(f'Error: cannot promote deployment "{deployment["ID"]}" of job "{job_id}"'):
         response = call.client.put(path("deployment", "promote", deployment["ID"]), request).data
     if call.on("detach") or not response["EvalID"]:
-        return _tell(call, response["EvalID"])
+        return _print_eval_id(call, response["EvalID"])
     return monitor(call, response["EvalID"], verbose=call.on("verbose"))

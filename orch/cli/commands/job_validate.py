@@ -8,7 +8,7 @@ from orch.cli.command import Call, command
 from orch.cli.failure import has_responded
 from orch.cli.jobfile import FLAGS, place_of, read_job, reject_unsafe
 from orch.cli.shapes import shaped
-from orch.cli.wrong_file import JobFile, checked_here, located, told
+from orch.cli.wrong_file import JobFile, checked_here, format_problems, located
 from orch.model.errors import SystemFailure
 
 
@@ -29,7 +29,7 @@ def validate(call: Call) -> int:
             response = None
     if call.program == "nomad":
         reject_unsafe(call, found)
-        return _tell_scripts(call, response or _validate_locally(found))
+        return _print_for_scripts(call, response or _validate_locally(found))
     if response is None:
         call.warn(call.colour(f"Checked without a cluster: no server responds at {call.client.address}.\n", "33"))
         problems = checked_here(found)
@@ -37,7 +37,7 @@ def validate(call: Call) -> int:
         wrong = response["Error"] or "\n".join(response["ValidationErrors"] or ())
         problems = located(wrong, found) + located(response["Warnings"], found, are_warnings=True)
     if problems := found.warnings + problems:
-        call.warn(told(call, problems, found.name))
+        call.warn(format_problems(call, problems, found.name))
     if any(not one.is_warning for one in problems):
         return 1
     call.say(call.colour("Job validation successful", "1;32"))
@@ -59,7 +59,7 @@ def _validate_locally(found: JobFile) -> dict[str, Any]:
     return {"Error": checked.error, "ValidationErrors": None, "Warnings": checked.warnings}
 
 
-def _tell_scripts(call: Call, response: dict[str, Any]) -> int:
+def _print_for_scripts(call: Call, response: dict[str, Any]) -> int:
     """Print the result in the format that scripts for Nomad expect."""
     text = response["Error"] or "\n".join(response["ValidationErrors"] or ())
     if text:

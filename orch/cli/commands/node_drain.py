@@ -145,15 +145,15 @@ def _update(call: Call, node_id: str, spec: Json | None) -> None:
 def _watch(call: Call, node_id: str) -> None:
     """Print allocation changes until the drain is complete."""
     index = 0
-    told: dict[str, tuple[str, str]] = {}
+    printed: dict[str, tuple[str, str]] = {}
     with call.trying("Error: cannot monitor the drain"):
         while True:
             node = call.read("Node", path("node", node_id))
             allocs, meta = call.client.get(path("node", node_id, "allocations"), index=index or None, wait="1s")
             for one in allocs:
                 state = (one["DesiredStatus"], one["ClientStatus"])
-                before = told.get(one["ID"])
-                told[one["ID"]] = state
+                before = printed.get(one["ID"])
+                printed[one["ID"]] = state
                 if before not in (None, state):
                     is_new = state[0] == "stop" and before is not None and before[0] != "stop"
                     word = "draining" if is_new else f"is {state[1]}"

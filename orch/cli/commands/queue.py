@@ -52,10 +52,10 @@ def list_queue(call: Call) -> None:
         call.say(table(rows))
         tell_next(call, meta.next_token)
     if call.is_terminal and call.namespace != "*" and not call.text("job"):
-        _tell_others(call)
+        _print_other_namespaces(call)
 
 
-def _tell_others(call: Call) -> None:
+def _print_other_namespaces(call: Call) -> None:
     """Count the waiting jobs that the token may read in other namespaces."""
     with suppress(OrchError):
         entries = call.client.get("/v1/queue", namespace="*").data

@@ -65,7 +65,7 @@ def _replay(call: Call, kind: Kind[Any]) -> int:
 
     options = kind.draw(call.number("seed"))
     call.say(str(options))
-    result, violation = _told(call, kind, options)
+    result, violation = _run_traced(call, kind, options)
     if violation is None:
         call.say(str(result))
         return 0
@@ -74,14 +74,14 @@ def _replay(call: Call, kind: Kind[Any]) -> int:
     if simplest != options:
         call.title("Minimized run")
         call.say(str(simplest))
-        _, violation = _told(call, kind, simplest)
+        _, violation = _run_traced(call, kind, simplest)
         call.say(call.bold(str(violation)))
     call.title("As a regression test")
     call.say(f"{kind.name.upper()}.run({simplest!r}, None)")
     return 1
 
 
-def _told(call: Call, kind: Kind[Any], options: Any) -> tuple[object, Violation | None]:
+def _run_traced(call: Call, kind: Kind[Any], options: Any) -> tuple[object, Violation | None]:
     from orch.sim.checkers import Violation
     from orch.sim.story import Story
 

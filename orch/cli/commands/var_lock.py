@@ -115,10 +115,10 @@ def _acquire(call: Call, where: str, items: Any) -> tuple[dict[str, Any], Lease]
         sent = time.monotonic()
         try:
             held = call.client.put(where + "?lock-acquire", {"Lock": wanted, "Items": items}).data["Lock"]
-            _tell(call, f"holding the lock {held['ID']}")
+            _log(call, f"holding the lock {held['ID']}")
             return held, Lease(parse_duration(held["TTL"]) / SECOND, sent)
         except Conflict:
-            _tell(call, "the lock is held by another client")
+            _log(call, "the lock is held by another client")
             reachable_until = time.monotonic() + pause + OUTAGE
         except OrchError as error:
             if isinstance(error, UserError) or attempt == limit or sent > reachable_until:
@@ -140,7 +140,7 @@ def _renew(call: Call, where: str, held: dict[str, Any], lease: Lease, over: thr
             lease.renewed(sent, time.monotonic())
             pause = lease.ttl / 3
         except OrchError as error:
-            _tell(call, f"renewing failed: {said(error)}")
+            _log(call, f"renewing failed: {said(error)}")
             if isinstance(error, Conflict | NotFound | Forbidden):
                 return lease.revoked(time.monotonic())
             pause = RETRY_PAUSE
@@ -150,11 +150,11 @@ def _renew(call: Call, where: str, held: dict[str, Any], lease: Lease, over: thr
 def _release(call: Call, where: str, held: dict[str, Any]) -> None:
     try:
         call.client.put(where + "?lock-release", {"Lock": held})
-        _tell(call, "released the lock")
+        _log(call, "released the lock")
     except OrchError as error:
         call.warn(f"The lock could not be released and will expire after its TTL: {said(error)}")
 
 
-def _tell(call: Call, text: str) -> None:
+def _log(call: Call, text: str) -> None:
     if call.on("verbose"):
         call.warn(f"==> {text}")

@@ -28,16 +28,16 @@ log: Final = logging.getLogger("orch.drivers")
 
 
 def load_plugins(
-    folder: Path, supervisors: Supervisors, output: Path, options: Mapping[str, str] | None = None
+    directory: Path, supervisors: Supervisors, output: Path, options: Mapping[str, str] | None = None
 ) -> tuple[tuple[PluginDriver, ...], tuple[PluginDevice, ...]]:
-    """Start each program of `folder`. A plugin that does not work is logged and skipped.
+    """Start each program of `directory`. A plugin that does not work is logged and skipped.
 
     A plugin's settings come from the node option `plugin.NAME` (JSON with `args` and `config`), or else from a
     `plugin "NAME"` block in one of the directory's `.hcl` files.
     """
     drivers, devices = [], []
-    settings = _read_settings(folder)
-    for program in sorted(folder.iterdir()) if folder.is_dir() else ():
+    settings = _read_settings(directory)
+    for program in sorted(directory.iterdir()) if directory.is_dir() else ():
         if not program.is_file() or not os.access(program, os.X_OK):
             continue
         args, config = settings.get(program.name, ((), {}))

@@ -48,13 +48,13 @@ class Unimplemented(DriverError):
 
 @final
 class PluginProcess:
-    """One running plugin. `folder` holds its output, whose first line is its listening address."""
+    """One running plugin. `directory` holds its output, whose first line is its listening address."""
 
-    def __init__(self, supervisors: Supervisors, program: Path, folder: Path, args: Sequence[str] = ()) -> None:
+    def __init__(self, supervisors: Supervisors, program: Path, directory: Path, args: Sequence[str] = ()) -> None:
         self._supervisors = supervisors
         self._program = program
         self._args = tuple(args)
-        self._directory = folder
+        self._directory = directory
         self._id = f"{PLUGIN_PREFIX}{program.name}"
         self._lock = threading.Lock()
         self._channel: grpc.Channel | None = None

@@ -54,23 +54,23 @@ def report_bad_tokens(tokens: t.Tokens, *, into: Diagnostics) -> None:
     """Report every token that cannot be part of the language."""
     if _BAD_KINDS.isdisjoint(tokens.kinds):
         return
-    told: dict[str, int] = {}
+    reported: dict[str, int] = {}
     for at, kind in enumerate(tokens.kinds):
         if kind not in _BAD_KINDS:
             continue
         where = Range(tokens.source, tokens.firsts[at], tokens.lasts[at])
         if kind in _MESSAGES:
             group, summary, detail, limit = _MESSAGES[kind]
-            if told.setdefault(group, 0) < limit:
+            if reported.setdefault(group, 0) < limit:
                 into.error(summary, detail, where)
-                told[group] += 1
+                reported[group] += 1
         elif kind in _QUOTES:
-            count = told.setdefault(kind, 0)
+            count = reported.setdefault(kind, 0)
             if count % 2 == 0:  # the opening quote only
                 into.error(INVALID, _QUOTES[kind], where)
-            told[kind] = min(count + 1, 3)
-        elif told.setdefault(kind, 0) < _MAXINVALID:
-            told[kind] += 1
+            reported[kind] = min(count + 1, 3)
+        elif reported.setdefault(kind, 0) < _MAXINVALID:
+            reported[kind] += 1
             into.error(
                 INVALID,
                 _CURLY

@@ -26,6 +26,6 @@ class AllocHook:
     def postrun(self) -> None:
         """All tasks are dead, or `prerun` of any hook failed. Idempotent."""
 
-    def tell(self, text: str) -> None:
+    def add_event(self, text: str) -> None:
         """Add a setup event to all tasks."""
         self.state.note("", events.setup(text))

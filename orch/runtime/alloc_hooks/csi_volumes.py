@@ -20,7 +20,9 @@ class CsiVolumeHook(AllocHook):
     def prerun(self) -> None:
         """Mount; waits for claims and plugins."""
         context = self.context
-        context.volumes = context.shared.volumes.mount(context.alloc, context.group, context.cancellation, self.tell)
+        context.volumes = context.shared.volumes.mount(
+            context.alloc, context.group, context.cancellation, self.add_event
+        )
 
     def postrun(self) -> None:
         """Unmount, and deregister the plugins that the allocation ran."""

@@ -43,4 +43,4 @@ class DiskHook(AllocHook):
                 context.is_migrating = False
             directories.build(closed=is_isolated)
             if problem:
-                self.tell(problem)
+                self.add_event(problem)

@@ -49,7 +49,7 @@ class NetworkHook(AllocHook):
         context.network, context.network_status = made
         network = context.network
         if network.namespace and network.mode != "none" and not (context.has_run or self._has_name_server()):
-            self.tell(NO_NAME_SERVER)
+            self.add_event(NO_NAME_SERVER)
 
     def _has_name_server(self) -> bool:
         return bool(Resolver.read(Path(self.context.network.resolv_file)).servers)

@@ -96,8 +96,8 @@ def check_body(check: ServiceCheck, service_id: str, place: Place) -> dict[str, 
     if check.type != "script":
         wanted["Interval"] = _seconds(check.interval)
     body = {name: value for name, value in wanted.items() if value}  # older agents reject unknown fields
-    told = json.dumps([service_id, check.command, *check.args, check.interval, body], sort_keys=True)
-    return {"CheckID": CHECK_PREFIX + hashlib.sha1(told.encode(), usedforsecurity=False).hexdigest(), **body}
+    definition = json.dumps([service_id, check.command, *check.args, check.interval, body], sort_keys=True)
+    return {"CheckID": CHECK_PREFIX + hashlib.sha1(definition.encode(), usedforsecurity=False).hexdigest(), **body}
 
 
 def _seconds(duration: int) -> str:

@@ -29,9 +29,9 @@ class TaskTokens:
     A restarted agent reads them from the tasks' secrets directories.
     """
 
-    def __init__(self, alloc_id: str, folder_of: Callable[[str], Path], shared: Shared) -> None:
+    def __init__(self, alloc_id: str, directory_of: Callable[[str], Path], shared: Shared) -> None:
         self._alloc_id = alloc_id
-        self._directory_of = folder_of
+        self._directory_of = directory_of
         self._shared = shared
         self._known: dict[str, tuple[str, ConsulCluster]] = {}
 
@@ -47,7 +47,7 @@ class TaskTokens:
             return ""
         if token := self.known(task, group):
             return token
-        told = ""
+        reported = ""
         while not cancellation.is_set():
             try:
                 identity = self._shared.servers.identity(self._alloc_id, task.name, f"consul_{name}")
@@ -57,9 +57,9 @@ class TaskTokens:
             except Forbidden:
                 raise
             except OrchError as problem:
-                if str(problem) != told:
-                    told = str(problem)
-                    note(events.hook_message(f"cannot log in to Consul yet: {told}"))
+                if str(problem) != reported:
+                    reported = str(problem)
+                    note(events.hook_message(f"cannot log in to Consul yet: {reported}"))
                 cancellation.wait(LOGIN_AGAIN)
         return ""
 

@@ -50,7 +50,7 @@ PAUSE: Final = 0.5
 LONGEST_PAUSE: Final = 5.0
 """The maximum backoff in seconds."""
 
-Tell = Callable[[str], None]
+Reporter = Callable[[str], None]
 T = TypeVar("T")
 
 
@@ -91,42 +91,42 @@ class StorageVolumes:
     # --- allocation setup ------------------------------------------------------------------------------------
 
     def mount(
-        self, alloc: Allocation, group: TaskGroup, cancellation: threading.Event, tell: Tell
+        self, alloc: Allocation, group: TaskGroup, cancellation: threading.Event, report: Reporter
     ) -> Mapping[str, MountedVolume]:
         """Mount a group's CSI volumes that are not mounted yet. Returns all of the group's volumes by label.
 
-        Waits while another allocation holds a claim, and passes the reason to `tell`. Raises: DriverError, leaving
+        Waits while another allocation holds a claim, and passes the reason to `report`. Raises: DriverError, leaving
         nothing mounted.
         """
         names = [name for name, request in group.volumes.items() if request.type == "csi"]
         try:
-            return {name: self._mount(alloc.id, name, cancellation, tell) for name in names}
+            return {name: self._mount(alloc.id, name, cancellation, report) for name in names}
         except (OrchError, OSError) as error:
             self.unmount(alloc.id)
             raise DriverError(str(error)) from error
 
-    def _mount(self, alloc_id: str, name: str, cancellation: threading.Event, tell: Tell) -> MountedVolume:
+    def _mount(self, alloc_id: str, name: str, cancellation: threading.Event, report: Reporter) -> MountedVolume:
         known = self._known.get(_key(alloc_id, name))
         if known is not None and known.boot == self._boot:
             return known
-        grant = self._claim(alloc_id, name, cancellation, tell)
+        grant = self._claim(alloc_id, name, cancellation, report)
         with self._volume_lock(grant.namespace, grant.volume_id):
             return _retry(
-                lambda: self._stage_and_publish(alloc_id, name, grant), RETRY_TIMEOUT, cancellation.wait, tell
+                lambda: self._stage_and_publish(alloc_id, name, grant), RETRY_TIMEOUT, cancellation.wait, report
             )
 
-    def _claim(self, alloc_id: str, name: str, cancellation: threading.Event, tell: Tell) -> VolumeGrant:
+    def _claim(self, alloc_id: str, name: str, cancellation: threading.Event, report: Reporter) -> VolumeGrant:
         """Claim the volume, waiting while a previous allocation releases it."""
-        pause, told = PAUSE, ""
+        pause, reported = PAUSE, ""
         while True:
             try:
                 return _retry(
-                    partial(self._servers.claim_volume, alloc_id, name), RETRY_TIMEOUT, cancellation.wait, tell
+                    partial(self._servers.claim_volume, alloc_id, name), RETRY_TIMEOUT, cancellation.wait, report
                 )
             except Conflict as error:
-                if str(error) != told:
-                    told = str(error)
-                    tell(f'Waiting for volume "{name}": {told}')
+                if str(error) != reported:
+                    reported = str(error)
+                    report(f'Waiting for volume "{name}": {reported}')
             if cancellation.wait(pause):
                 raise SystemFailure(f'the allocation was stopped while waiting for volume "{name}"')
             pause = min(pause * 1.5, LONGEST_PAUSE)
@@ -285,13 +285,13 @@ def _sleep(seconds: float) -> bool:
 
 
 def _retry(
-    work: Callable[[], T], timeout: float, pause: Callable[[float], bool], tell: Tell, *, timeouts: int = TIMEOUTS
+    work: Callable[[], T], timeout: float, pause: Callable[[float], bool], report: Reporter, *, timeouts: int = TIMEOUTS
 ) -> T:
     """Retry transient errors with backoff. `pause` waits, and returns whether to give up. Raises: OrchError.
 
     A call that timed out may still be in progress in the plugin, so a timeout extends the deadline.
     """
-    deadline, delay, told = time.monotonic() + timeout, PAUSE, ""
+    deadline, delay, reported = time.monotonic() + timeout, PAUSE, ""
     while True:
         try:
             return work()
@@ -300,9 +300,9 @@ def _retry(
                 deadline = time.monotonic() + 2 * timeout
             elif isinstance(error, Timeout) or time.monotonic() > deadline:
                 raise
-            if str(error) != told:
-                told = str(error)
-                tell(f"Retrying: {told}")
+            if str(error) != reported:
+                reported = str(error)
+                report(f"Retrying: {reported}")
         if pause(delay):
-            raise SystemFailure(f"the allocation was stopped; the last error was: {told}")
+            raise SystemFailure(f"the allocation was stopped; the last error was: {reported}")
         delay = min(delay * 1.5, LONGEST_PAUSE)

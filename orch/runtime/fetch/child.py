@@ -103,8 +103,8 @@ def _is_readable(pipe: IO[bytes]) -> bool:
 class _Progress:
     """Turns the child's messages into occasional sentences."""
 
-    def __init__(self, tell: Callable[[str], None]) -> None:
-        self._tell = tell
+    def __init__(self, report: Callable[[str], None]) -> None:
+        self._report = report
         self._began = time.monotonic()
         self._due = FIRST_REPORT
         self._amount = "still downloading"
@@ -118,8 +118,8 @@ class _Progress:
         if "retry" in message:
             self._retries += 1
             if self._retries == 1:
-                self._tell(f"{message['retry']}; retrying")
+                self._report(f"{message['retry']}; retrying")
         elapsed = time.monotonic() - self._began
         if elapsed > self._due:
             self._due = elapsed + min(2 * elapsed, MAX_REPORT_INTERVAL)
-            self._tell(f"{self._amount} after {elapsed:.0f} s{f', {self._retries} retries' if self._retries else ''}")
+            self._report(f"{self._amount} after {elapsed:.0f} s{f', {self._retries} retries' if self._retries else ''}")

@@ -29,7 +29,7 @@ class DiskWatch:
 
     def __init__(self, shared: Shared, runners: Callable[[], Iterable[AllocRunner]]) -> None:
         self._runners = runners
-        self._told: set[str] = set()
+        self._reported: set[str] = set()
         repeat(shared, TIMER, PERIOD, self.look)
 
     def look(self) -> None:
@@ -41,17 +41,17 @@ class DiskWatch:
             if used <= limit:
                 continue
             too_large.add(runner.alloc.id)
-            if runner.alloc.id not in self._told:
+            if runner.alloc.id not in self._reported:
                 text = f"This allocation uses {used} MB of its node's disk, but requested {limit} MB"
                 for task in runner.running_tasks():
                     runner.state.note(task, events.driver_message(text))
-        self._told = too_large
+        self._reported = too_large
 
 
-def used_bytes(folder: str) -> int:
+def used_bytes(directory: str) -> int:
     """Disk usage below a directory, on its own file system. Sparse files count as allocated; hard links each time."""
-    device = os.stat(folder).st_dev  # noqa: PTH116
-    total, count, waiting = 0, 0, [folder]
+    device = os.stat(directory).st_dev  # noqa: PTH116
+    total, count, waiting = 0, 0, [directory]
     while waiting and count < MAX_FILES:
         try:
             with os.scandir(waiting.pop()) as entries:

@@ -26,11 +26,11 @@ PLUGIN: Final = "mkdir"
 class HostVolumes:
     """This host's dynamic volumes. They are stored in the node's database."""
 
-    def __init__(self, folder: Path, store: NodeStore, plugin_dir: str = VOLUME_PLUGIN_DIR.default) -> None:
-        self._directory = folder
+    def __init__(self, directory: Path, store: NodeStore, plugin_dir: str = VOLUME_PLUGIN_DIR.default) -> None:
+        self._directory = directory
         self._store = store
         self._lock = threading.Lock()
-        self._plugins = VolumePlugins(plugin_dir, folder)
+        self._plugins = VolumePlugins(plugin_dir, directory)
         self._known = store.read("host_volume", ClientHostVolume)
         self._made = store.read("volume_wish", HostVolumeRequest)
 
@@ -43,25 +43,25 @@ class HostVolumes:
         """The host volumes that tasks can mount, by name."""
         return {volume.name: volume for volume in self._known.values()}
 
-    def create(self, wish: HostVolumeRequest) -> str:
+    def create(self, request: HostVolumeRequest) -> str:
         """Create a volume and return its path. Idempotent.
 
         The plugin `mkdir` creates a directory, with the parameters `mode` (octal), `uid` and `gid`; other plugins are
         programs. Raises: UserError, Conflict, OrchError.
         """
         with self._lock:
-            self._check_name(wish.id, wish.name)
-            if wish.plugin == PLUGIN:
-                path = self._make_directory(wish)
-            elif wish.plugin in self._plugins.versions():
-                path = self._have_made(wish)
+            self._check_name(request.id, request.name)
+            if request.plugin == PLUGIN:
+                path = self._make_directory(request)
+            elif request.plugin in self._plugins.versions():
+                path = self._have_made(request)
             else:
                 known = ", ".join((PLUGIN, *self._plugins.versions()))
-                raise UserError(f'this host has no volume plugin "{wish.plugin}"; it has {known}')
-            made = replace(wish, path=path)
-            self._store.put(Write("volume_wish", wish.id, made))
-            self._made = {**self._made, wish.id: made}
-            self._remember(ClientHostVolume(name=wish.name, path=path, id=wish.id))
+                raise UserError(f'this host has no volume plugin "{request.plugin}"; it has {known}')
+            made = replace(request, path=path)
+            self._store.put(Write("volume_wish", request.id, made))
+            self._made = {**self._made, request.id: made}
+            self._remember(ClientHostVolume(name=request.name, path=path, id=request.id))
         return path
 
     def _have_made(self, request: HostVolumeRequest) -> str:

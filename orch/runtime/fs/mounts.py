@@ -22,29 +22,29 @@ MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 0x1000, 0x4000, 0x40000, 0x100000
 TABLE: Final = Path("/proc/self/mountinfo")
 
 
-def mount_points(folder: Path) -> tuple[str, ...]:
+def mount_points(directory: Path) -> tuple[str, ...]:
     """The mount points at or below a directory, bind mounts included, the innermost last."""
     if not LINUX:
         return ()
-    root = str(folder)
+    root = str(directory)
     points = (line.split(" ", 5)[4] for line in TABLE.read_text(errors="surrogateescape").splitlines())
     names = (re.sub(r"\\(\d{3})", lambda found: chr(int(found[1], 8)), point) for point in points)
     return tuple(sorted(name for name in names if name == root or name.startswith(f"{root.rstrip('/')}/")))
 
 
-def share(folder: Path) -> None:
+def share(directory: Path) -> None:
     """Make a directory a shared mount, so that later mounts below it propagate. Idempotent. Raises: OSError."""
-    path = str(folder).encode()
-    if str(folder) not in mount_points(folder):
+    path = str(directory).encode()
+    if str(directory) not in mount_points(directory):
         _mount(path, path, MS_BIND | MS_REC)
     _mount(None, path, MS_SHARED | MS_REC)
 
 
-def unshare(folder: Path) -> tuple[str, ...]:
+def unshare(directory: Path) -> tuple[str, ...]:
     """Undo `share`, unless there are still mounts below the directory. Returns those mounts."""
-    inside = tuple(point for point in mount_points(folder) if point != str(folder))
+    inside = tuple(point for point in mount_points(directory) if point != str(directory))
     if not inside:
-        unmount(folder)
+        unmount(directory)
     return inside
 
 

@@ -38,8 +38,8 @@ class HostVolumeRequest(Record):
 class VolumePlugins:
     """The plugins of one directory. `volumes` is the directory in which they create volumes."""
 
-    def __init__(self, folder: str, volumes: Path) -> None:
-        self._directory = Path(folder)
+    def __init__(self, directory: str, volumes: Path) -> None:
+        self._directory = Path(directory)
         self._volumes = volumes
 
     def versions(self) -> dict[str, str]:
@@ -53,17 +53,17 @@ class VolumePlugins:
                     continue
         return found
 
-    def create(self, wish: HostVolumeRequest) -> str:
+    def create(self, request: HostVolumeRequest) -> str:
         """Create a volume and return its path. Idempotent. Raises: OrchError with the plugin's message."""
-        told = self._run(wish.plugin, "create", self._variables(wish))
-        path = str(told.get("path") or "")
+        output = self._run(request.plugin, "create", self._variables(request))
+        path = str(output.get("path") or "")
         if not Path(path).is_absolute() or not Path(path).exists():
-            raise OrchError(f'the volume plugin "{wish.plugin}" returned the path {path!r}, which does not exist')
+            raise OrchError(f'the volume plugin "{request.plugin}" returned the path {path!r}, which does not exist')
         return path
 
-    def delete(self, wish: HostVolumeRequest) -> None:
+    def delete(self, request: HostVolumeRequest) -> None:
         """Run the plugin to delete a volume and its data. Raises: OrchError."""
-        self._run(wish.plugin, "delete", {**self._variables(wish), "DHV_CREATED_PATH": wish.path})
+        self._run(request.plugin, "delete", {**self._variables(request), "DHV_CREATED_PATH": request.path})
 
     def _variables(self, request: HostVolumeRequest) -> dict[str, str]:
         return {
@@ -95,7 +95,7 @@ class VolumePlugins:
             text = done.stderr.decode(errors="replace").strip()[-500:] or f"exit code {done.returncode}"
             raise OrchError(f'the volume plugin "{plugin}" failed to {operation}: {text}')
         try:
-            told = json.loads(done.stdout) if done.stdout.strip() else {}
+            output = json.loads(done.stdout) if done.stdout.strip() else {}
         except ValueError:
             raise OrchError(f'the volume plugin "{plugin}" returned {done.stdout[:200]!r}, which is not JSON') from None
-        return told if isinstance(told, dict) else {}
+        return output if isinstance(output, dict) else {}

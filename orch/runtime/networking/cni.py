@@ -31,12 +31,12 @@ PortMap = Mapping[str, tuple[str, int, int]]
 
 @final
 class CniNetworks:
-    """The host's CNI networks. `folder` records which allocations are attached to them."""
+    """The host's CNI networks. `directory` records which allocations are attached to them."""
 
     def __init__(
-        self, folder: Path, *, config_dir: str = CNI_CONFIG_DIR.default, plugin_dirs: str = CNI_PATH.default
+        self, directory: Path, *, config_dir: str = CNI_CONFIG_DIR.default, plugin_dirs: str = CNI_PATH.default
     ) -> None:
-        self._directory = folder
+        self._directory = directory
         self._config_dir = Path(config_dir)
         self._plugin_dirs = tuple(part for part in plugin_dirs.split(":") if part)
 
@@ -154,13 +154,13 @@ def _response(
     except OSError as error:
         raise DriverError(f"{who} cannot be run: {error.strerror}") from None
     try:
-        told = json.loads(done.stdout) if done.stdout.strip() else None
+        output = json.loads(done.stdout) if done.stdout.strip() else None
     except ValueError:
-        told = None
+        output = None
     if done.returncode != 0:
-        text = told.get("msg") if isinstance(told, dict) else done.stderr.decode(errors="replace").strip()[-500:]
+        text = output.get("msg") if isinstance(output, dict) else done.stderr.decode(errors="replace").strip()[-500:]
         raise DriverError(f"{who} failed on {command}: {text or f'exit code {done.returncode}'}", recoverable=True)
-    return told if isinstance(told, dict) else None
+    return output if isinstance(output, dict) else None
 
 
 def _plugins(network: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:

@@ -74,15 +74,15 @@ def maker_of(group: TaskGroup, drivers: Mapping[str, Driver]) -> MakesSandboxes 
 class Networks:
     """Creates and removes the networks of this node's allocations."""
 
-    def __init__(self, folder: Path, options: Mapping[str, str] | None = None, region: str = "global") -> None:
+    def __init__(self, directory: Path, options: Mapping[str, str] | None = None, region: str = "global") -> None:
         """`options` are the node's options."""
         given = options or {}
         self.region = region
-        self.cni = CniNetworks(folder / "cni", config_dir=CNI_CONFIG_DIR.of(given), plugin_dirs=CNI_PATH.of(given))
+        self.cni = CniNetworks(directory / "cni", config_dir=CNI_CONFIG_DIR.of(given), plugin_dirs=CNI_PATH.of(given))
         self._bridge = BRIDGE_NAME.of(given)
         self._subnet = BRIDGE_SUBNET.of(given)
-        self._leases = folder / "leases"
-        self._files = folder / "files"
+        self._leases = directory / "leases"
+        self._files = directory / "files"
         self._lock = threading.Lock()
 
     def create(self, alloc: Allocation, group: TaskGroup, maker: MakesSandboxes | None) -> Made:

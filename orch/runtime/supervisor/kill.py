@@ -15,9 +15,9 @@ descendants: Final = processes.descendants
 start_time: Final = processes.start_time
 
 
-def kill_cgroup(folders: Iterable[str]) -> None:
+def kill_cgroup(cgroups: Iterable[str]) -> None:
     """Kill all processes of the cgroups. Freezing a cgroup, or setting its limit to 0, prevents forks meanwhile."""
-    for directory in folders:
+    for directory in cgroups:
         freezer = f"{directory}/freezer.state"
         if write_control(f"{directory}/cgroup.kill", "1"):
             return
@@ -31,9 +31,9 @@ def kill_cgroup(folders: Iterable[str]) -> None:
             write_control(freezer, "THAWED")
 
 
-def oom_kills(folders: Iterable[str]) -> int:
+def oom_kills(cgroups: Iterable[str]) -> int:
     """How many processes of the cgroups the OOM killer has killed."""
-    for directory in folders:
+    for directory in cgroups:
         for name in ("memory.events", "memory.oom_control"):
             with contextlib.suppress(OSError):
                 for line in read_control(f"{directory}/{name}").splitlines():

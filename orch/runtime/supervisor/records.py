@@ -33,15 +33,15 @@ def _marks_of(pid: int) -> Message:
     return {"supervisor": pid, "supervisor_start": processes.start_time(pid), "boot_id": processes.boot_id()}
 
 
-def record(folder: str, name: str, value: Message) -> None:
+def record(directory: str, name: str, value: Message) -> None:
     """Write a file of the run directory atomically."""
-    _write_draft(folder, name, json.dumps(value).encode())
-    os.replace(f"{folder}/{name}.new", f"{folder}/{name}")
+    _write_draft(directory, name, json.dumps(value).encode())
+    os.replace(f"{directory}/{name}.new", f"{directory}/{name}")
 
 
-def reserve(folder: str, name: str) -> None:
+def reserve(directory: str, name: str) -> None:
     """Reserve disk space for a file that is recorded later, when the disk may be full."""
-    _write_draft(folder, name, b"")
+    _write_draft(directory, name, b"")
 
 
 def _write_draft(directory: str, name: str, data: bytes) -> None:

@@ -33,12 +33,12 @@ def _open_regular(directory: handles.Handle, name: str) -> int:
 class RotatingFile:
     """Writes one output stream of a task. A full or broken disk loses output and never blocks the task."""
 
-    def __init__(self, folder: str, name: str, *, max_files: int, max_bytes: int) -> None:
+    def __init__(self, directory: str, name: str, *, max_files: int, max_bytes: int) -> None:
         self.lost_bytes = 0
         self._directory: handles.Handle | None = None
         """None if the directory cannot be opened; all output then counts as lost."""
         with contextlib.suppress(OSError):
-            self._directory = handles.Handle.directory(folder, follow=False)
+            self._directory = handles.Handle.directory(directory, follow=False)
         self._name = name
         self._max_files = max(max_files, 1)
         self._max_bytes = max(max_bytes, 1)

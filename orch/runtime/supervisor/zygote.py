@@ -39,15 +39,15 @@ IDLE_TIMEOUT: Final = 60.0
 """Seconds that an idle supervisor waits for its next task."""
 
 
-def main(folder: str) -> None:
-    """Daemonize, and serve requests at `folder`/zygote.sock."""
+def main(directory: str) -> None:
+    """Daemonize, and serve requests at `directory`/zygote.sock."""
     if os.fork():
         os._exit(0)
     os.setsid()
     if os.fork():
         os._exit(0)
-    _settle(folder)
-    listener = sockets.listen(f"{folder}/zygote.sock")
+    _settle(directory)
+    listener = sockets.listen(f"{directory}/zygote.sock")
     gc.collect()
     gc.freeze()
     gc.disable()
@@ -56,7 +56,7 @@ def main(folder: str) -> None:
         try:
             connection, _ = listener.accept()
         except TimeoutError:
-            if not os.path.exists(f"{folder}/zygote.sock"):
+            if not os.path.exists(f"{directory}/zygote.sock"):
                 sys.exit(0)  # the node's data directory was removed
             continue
         try:

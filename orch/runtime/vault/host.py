@@ -41,10 +41,10 @@ class VaultHost:
         found = dict(self.attributes)
         for name, vault in self.clusters.items():
             prefix = "vault." if name == "default" else f"vault.{name}."
-            told = self._ask(name, vault)
+            fingerprint = self._ask(name, vault)
             if f"{prefix}version" in found:
                 found[f"{prefix}accessible"] = "false"
-            found |= {f"{prefix}{key}": value for key, value in told.items()}
+            found |= {f"{prefix}{key}": value for key, value in fingerprint.items()}
         if found != self.attributes:
             self.attributes = found
             log.info("Vault: %s", ", ".join(f"{key}={value}" for key, value in sorted(found.items())))
@@ -53,10 +53,10 @@ class VaultHost:
     def _ask(self, name: str, vault: Vault) -> Mapping[str, str]:
         """A cluster's attributes; empty while it is unreachable. Each new error is logged once."""
         try:
-            told, problem = vault.fingerprint(), ""
+            fingerprint, problem = vault.fingerprint(), ""
         except OrchError as error:
-            told, problem = {}, str(error)
+            fingerprint, problem = {}, str(error)
         if problem and problem != self._problems.get(name):
             log.warning("%s", problem)
         self._problems[name] = problem
-        return told
+        return fingerprint

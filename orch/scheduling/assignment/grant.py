@@ -164,10 +164,10 @@ def _take_device(in_use: DevicesInUse, offer: DeviceOffer) -> None:
 def with_host_networks(ask: NetworkResource, node: Node) -> NetworkResource:
     """The network with `${...}` in its ports' host networks interpolated for this node."""
 
-    def told(ports: tuple[Port, ...]) -> tuple[Port, ...]:
+    def assigned(ports: tuple[Port, ...]) -> tuple[Port, ...]:
         return tuple(port.changed(host_network=resolve(port.host_network, node) or port.host_network) for port in ports)
 
-    return ask.changed(reserved_ports=told(ask.reserved_ports), dynamic_ports=told(ask.dynamic_ports))
+    return ask.changed(reserved_ports=assigned(ask.reserved_ports), dynamic_ports=assigned(ask.dynamic_ports))
 
 
 def _as_network(model: AllocatedNetwork, ask: NetworkResource, ports: tuple[PortMapping, ...]) -> AllocatedNetwork:

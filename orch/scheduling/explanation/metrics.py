@@ -80,10 +80,10 @@ def failure(placer: Placer, rows: Iterable[int], known: Eligibility, *, alloc_na
         node = placer.overlay.view.nodes[row]
         assert node is not None
         if reason := placer.filter_reason(row, alloc_name):
-            filtered[_as_told(placer, row, reason, known)] += 1
+            filtered[_metric_reason(placer, row, reason, known)] += 1
             known.observe(placer, (row,))
             if number > 1:
-                filtered[_as_told(placer, row, reason, known)] += number - 1
+                filtered[_metric_reason(placer, row, reason, known)] += number - 1
             filtered_classes[node.node_class] += number
         elif problem := placer.problem_of(row):
             exhausted[with_ray(placer, row, problem)] += number
@@ -150,7 +150,7 @@ def _added(first: Mapping[str, int], second: Mapping[str, int]) -> dict[str, int
     return dict(Counter(first) + Counter(second))
 
 
-def _as_told(placer: Placer, row: int, reason: str, known: Eligibility) -> str:
+def _metric_reason(placer: Placer, row: int, reason: str, known: Eligibility) -> str:
     """The reason as metrics report it: once for each class, unless its nodes may differ."""
     name = placer.overlay.view.class_of(row)
     if placer.verdicts[0].reason(placer.overlay.view, row):

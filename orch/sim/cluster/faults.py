@@ -28,7 +28,7 @@ class ClusterNemesis:
         """Heal all faults and inject no more."""
         self._is_over = True
         cluster = self._cluster
-        cluster.tell("all faults are healed")
+        cluster.trace("all faults are healed")
         cluster.network.cut = frozenset()
         cluster.network.loss = 0.0
         for name in cluster.names():
@@ -37,7 +37,7 @@ class ClusterNemesis:
             if process.held is not None:
                 cluster.loop.resume(process)
         for host in cluster.hosts.values():
-            host.is_calm = True
+            host.is_healed = True
             if not host.power.is_alive:
                 host.switch_on()
         for name in cluster.names():
@@ -55,7 +55,7 @@ class ClusterNemesis:
         fault = self._rng.choice(options.faults)
         if self._number not in options.skipped:
             self._cluster.probes[fault] += 1
-            self._cluster.tell(f"fault {self._number}: {fault}")
+            self._cluster.trace(f"fault {self._number}: {fault}")
             getattr(self, "_" + fault)()
         self._number += 1
 
@@ -114,12 +114,12 @@ class ClusterNemesis:
     def _stop(self, process: Process) -> None:
         if process.held is None:
             process.held = []
-            self._cluster.tell(f"{process.name} is stopped")
+            self._cluster.trace(f"{process.name} is stopped")
             self._cluster.mark(process.name, "stopped")
 
     def _resume(self, process: Process) -> None:
         if process.held is not None:
-            self._cluster.tell(f"{process.name} resumes")
+            self._cluster.trace(f"{process.name} resumes")
             self._cluster.mark(process.name, "up")
             self._cluster.loop.resume(process)
 
@@ -166,7 +166,7 @@ class ClusterNemesis:
 
     def _cut(self, links: set[tuple[str, str]]) -> None:
         hosts = sorted({a for a, _ in links})
-        self._cluster.tell(f"partitioned: {', '.join(hosts[:8])}{' and more' if len(hosts) > 8 else ''}")
+        self._cluster.trace(f"partitioned: {', '.join(hosts[:8])}{' and more' if len(hosts) > 8 else ''}")
         self._cluster.network.cut = frozenset(links)
         self._later(self._rng.choice((5.0, 50.0)), "_mend")
 

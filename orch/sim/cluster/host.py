@@ -209,7 +209,7 @@ class Host:
         self.rng = rng
         self.runs: dict[str, Run] = {}
         self.power = Process(f"{node.name} power")
-        self.is_calm = False
+        self.is_healed = False
         """Whether spontaneous task failures are disabled."""
         self._node = node
         self._loop = loop
@@ -235,7 +235,7 @@ class Host:
 
     def is_unlucky(self, share: float | None) -> bool:
         """Whether a failure with this probability happens."""
-        return not self.is_calm and self.rng.random() < (share or 0)
+        return not self.is_healed and self.rng.random() < (share or 0)
 
     def changed(self, alloc_id: str) -> None:
         """Report this allocation soon."""

@@ -84,7 +84,7 @@ def simpler_cluster_options(options: ClusterOptions) -> Iterator[ClusterOptions]
             yield replace(options, faults=tuple(name for name in options.faults if name != fault))
     if options.duration > 10:
         yield replace(options, duration=options.duration / 2)
-    calm = {"loss": 0.0, "clock_skew": 0.0, "latency": 0.0005, "schedulers": 1, "nodes": 5}
-    for name, value in calm.items():
+    simplest_values = {"loss": 0.0, "clock_skew": 0.0, "latency": 0.0005, "schedulers": 1, "nodes": 5}
+    for name, value in simplest_values.items():
         if getattr(options, name) != value:
             yield replace(options, **{name: value})  # type: ignore[arg-type]  # values of the table above

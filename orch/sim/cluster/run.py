@@ -179,7 +179,7 @@ class ClusterRun:
             if self._violation is None:
                 if self._story is not None and index > self.checkers.index:
                     for text in (text for event in events for text in describe(event)):
-                        self._story.tell(self.cluster.loop.time(), f"#{index} {text}")
+                        self._story.trace(self.cluster.loop.time(), f"#{index} {text}")
                 try:
                     self.checkers.on_applied(server.id, index, events, server.state(), now=server.clock.now())
                 except Violation as violation:

@@ -125,10 +125,10 @@ class Cluster:
         close_tasks(self.loop)
         self._directory.cleanup()
 
-    def tell(self, text: str) -> None:
+    def trace(self, text: str) -> None:
         """Add a line to the trace, if one is recorded."""
         if self._story is not None:
-            self._story.tell(self.loop.time(), text)
+            self._story.trace(self.loop.time(), text)
 
     def mark(self, name: str, state: str) -> None:
         """Record a process's new state in the trace."""
@@ -179,7 +179,7 @@ class Cluster:
         running = self._actors.get(name)
         if running is not None and running.process.is_alive:
             return
-        self.tell(f"{name} starts")
+        self.trace(f"{name} starts")
         self.mark(name, "up")
         process = Process(name)
         process.disk_seconds = self.options.disk_seconds
@@ -196,7 +196,7 @@ class Cluster:
         """Kill an actor's process between two steps."""
         running = self._actors[name]
         if running.process.is_alive:
-            self.tell(f"{name} dies")
+            self.trace(f"{name} dies")
             self.mark(name, "dead")
             self._end(running)
             if running.actor is not None:

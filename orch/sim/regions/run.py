@@ -90,10 +90,10 @@ class RegionsRun:
     def _after(self, delay: int, action: Callable[[], None]) -> None:
         heappush(self._events, (self._now + delay, next(self._order), action))
 
-    def _tell(self, kind: str, text: str) -> None:
+    def _trace(self, kind: str, text: str) -> None:
         self._counts[kind] += 1
         if self._story is not None:
-            self._story.tell(self._now / SECOND, f"{kind}: {text}")
+            self._story.trace(self._now / SECOND, f"{kind}: {text}")
 
     def _mark(self, region: str, state: str) -> None:
         if self._story is not None:
@@ -130,7 +130,7 @@ class RegionsRun:
         def reply(result: Report | OrchError) -> None:
             shown = f"{result.state} {result.description}" if isinstance(result, Report) else repr(result)
             what = f"{call.message.job_id} {call.message.goal} {call.message.stamp[0] % (1000 * SECOND)}"
-            self._tell(call.operation, f"{source} -> {call.region} {what}: {shown}")
+            self._trace(call.operation, f"{source} -> {call.region} {what}: {shown}")
             self._send(call.region, source, partial(once, result))
 
         self._after(int(call.seconds * SECOND), partial(once, Timeout(f"no response from {call.region}")))
@@ -140,7 +140,7 @@ class RegionsRun:
         options, rng = self._options, self._rng
         is_faulty = source != target and self._now < options.seconds * SECOND
         if self._cuts[source, target] or (is_faulty and rng.random() < options.loss):
-            self._tell("lost", f"{source} -> {target}")
+            self._trace("lost", f"{source} -> {target}")
             return
         for _ in range(2 if is_faulty and rng.random() < options.duplicates else 1):
             is_late = is_faulty and rng.random() < options.stragglers
@@ -149,20 +149,20 @@ class RegionsRun:
     def _fault(self, rng: Random) -> None:
         name, other = rng.sample(jobs.REGIONS, 2)
         if rng.random() < 0.5:
-            self._tell("fault, leader change", name)
+            self._trace("fault, leader change", name)
             self._regions[name].elect(rng.randint(0, 2))
             return
         others = [one for one in jobs.REGIONS if one != name]
         isolation = [link for one in others for link in ((name, one), (one, name))]
         links = Counter(rng.choice(([(name, other)], [(name, other), (other, name)], isolation)))
-        self._tell("fault, partition", str(list(links)))
+        self._trace("fault, partition", str(list(links)))
         self._mark(name, "cut off")
         self._cuts.update(links)
         self._after(rng.randrange(20 * SECOND), partial(self._heal, name, links))
 
     def _heal(self, name: str, links: Counter[tuple[str, str]]) -> None:
         self._cuts.subtract(links)
-        self._tell("healed", str(list(links)))
+        self._trace("healed", str(list(links)))
         self._mark(name, "up")
 
     # --- clients ---------------------------------------------------------------------------------------------------
@@ -201,7 +201,7 @@ class RegionsRun:
     def _client(self, kind: str, message: Message, talk: Conversation[Report]) -> None:
         def done(result: Report | OrchError) -> None:
             self._clients -= 1
-            self._tell(f"{kind} {'acknowledged' if isinstance(result, Report) else 'failed'}", message.job_id)
+            self._trace(f"{kind} {'acknowledged' if isinstance(result, Report) else 'failed'}", message.job_id)
             if isinstance(result, Report) and result.stamp[0]:
                 known = self._checkers.acknowledged
                 known[message.job_id] = max(known.get(message.job_id, result.stamp), result.stamp)

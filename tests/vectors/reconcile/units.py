@@ -114,7 +114,7 @@ def test_reschedule_now_later_or_not() -> None:
 
 def _reschedulable(case: Case) -> str | None:
     alloc, view = group_view(case["in"])
-    told = reschedule.tell_reschedulable(
+    told = reschedule.split_reschedulable(
         AllocSet([alloc]), view, is_disconnecting=case["in"].get("is_disconnecting", False)
     )
     response = {"untainted": bool(told.stay), "now": bool(told.now), "later": bool(told.later)}

@@ -95,18 +95,19 @@ class _Spewed:
         return _short(self.value, form.sharp, False)
 
 
-def _short(value: Any, typed: bool, told: bool) -> str:
-    """`typed`: include types, except those that the enclosing list or map has already shown (`told`)."""
-    mark = f"({type_name(value)})" if typed and not told and value is not None else ""
+def _short(value: Any, typed: bool, is_implied: bool) -> str:
+    """`typed`: include types, except those that the enclosing list or map has already shown (`is_implied`)."""
+    mark = f"({type_name(value)})" if typed and not is_implied and value is not None else ""
     if is_nil(value):
         return f"{mark}<nil>"
     if isinstance(value, dict | list):
         name = type_name(value).lstrip("*")
-        is_told = name.startswith(("[]", "map[")) and element_type(name) != ANY
+        implies_type = name.startswith(("[]", "map[")) and element_type(name) != ANY
         if isinstance(value, list):
-            return f"{mark}[{' '.join(_short(one, typed, is_told) for one in value)}]"
+            return f"{mark}[{' '.join(_short(one, typed, implies_type) for one in value)}]"
         pairs = (
-            f"{_short(key, typed, ANY not in name[:16])}:{_short(one, typed, is_told)}" for key, one in pairs_of(value)
+            f"{_short(key, typed, ANY not in name[:16])}:{_short(one, typed, implies_type)}"
+            for key, one in pairs_of(value)
         )
         return f"{mark}map[{' '.join(pairs)}]"
     return mark + (value if isinstance(value, str) else write(value, Form()))

@@ -32,12 +32,12 @@ ROLE: Final = "ORCH_ZYGOTE_ROLE"
 DETACHED: Final = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
 
 
-def main(folder: str) -> None:
+def main(directory: str) -> None:
     """Start the zygote and exit. The zygote and each supervisor run this program again, in another role."""
-    with _logging_errors(folder):
+    with _logging_errors(directory):
         match os.environ.get(ROLE, "").split():
             case ["zygote"]:
-                _serve(folder)
+                _serve(directory)
             case ["supervisor", handle]:
                 with open(msvcrt.open_osfhandle(int(handle), os.O_RDONLY), "rb") as pipe:
                     message, shared = json.load(pipe)
@@ -45,7 +45,7 @@ def main(folder: str) -> None:
                 for connection in kind(message, socket.fromshare(bytes.fromhex(shared))).run():
                     connection.close()  # exiting would reset the connection, and discard what the node has not read
             case _:
-                _detach(folder)
+                _detach(directory)
     os._exit(0)
 
 
