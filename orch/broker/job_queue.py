@@ -290,6 +290,13 @@ class JobQueue:
             if any(claim.node_id == node_id for claim in head.reservation.claims):
                 self._make_due(self._entries[head.job])
 
+    def quota_taken(self, namespace: str, snapshot: Snapshot) -> None:
+        """A namespace got an allocation. A head under the same quota may now exceed it, and then reserves nothing."""
+        if quota := _quota_of(namespace, snapshot):
+            for head in self._heads.values():
+                if _quota_of(head.job[0], snapshot) == quota:
+                    self._make_due(self._entries[head.job])
+
     def retry(self, key: JobKey) -> None:
         """Time alone may have helped this job."""
         if (entry := self._entries.get(key)) is not None:
@@ -359,6 +366,10 @@ class JobQueue:
     def next_wake(self) -> int | None:
         """When `tick` next has work; None if no timer is set."""
         return min((*self._awaited.values(), *(head.review_at for head in self._heads.values())), default=None)
+
+
+def _quota_of(namespace: str, snapshot: Snapshot) -> str:
+    return "" if (found := snapshot.namespace(namespace)) is None else found.quota
 
 
 def _key(evaluation: Evaluation) -> JobKey:

@@ -96,7 +96,7 @@ class LeaderQueues(Generic[B]):
         if config is not None and config.pause_eval_broker:
             return
         self.broker.set_enabled(True)
-        self._preemption = config and config.preemption_config
+        self._preemption = None if config is None else config.preemption_config
         for computed_class, index in _last_changes(snapshot).items():
             self.blocked.remember(computed_class, index=index, now=now)
             self.waiting.class_changed(computed_class, index)
@@ -144,6 +144,8 @@ class LeaderQueues(Generic[B]):
                         keys[NODES] = None
                 case Allocation() as alloc if _has_ended(event.previous, alloc):
                     freed[alloc.node_id] = None
+                case Allocation() as alloc if has_reservations and event.previous is None:
+                    self.waiting.quota_taken(alloc.namespace, snapshot)
                 case CSIVolume() as volume if not event.deleted and _has_free_claims(event.previous, volume):
                     name = f"csi-volume:{volume.namespace}:{volume.id}"
                     self._wake(self.blocked.unblock_volume(name, index=snapshot.index, now=now), now)
