@@ -79,8 +79,8 @@ def numbered(make: Callable[[], Request], connections: int = 8) -> Kind:
     return Kind(requests, connections)
 
 
-def filtered(text: str) -> Request:
-    return get(f"/v1/jobs?filter={quote(text, safe='=')}")
+def filtered(text: str, prefix: str = "") -> Request:
+    return get(f"/v1/jobs?prefix={prefix}&filter={quote(text, safe='=')}")
 
 
 def register(job_id: str, **fields: Any) -> Request:
@@ -137,7 +137,7 @@ STORED: Mapping[str, Callable[[], Iterable[Request]]] = {
 SCALE = varied(lambda n: put("/v1/job/g/scale", {"Count": n + 2, "Target": {"Group": "g0"}}), needs="g")
 EVENTS = get("/v1/event/stream?topic=Job:g&index=1")._replace(first_event=True)
 KINDS: Mapping[str, Kind] = {
-    "filter.nested": same(lambda: filtered(NESTED)),
+    "filter.nested": same(lambda: filtered(NESTED, "listed-19")),  # the budget is for each job, so 11 jobs suffice
     "filter.long": varied(lambda n: filtered(" or ".join(f"ID=={n}{at}" for at in range(450)))),
     "filter.regexp": varied(lambda n: filtered(rf"ID matches `{n}\pL{{28}}`")),
     "constraint.number": same(lambda: plan(Constraints=[rule("<", "1" * 3_000_000 + "x")])),

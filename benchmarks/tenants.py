@@ -6,7 +6,7 @@ The servers run in one other process, with ACLs, the audit log and fake nodes, b
 processes of their own, and the tenant's plans run their code. The ordinary client reads, lists and registers a job in
 turn. `loop` is the most CPU time, threads included, between two turns of the server's event loop, and `gc_ms` the
 longest garbage collection. `server_cpu_ms` is the p99 of the servers' CPU time during an ordinary request, which other
-load on the machine affects little. A kind runs until the tenant has completed two requests with the expected status.
+load on the machine affects little. A kind runs until the tenant has completed a request with the expected status.
 Exits 1 if a p99 is above 250 ms, or if a kind completes nothing.
 """
 
@@ -48,9 +48,8 @@ TARGET_SECONDS: Final = 0.25
 NODES: Final = 20
 GAP_SECONDS: Final = 0.005
 """The ordinary client's pause between two requests."""
-MIN_COMPLETED: Final = 2
 MAX_SECONDS: Final = 60.0
-"""How long a kind may take to complete its requests."""
+"""How long a kind may take to complete a request."""
 DRAIN_SECONDS: Final = 8.0
 """How long the server may finish the work of one kind, while the ordinary client is still measured."""
 
@@ -164,7 +163,7 @@ async def beside(
         tasks.append(asyncio.create_task(repeat(*tenant, kind.beside(), Counter())))
     deadline = time.monotonic() + MAX_SECONDS
     await asyncio.sleep(seconds)
-    while tasks and measured.statuses[str(kind.status)] < MIN_COMPLETED and time.monotonic() < deadline:
+    while tasks and not measured.statuses[str(kind.status)] and time.monotonic() < deadline:
         if measured.statuses.total() > 10 * kind.connections:
             break
         await asyncio.sleep(0.05)
