@@ -142,7 +142,7 @@ class Server:
             "node.poll": (PollNode, lambda m: self._leading.nodes.poll(m)),
             "node.report": (ReportAllocs, lambda m: self._leading.nodes.report(m)),
             "node.caches": (ReportCaches, lambda m: self._leading.caches.report(m, self.blobs.store)),
-            "caches.usage": (CacheSum, lambda which: _done(self._leading.caches.usage(which))),
+            "caches.usage": (str, lambda which: _done(self._leading.caches.usage(which))),
             ENCRYPTED: (EncryptedCall, self._handle_encrypted),
             "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
