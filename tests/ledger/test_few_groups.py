@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from orch.agent.ledger.core import Claim
+from orch.agent.ledger.core import LINGER, MAX_DOUBLINGS, Claim
 from orch.agent.ledger.layout import CPU, MEMORY, Slot
 from tests.ledger.test_core import TOTALS, Host, gpus
 
@@ -88,7 +88,7 @@ def test_the_single_blocks_of_release_0_2_0_stay_until_large_groups_replace_them
     assert (host.free(CPU), count(host, CPU), count(host, "GPU")) == (20, 3, 4)
 
 
-def test_removals_die_out_until_rays_own_work_waits() -> None:
+def test_removals_become_rare_until_rays_own_work_waits() -> None:
     host, rng = Host(), random.Random(1)
     removed = []
     for _ in range(200):  # a job every quarter of an hour
@@ -99,8 +99,11 @@ def test_removals_die_out_until_rays_own_work_waits() -> None:
         host.now += 1_000
         host.run(0.25)
         removed.append(host.removed)
-    assert removed[-1] - removed[150] < removed[50] / 10 and removed[-1] < 450
+    assert removed[-1] - removed[150] < 50 < removed[50] / 5, "less than one removal for each job"
     assert len(host.granted) <= 14 and host.ledger.keeps_unused(host.now)
     host.ledger.demanded, memory = {"GPU"}, host.free(MEMORY)
     host.run(2.5)
     assert (host.free("GPU"), host.free(MEMORY)) == (4, memory) != (4, 6_000)
+    host.now += LINGER * 2**MAX_DOUBLINGS
+    host.run(2.5)
+    assert host.free(MEMORY) == 6_000, "without any demand too, Ray gets everything back in the end"

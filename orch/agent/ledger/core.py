@@ -18,8 +18,9 @@ LINGER: Final = 2.0
 """Seconds for which a granted group is kept after it was last needed, at least."""
 REMOVALS_PER_DOUBLING: Final = 32
 """Ray's head keeps a record of every removed group forever. Unless Ray's own work waits for a resource, the time for
-which its unused groups are kept therefore doubles again and again: to a year after about 770 removals."""
-MAX_DOUBLINGS: Final = 32
+which its unused groups are kept therefore doubles again and again."""
+MAX_DOUBLINGS: Final = 11
+"""About an hour, because a program that polls `ray.available_resources()` creates no demand that orch could see."""
 NOTICE_AFTER: Final = 1.0
 FAIL_OPEN_AFTER: Final = 10.0
 """How long an allocation waits for CPU or memory when Ray does not respond. It never starts without its GPUs."""
