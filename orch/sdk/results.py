@@ -14,7 +14,7 @@ import msgspec
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY as CALLS_KEY
 from orch.model.calls import Outcome, OutcomePage
-from orch.model.errors import OrchError, SystemFailure
+from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.sdk import threads
 from orch.sdk.task import runner
 
@@ -67,11 +67,17 @@ class OutcomeReader:
     page: OutcomePage = OutcomePage()  # noqa: RUF009
 
     def _get(self, path: str, **params: Any) -> Any:
-        return self.client.get(path, namespace=self.namespace, job=self.job_id, **params).data
+        try:
+            return self.client.get(path, namespace=self.namespace, job=self.job_id, **params).data
+        except NotFound as error:
+            raise NotFound(
+                f"{error}: the results of job {self.job_id!r} end with its garbage collection or purge, so submit it "
+                "again. For a collected job, progress() still has the counts, and the web UI has the failed calls"
+            ) from error
 
     def counts(self) -> OutcomePage:
-        """A page without outcomes."""
-        return msgspec.convert(self._get("/v1/calls", counts_only=True), OutcomePage)
+        """A page without outcomes, also of a garbage-collected run."""
+        return msgspec.convert(self._get("/v1/calls", counts_only=True, collected=True), OutcomePage)
 
     def read(self, seconds: float) -> tuple[Outcome, ...]:
         """The next outcomes, waiting for some; an outcome may come again."""
