@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from orch.cli.command import Call, command, option
+from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 
@@ -16,7 +16,7 @@ MAX_LISTED: Final = 10
 @command(
     "[options] <job>",
     option("o", "Directory to write to. Default: the current directory.", value="directory"),
-    option("list", "Print the size and name of each file instead of writing the files.", False),
+    switch("list", "Print the size and name of each file instead of writing the files."),
     takes=(1, 1),
 )
 def outputs(call: Call) -> None:
