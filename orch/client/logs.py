@@ -18,6 +18,8 @@ T = TypeVar("T")
 Source = TypeVar("Source", bound=Hashable)
 
 POLL_SECONDS: Final = 0.2
+ARCHIVE_UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
+"""The first line of a stored log whose start is missing for now."""
 
 
 def log_chunks(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[bytes]:

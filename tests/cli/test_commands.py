@@ -16,6 +16,7 @@ import pytest
 
 from orch.cli.completion import SCRIPTS, complete
 from tests.cli.conftest import Run
+from tests.cli.test_advice import use_terminal
 
 pytestmark = pytest.mark.slow
 
@@ -151,9 +152,12 @@ def test_following_the_logs_keeps_the_two_streams_apart_until_the_task_exits(run
     assert ran.code == 1 and ran.err.startswith("Error: cannot read the logs: ")
 
 
-def test_job_logs_print_one_attempt_after_the_other(run: Run, tmp_path: Path) -> None:
+def test_job_logs_print_one_attempt_after_the_other(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for script in ("seq 3000", "printf last"):
         assert run("job", "run", "-wait", job_file(tmp_path, "twice", script, type="batch")).code == 0
+    piped = [f"g[0] main | {line}" for line in (*range(1, 3001), "last")]
+    assert run("job", "logs", "twice").out.splitlines() == run("job", "logs", "-f", "twice").out.splitlines() == piped
+    use_terminal(monkeypatch)
     first = [f"g[0] main (version 0, attempt 1) | {number}" for number in range(1, 3001)]
     assert run("job", "logs", "twice").out.splitlines() == [*first, "g[0] main (version 1, attempt 1) | last"]
 

@@ -108,6 +108,8 @@ def test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable(tmp
                 b"[orch: earlier output is in the archive, which cannot be read now]",
                 LONG[-4096:],
             )
+            with pytest.raises(AssertionError, match="could not be read: their start is in the archive"):
+                cli(world, "job", "logs", "early")
         wait_until(lambda: is_archived(world, "late") and not world.row("late").output_bytes)
         maintain(world, later=7200)
         assert stored(world, "default")[0] < 1 << 20

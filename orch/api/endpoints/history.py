@@ -15,6 +15,7 @@ from orch.actors.server import Server
 from orch.api.server.node_proxy import Sender
 from orch.api.server.query import Query
 from orch.api.server.routes import call
+from orch.client.logs import ARCHIVE_UNREADABLE
 from orch.model.calls import OutcomePage
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.job_history import OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail
@@ -28,7 +29,6 @@ MAX_LISTED: Final = 1000
 MAX_LOSSES: Final = 20
 CUT: Final = b"[orch: earlier output was not kept]\n"
 NOT_UPLOADED: Final = b"[orch: earlier output is not in the archive yet]\n"
-UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
 PARTIAL: Final = b"\n[orch: the node was lost, and later output with it]\n"
 
 
@@ -200,7 +200,7 @@ async def _content(
         try:
             size = await archive.size(path)
         except SystemFailure:
-            marker = UNREADABLE
+            marker = ARCHIVE_UNREADABLE
     if size is not None and archive is not None:
         if (at := start_in(size)) < size:
             async for part in archive.read(path, at):

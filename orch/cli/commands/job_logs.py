@@ -15,7 +15,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import find_job, path
 from orch.cli.render import nanoseconds
 from orch.client.base import BUSY_SECONDS
-from orch.client.logs import follow_all
+from orch.client.logs import ARCHIVE_UNREADABLE, follow_all
 from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
@@ -43,8 +43,9 @@ Key = tuple[str, str, str]
 def logs(call: Call) -> None:
     """Print the logs of all of a job's allocations.
 
-    Each line is prefixed with its allocation and task, and with the attempt if a batch job has run an allocation more
-    than once. Exits 1 if some logs cannot be read, for example because the node has garbage-collected the allocation.
+    Each line is prefixed with its allocation and task, and on a terminal with the attempt if a batch job has run an
+    allocation more than once. Exits 1 if some logs cannot be read, for example because the node has garbage-collected
+    the allocation.
     """
     job_id, call.client.namespace = find_job(call, call.args[0])
     kinds = tuple(kind for kind in ("stdout", "stderr") if call.on(kind)) or ("stdout", "stderr")
@@ -161,7 +162,7 @@ class _Streams:
         for alloc, attempt in _attempts(allocs):
             if flags.get("group") not in (None, "", alloc["TaskGroup"]):
                 continue
-            if attempt != shown and not follows:  # one attempt after the other
+            if attempt != shown:  # first finish the logs that are not followed
                 for _ in range(PARALLEL_READS):
                     self._slots.acquire()
                 self._slots.release(PARALLEL_READS)
@@ -173,6 +174,7 @@ class _Streams:
     def _add(self, alloc: Json, task: str, attempt: str, follows: bool) -> Iterator[Key]:
         colour = COLOURS[len(self._streams) // len(self._kinds) % len(COLOURS)]
         name = alloc["Name"].removeprefix(f"{self._job_id}.")
+        attempt = attempt if self._call.is_terminal else ""  # scripts match on the prefix
         for kind in self._kinds:
             if (key := (alloc["ID"], task, kind)) not in self._streams:
                 self._streams[key] = self._call.colour(f"{name} {task}{attempt} |", colour) + " ", follows
@@ -185,6 +187,8 @@ class _Streams:
         rest = b""
         try:
             for part in log_parts(self._call, *key, follow=follows):
+                if part.startswith(ARCHIVE_UNREADABLE):
+                    self._errors[key[0]] = OrchError("their start is in the archive, which cannot be read now")
                 *lines, rest = (rest + part).split(b"\n")
                 yield from ((prefix, line) for line in lines)
         except OrchError as error:
