@@ -61,7 +61,7 @@ def members(name):
                 is_assigned = isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
                 if is_assigned and getattr(node.value, "id", "") == "self":
                     found.setdefault(node.attr)
-        found |= dict.fromkeys(vars(base).get("__annotations__", ()))
+        found |= dict.fromkeys(inspect.get_annotations(base))
         found |= {key: parameters(value) if inspect.isfunction(value) else None for key, value in vars(base).items()}
     return {key: found[key] for key in sorted(found) if not key.startswith("_")}
 
