@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
 
 from orch.cli.command import Call
 from orch.cli.render import size
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 BAR_WIDTH: Final = 24
 ACCELERATORS: Final = ("gpu", "tpu")
 

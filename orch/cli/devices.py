@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.render import short
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 HEAD: Final = ("Device", "Model", "Holder", "Utilization", "Memory", "Temperature", "Health")
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterable, Iterator
+from typing import Final
 
 from orch.cli.render import table
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 MOST_LINES: Final = 12
 SCORERS: Final = (
     "binpack", "devices", "job-anti-affinity", "node-reschedule-penalty", "node-affinity", "allocation-spread",

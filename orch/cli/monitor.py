@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import Call
 from orch.cli.lookup import path
 from orch.cli.render import moment, short
 from orch.cli.shapes import shaped
 from orch.cli.tables import alloc_list, deployment_text, placement_failures, waiting_for_capacity
+from orch.model.values import Json
 
 POLL: Final = "1s"
 """Wait time of each blocking query."""
 UNPLACED: Final = 2
 OVER: Final = ("successful", "failed", "cancelled", "blocked")
 DONE: Final = ("complete", "failed", "canceled")
-Json = Mapping[str, Any]
 
 
 def monitor(call: Call, eval_id: str, *, verbose: bool = False) -> int:

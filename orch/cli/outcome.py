@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any
 
 from orch.cli.command import Call
@@ -10,8 +10,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import path
 from orch.cli.render import short
 from orch.model.errors import NotFound
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 def list_jobs(call: Call, **params: Any) -> list[Json]:

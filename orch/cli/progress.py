@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import Call
 from orch.cli.lookup import path
 from orch.cli.render import duration, nanoseconds, short
 from orch.cli.shapes import shaped
 from orch.cli.terminal import control
+from orch.model.values import Json
 
 OVER: Final = ("successful", "failed", "cancelled", "blocked")
 WIDTH: Final = 24
 SPINNER: Final = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
-Json = Mapping[str, Any]
 
 
 def watch_deployment(call: Call, id: str) -> Json:

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from orch.cli.command import Call
 from orch.cli.render import short
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 def faults_of(node: Json) -> list[str]:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import Call
 from orch.cli.lookup import path
 from orch.cli.render import table
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 AMOUNTS: Final = {
     "CPU": "CPU Usage", "Cores": "Core Usage", "MemoryMB": "Memory Usage", "MemoryMaxMB": "Memory Max Usage",
 }  # fmt: skip

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 
 from orch.cli.command import Call
 from orch.cli.failure import Failure
@@ -14,12 +14,12 @@ from orch.cli.monitor import UNPLACED, monitor
 from orch.cli.render import moment, pairs, short, table
 from orch.cli.terminal import control
 from orch.model.errors import NotFound, SystemFailure
+from orch.model.values import Json
 
 POLL_SECONDS: Final = 0.5
 RETRY_SECONDS: Final = 60.0
 """How long following continues while the local region does not respond."""
 OVER: Final = ("successful", "failed", "superseded", "stopped")
-Json = Mapping[str, Any]
 
 
 def spans(job: Json) -> bool:

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from orch.cli.failure import Failure
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 OVER: Final = ("complete", "failed", "lost")
 
 

@@ -6,8 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 def job_list(jobs: Iterable[Json], *, with_namespace: bool = False) -> str:

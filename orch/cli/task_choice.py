@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import Call, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_alloc, find_job, path
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 JOB: Final = switch("job", "Treat the first argument as a job and use its newest running allocation.")
 GROUP: Final = option("group", "With -job, choose the allocation from this task group.", value="name", needs="job")
 TASK: Final = option(

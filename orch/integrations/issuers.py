@@ -12,7 +12,7 @@ import ssl
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, final
+from typing import Final, final
 
 import aiohttp
 import msgspec
@@ -20,6 +20,7 @@ from joserfc import jwk
 
 from orch.acl.identities import Head, LoginSettings, keys_of_set, keys_of_strings, suits
 from orch.model.errors import SystemFailure, Unauthorized
+from orch.model.values import Json
 from orch.platform.tls import client_context
 
 DEADLINE: Final = 8.0
@@ -31,8 +32,6 @@ LONGEST: Final = 3600.0
 MAX_RESPONSE: Final = 1 << 20
 MAX_KNOWN: Final = 1000
 DISCOVERY: Final = "/.well-known/openid-configuration"
-
-Json = Mapping[str, Any]
 
 
 @dataclass(slots=True)

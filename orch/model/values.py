@@ -11,6 +11,8 @@ if TYPE_CHECKING:
 
 K = TypeVar("K")
 V = TypeVar("V")
+Json = Mapping[str, Any]
+"""A JSON object that is only read."""
 
 NANOSECOND: Final = 1
 MICROSECOND: Final = 1_000

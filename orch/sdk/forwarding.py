@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final, Protocol
 
@@ -13,12 +13,12 @@ import aiohttp
 
 from orch.client.sync_client import Client, error_of
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, OrchError, SystemFailure
+from orch.model.values import Json
 from orch.platform.reset import reset
 
 CHUNK: Final = 256 << 10
 LOOPBACK: Final = "127.0.0.1"
 
-Json = Mapping[str, Any]
 Report = Callable[[str], None]
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option
@@ -10,8 +9,6 @@ from orch.cli.commands.acl_tokens import token_text
 from orch.cli.hcl_file import read_source
 from orch.cli.lookup import path
 from orch.cli.render import pairs, table
-
-Json = Mapping[str, Any]
 
 
 @command("[options] [<path>]", JSON, TEMPLATE, takes=(0, 1))

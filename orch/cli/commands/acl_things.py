@@ -12,8 +12,7 @@ from orch.cli.flags import Flag
 from orch.cli.hcl_file import read_source
 from orch.cli.lookup import path
 from orch.cli.render import pairs, table
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 class Kind(NamedTuple):

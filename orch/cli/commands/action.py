@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from contextlib import closing
-from typing import Any
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.alloc_exec import ESCAPE, connect, has_terminal, raw_terminal
@@ -12,8 +10,7 @@ from orch.cli.failure import Failure, said
 from orch.cli.lookup import find_alloc, find_job, path
 from orch.cli.websocket import WebSocket
 from orch.model.errors import OrchError
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 @command(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -14,8 +14,7 @@ from orch.cli.lookup import path
 from orch.cli.render import moment, nanoseconds, size, table
 from orch.cli.task_choice import GROUP, JOB, chosen_alloc
 from orch.model.errors import OrchError
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 @command(

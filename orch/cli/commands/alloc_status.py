@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.devices import HEAD, device_rows
@@ -12,9 +11,9 @@ from orch.cli.lookup import find_alloc, path
 from orch.cli.render import age, go_duration, moment, nanoseconds, pairs, short, size, table
 from orch.cli.tables import placement_scores
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
 MIB = 1 << 20
-Json = Mapping[str, Any]
 
 
 @command(

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
@@ -22,8 +21,7 @@ from orch.cli.tables import (
     placement_failures,
     waiting_for_capacity,
 )
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 @command(

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from shlex import quote
-from typing import Any
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
@@ -12,8 +10,7 @@ from orch.cli.job_diff import job_diff
 from orch.cli.lookup import find_job, path
 from orch.cli.render import as_json, moment, pairs
 from orch.cli.shapes import shaped
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 @command(

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import TEMPLATE, Call, command, filled, switch
 from orch.cli.commands.job_run import from_now
@@ -17,6 +16,7 @@ from orch.cli.render import as_json, nanoseconds, table
 from orch.cli.shapes import shaped
 from orch.cli.tables import placement_failures
 from orch.cli.wrong_file import show_warnings, showing_places
+from orch.model.values import Json
 
 BROKEN: Final = 255
 """The exit code for an error, because 1 means that allocations would start or stop."""
@@ -28,7 +28,6 @@ To apply this plan:
 
 With -check-index, the submission is rejected if the job has changed since
 this plan was made."""
-Json = Mapping[str, Any]
 
 
 @command(

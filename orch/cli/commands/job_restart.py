@@ -18,8 +18,8 @@ from orch.cli.render import moment, short
 from orch.cli.restart_progress import OVER, has_restarted, has_started, starts
 from orch.cli.terminal import is_terminal
 from orch.model.errors import OrchError, UserError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 OUTAGE: Final = 60.0
 """Seconds for which the servers may be unavailable, as during an election, while the command waits."""
 PAUSE: Final = 0.5

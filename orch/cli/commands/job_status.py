@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from orch.cli import attention, regions
@@ -19,9 +19,9 @@ from orch.cli.tables import (
     job_list,
     job_status,
 )
+from orch.model.values import Json
 
 MOST_FAILED_GROUPS = 5
-Json = Mapping[str, Any]
 
 
 @command(

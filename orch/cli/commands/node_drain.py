@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
-from typing import Any
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
@@ -12,9 +10,9 @@ from orch.cli.commands.node_status import own_node
 from orch.cli.failure import Failure
 from orch.cli.lookup import ID_LENGTH, find_node, path
 from orch.cli.render import moment
+from orch.model.values import Json
 
 HOUR = 3600 * 10**9
-Json = Mapping[str, Any]
 SELF = switch("self", "Use the node of the agent that responds, instead of a node argument.")
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.commands.namespaces import write_example
@@ -14,8 +13,8 @@ from orch.cli.lookup import path
 from orch.cli.paging import FILTER, PAGES, read_page, tell_next
 from orch.cli.render import go_duration, pairs, table
 from orch.cli.tables import job_list, node_list
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 SCHEMA: Final[Schema] = {
     **dict.fromkeys(("name", "description", "node_identity_ttl"), str),
     "meta": dict,

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.lookup import read_or_none
@@ -13,8 +12,8 @@ from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
 from orch.cli.render import duration, moment, pairs, size, table
 from orch.cli.shapes import shaped
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 SECOND: Final = 1_000_000_000
 HEAD: Final = ("Position", "Job ID", "Namespace", "Priority", "Waiting", "Requested", "Reason", "Details")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
@@ -12,8 +12,8 @@ from orch.cli.hcl_file import read_block
 from orch.cli.lookup import path
 from orch.cli.quota_usage import read_usages, show_limits
 from orch.cli.render import as_json, pairs, size, table
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 EXAMPLE: Final = """name        = "team"
 description = "Combined limit for one team's jobs"
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option
 from orch.cli.failure import Failure
 from orch.cli.lookup import even, path
 from orch.cli.render import as_json, pairs, short, table
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 def _target(policy: Json) -> str:

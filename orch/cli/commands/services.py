@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.failure import Failure
@@ -11,8 +10,7 @@ from orch.cli.lookup import path
 from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
 from orch.cli.render import pairs, short, table
 from orch.cli.shapes import shaped
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 def _table(groups: Sequence[Json], *, with_namespace: bool) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -16,8 +16,8 @@ from orch.cli.hcl_file import read_block, read_source
 from orch.cli.paging import FILTER, PAGES, asked_page
 from orch.cli.render import as_json, moment, pairs, table
 from orch.model.errors import Conflict, NotFound, OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 OUT = option(
     "out",
     "Output format: table, json, hcl, go-template or none. Default: table on a terminal, otherwise json.",

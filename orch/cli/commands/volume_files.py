@@ -10,8 +10,8 @@ from typing import Any, Final
 from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.file_schema import Schema
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 _SIZE: Final = re.compile(r"(\d+\.?\d*|\.\d+)\s*(?:([kmgtpe])(i)?)?b?", re.IGNORECASE)
 _COMMON: Final[Schema] = {
     **dict.fromkeys(("type", "id", "name", "namespace", "plugin_id", "capacity_min", "capacity_max"), str),

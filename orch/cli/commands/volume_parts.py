@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
@@ -14,8 +13,8 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import path
 from orch.cli.paging import tell_next
 from orch.cli.render import moment, short, size, table
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 SNAPSHOTS: Final = "/v1/volumes/snapshot"
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.failure import Failure, said
@@ -11,8 +10,8 @@ from orch.cli.lookup import path
 from orch.cli.render import pairs, short, size, table
 from orch.cli.tables import alloc_list
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 SHORT = switch("short", "Omit the list of allocations.")
 TYPE = option("type", "Restrict the command to this type of storage: host or csi.", value="type")
 

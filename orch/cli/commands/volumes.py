@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
 from typing import Any
 
 from orch.cli.command import POLICY_OVERRIDE, VERBOSE, Call, command, option, switch
@@ -15,8 +14,8 @@ from orch.cli.file_schema import check_api_json, checked
 from orch.cli.hcl_file import read_block
 from orch.cli.lookup import path
 from orch.cli.render import moment, short
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 KNOWN = option("id", "Update the existing host volume with this ID prefix.", value="id")
 DETACH = switch("detach", "Exit without waiting for a host volume to become ready.")
 SECRET = option("secret", "Secret to pass to the CSI plugin. Repeatable.", (), "key=value")

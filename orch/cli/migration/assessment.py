@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from orch.drivers.configs import CONFIGS, config_warnings
@@ -13,10 +13,9 @@ from orch.drivers.policy import UNPRIVILEGED_CAPS, capability_names
 from orch.drivers.schema import convert, find_wrong
 from orch.interfaces import LogFiles, TaskConfig
 from orch.model.errors import DriverError
+from orch.model.values import Json
 from orch.spec.prepare import prepare
 from orch.spec.settings import ANY_CLUSTER
-
-Json = Mapping[str, Any]
 
 SET_BY_SERVERS: Final = (
     "Submission", "Status", "StatusDescription", "Stable", "Version", "VersionTag", "SubmitTime", "CreateIndex",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -11,8 +11,7 @@ from orch.cli.lookup import path
 from orch.cli.migration.assessment import portable
 from orch.client.sync_client import Client
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 CREATED: Final = "created"
 UPDATED: Final = "updated"

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, final
+from typing import Final, final
 
 from orch.cli.failure import Failure, said
 from orch.cli.lookup import path
 from orch.client.sync_client import Client
 from orch.model.errors import Forbidden, NotFound, OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 Progress = Callable[[str, int, int], None]
 """Receives what is being done, and how many of how many objects are done."""
 
