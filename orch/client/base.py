@@ -31,6 +31,7 @@ from orch.platform import WINDOWS
 from orch.platform.tls import client_context
 
 DEFAULT_ADDRESS: Final = "http://127.0.0.1:4646"
+NO_PORT: Final = " Add the port: without one, Client and the CLI use 4646, and AsyncClient uses 80 or 443."
 DEFAULT_PORT: Final = 4646
 WAIT_SECONDS: Final = 300
 """The longest wait of a blocking query."""
@@ -185,7 +186,9 @@ class Caller:
         if isinstance(error, TimeoutError):
             return Timeout(f"{self.address} did not respond in time")
         if isinstance(error, ConnectionRefusedError | FileNotFoundError):
-            return SystemFailure(f"no server responds at {self.address}: is the cluster up, and is the address right?")
+            text = f"no server responds at {self.address}: is the cluster up, and is the address right?"
+            lacks_port = self.url.port is None and self.url.scheme != "unix"
+            return SystemFailure(text + lacks_port * NO_PORT)
         if isinstance(error, socket.gaierror):
             return SystemFailure(f"cannot resolve the host of {self.address}: is the address right?")
         if isinstance(error, BadStatusLine) and not isinstance(error, ConnectionError):

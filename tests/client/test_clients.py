@@ -19,6 +19,7 @@ from orch.client import async_calls, calls
 from scripts.await_calls import awaited
 from tests.client.conftest import Connect
 from tests.requests.conftest import job
+from tests.support.ports import refusing_address
 
 
 def response(status: int = 200, body: str = "", headers: str = "") -> bytes:
@@ -153,6 +154,16 @@ def test_an_address_without_a_port_means_the_same_as_in_release_0_2_0(
     with pytest.raises(orch.SystemFailure, match="cannot resolve"):
         connect(f"{scheme}://orch.test").get("/v1/jobs")
     assert ports == [4646 if connect is orch.Client else usual_port]
+
+
+def test_a_refused_connection_to_an_address_without_a_port_names_the_default_ports(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host, port = refusing_address().rpartition("/")[2].split(":")
+    found = [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, int(port)))]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *arguments, **options: found)
+    with pytest.raises(orch.SystemFailure, match=r"no server responds at .* Add the port"):
+        connect("https://orch.test").get("/v1/jobs")
 
 
 @pytest.mark.parametrize(("path", "prefix"), [("/", ""), ("/v1/orch", "/v1/orch"), ("/orch/", "/orch")])
