@@ -225,7 +225,8 @@ class Follower:
         state = self._inspect()
         if self._has_ended:
             return
-        if sys.platform == "linux" and LINUX:  # elsewhere containers run in a virtual machine
+        # Outside Linux containers run in a virtual machine, and conda's Python lacks the call.
+        if sys.platform == "linux" and LINUX and hasattr(os, "pidfd_open"):
             pid = int(state.get("Pid") or 0)
             try:
                 self._process = os.pidfd_open(pid)
