@@ -12,6 +12,7 @@ from typing import Final
 
 SERVER: Final = {
     "nomad.orch.leader_known": "1 if this server knows a leader",
+    "nomad.orch.archive.failing": "1 while this server's uploads to the archive fail",
     "nomad.orch.disk_full": "1 while this server rejects writes because its disk is full",
     "nomad.orch.loop_lag": "ms by which the server's event loop was late, sampled four times a second",
     "nomad.orch.leader.faults": "internal errors in a duty of this server as the leader; the log has the details",
@@ -66,7 +67,6 @@ LEADER: Final = {
     "nomad.orch.quota.{used,limit}": "a quota's use and limit of each limited resource, in MHz, cores, MiB or devices",
     "nomad.quota.utilization.{cpu,memory_mb}": "MHz or MiB held under a quota",
     "nomad.orch.namespace.{cores,memory,gpus}": "cores, MiB or GPUs that a namespace's allocations hold",
-    "nomad.orch.archive.failing": "1 while uploads to the archive fail",
     "nomad.orch.archive.pending_jobs": "jobs with history that the archive has yet to receive",
     "nomad.orch.history.lost_jobs": "jobs that lost history in the last day, before it was stored or archived",
     "nomad.variables.locks.{ttl_timer,delay_timer}.num": "variable locks within their TTL, or in their lock delay",

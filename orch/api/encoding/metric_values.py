@@ -9,6 +9,7 @@ from typing import Final
 
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth
+from orch.actors.history.uploads import FAILING
 from orch.actors.regions.service import Regions
 from orch.actors.telemetry import Measure
 from orch.api.summaries.health import DEGRADED, health_of
@@ -44,6 +45,8 @@ def server_measures(replica: Replica, *, connections: int) -> Iterator[Measure]:
         "state.snapshotIndex": state.index,
     }
     yield from (Measure(f"nomad.{name}", value, {}) for name, value in values.items())
+    if FAILING not in replica.telemetry.gauges:  # the uploader has yet to finish a round
+        yield Measure(FAILING, 0, {})
     yield from replica.telemetry.measures(time.monotonic())
     for job in list(state.jobs()):  # the caller may serve other requests between two series
         summary = state.job_summary(job.namespace, job.id)
