@@ -73,8 +73,8 @@ SERVICE: Final = "".join((
 ))  # fmt: skip
 BATCH: Final = block('job "@JOB@"', block("parameterized", meta_required=["a"]), task("main", "true"), type="batch")
 _INVOKED: Final = re.compile(r"\b(?:n|code|quiet) ((?:[a-z][a-z-]* ?)+)")
-_PODMAN_PREFIX: Final = re.compile(r"^\S+ stdout [FP] ?" if NOMAD else "$^", re.M)
-"""Nomad's podman driver leaves podman's timestamp and stream name on each line."""
+_PODMAN_PREFIX: Final = re.compile(r"^\S+ stdout (?:P (.*)\n|F ?)", re.M)
+"""Nomad's podman driver leaves podman's timestamp and stream name on each line; `P` marks a partial line."""
 _SHORT: Final = {"run": "job run", "stop": "job stop", "exec": "alloc exec", "action": "job action"}
 
 COVERED: Final[dict[str, tuple[str, ...]]] = {}
@@ -143,7 +143,7 @@ def check_task(driver: str, case: Case, run: Run, job: str = "") -> None:
     run.group("batch", NO_RETRY, case.group, main, job=job)
     is_complete = run.finished()["ClientStatus"] == "complete"
     output = run.until(run.logs, "output") if is_complete else "FAILED"
-    assert " ".join(_PODMAN_PREFIX.sub("", output).split()) == case.expected
+    assert " ".join((_PODMAN_PREFIX.sub(r"\1", output) if NOMAD else output).split()) == case.expected
 
 
 def check_command(script: str, expected: str, run: Run) -> None:
