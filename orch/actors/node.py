@@ -83,6 +83,7 @@ class NodeAgent:
     _recovery: asyncio.Task[None]
     _endpoint: HostEndpoint
     _spool: SpoolKeeper
+    _spooling: asyncio.Task[None]
     _lock: int
 
     def __init__(self, name: str, servers: Servers, *, clock: Clock | None = None) -> None:
@@ -129,7 +130,8 @@ class NodeAgent:
         self._lock = lock
         self._endpoint = HostEndpoint(client, self._host_changed, self._ray_devices)
         self._spool = SpoolKeeper(self._servers, client)
-        self._changes.add(asyncio.create_task(self._check_spool()))
+        self._spooling = asyncio.create_task(self._check_spool())
+        self._changes.add(self._spooling)
         self._recovery = asyncio.create_task(asyncio.to_thread(client.recover))
         self._task = asyncio.create_task(self._run())
 

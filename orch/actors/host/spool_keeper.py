@@ -27,7 +27,7 @@ class SpoolKeeper:
     """One for each node agent."""
 
     def __init__(self, servers: Servers, client: Client) -> None:
-        self._servers, self._node_id, self._spool = servers, client.node_id, Spool(client.data_dir)
+        self._servers, self._node_id, self._client = servers, client.node_id, client
         self._kept = 0
 
     async def check(self) -> None:
@@ -38,11 +38,12 @@ class SpoolKeeper:
 
     async def _round(self) -> int:
         """Returns how many entries remain."""
-        entries, kept = await asyncio.to_thread(self._spool.entries), 0
+        spool = Spool(self._client.data_dir)
+        entries, kept = await asyncio.to_thread(spool.entries), 0
         for start in range(0, len(entries), MAX_ENTRIES):
             batch = tuple(entries[start : start + MAX_ENTRIES])
             needed = (await self._ask(SpoolReport(node_id=self._node_id, entries=batch))).needed
-            await asyncio.to_thread(self._spool.release, [one for at, one in enumerate(batch) if at not in needed])
+            await asyncio.to_thread(spool.release, [one for at, one in enumerate(batch) if at not in needed])
             kept += len(needed)
         return kept
 

@@ -247,6 +247,7 @@ class Cluster:
         self.network.add(name, agent, running.process, name)
         agent.start(cast(Client, host), lock=-1)  # the agent only crashes, so it never closes the lock
         agent._endpoint._sampling.cancel()  # it would measure the real host, on a real thread
+        agent._spooling.cancel()  # likewise for the real disk
         self.loop.create_task(host.report_to(agent))
 
     async def within(self, name: str, look: Callable[[Server], Any], *, timeout: float) -> Any:
