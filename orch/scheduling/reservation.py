@@ -16,6 +16,7 @@ import numpy as np
 
 from orch.model.alloc import Allocation
 from orch.model.bundle import EvalBundle
+from orch.model.fit import core_speeds
 from orch.model.job import BATCH, SYSBATCH, Job, TaskGroup
 from orch.model.resources import AllocatedDevice
 from orch.model.values import HOUR
@@ -105,6 +106,10 @@ def _most_per_node(placer: Placer) -> Ints:
         )
         by_value = np.array([value or 0 for value in memo.values] or [0], np.int64)
         most = np.minimum(most, by_value[memo.codes[view.kind_of[: view.size]]] // whole)
+    if ask.cores:
+        memo = view.ask_rows("core count", lambda node: len(core_speeds(node)))
+        by_value = np.array([value or 0 for value in memo.values] or [0], np.int64)
+        most = np.minimum(most, by_value[memo.codes[: view.size]] // ask.cores)
     if placer.hosts is not None:
         most = np.minimum(most, 1)
     return np.where(placer.static, np.maximum(most, 0), 0)

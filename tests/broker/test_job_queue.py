@@ -92,6 +92,15 @@ def test_nothing_is_reserved_for_a_job_that_cannot_fit() -> None:
     assert not queue_of(cluster)
 
 
+def test_a_job_with_more_cores_than_any_node_has_is_infeasible() -> None:
+    cluster = cluster_of()
+    for name, cores in (("running", 3), ("later", 4), ("huge", 5)):
+        asked = job(name, seconds=100)
+        asked["TaskGroups"][0]["Tasks"][0]["Resources"] = {"Cores": cores, "MemoryMB": 64}
+        cluster.submit(asked)
+    assert queue_of(cluster)["huge"].reason == "infeasible" != queue_of(cluster)["later"].reason
+
+
 def test_nothing_is_reserved_for_a_held_job() -> None:
     cluster = cluster_of()
     cluster.ask("quota.upsert", Quota={"Name": "q", "Limits": [{"Region": "global", "RegionLimit": {"CPU": 500}}]})

@@ -219,7 +219,7 @@ CHANGES: Final[Mapping[str, tuple[str, Apply]]] = {
     PORT_TAKEN: ("use a dynamic port, or free {}", _dynamic_ports),
     "devices: ": ("free devices on the node ({})", free_nodes),
     "too few free cores": ("free cores on the node, or request fewer", _free_cores),
-    "max allocation exceeded": ("raise the node's limit of allocations", _node_has(node_max_allocs=0)),
+    "max allocation exceeded": ("raise the node option node_max_allocs", _node_has(node_max_allocs=0)),
 }  # fmt: skip
 """By the prefix of a filter reason. The first match wins; `{}` is the rest of the reason."""
 

@@ -163,7 +163,7 @@ def test_a_node_with_a_port_collision_is_not_a_candidate() -> None:
     [
         ({"Constraints": [{"Operand": "distinct_hosts"}]}, "drop distinct_hosts, or add nodes"),
         ({"Networks": [{"Mode": "host", "ReservedPorts": [PORT]}]}, "use a dynamic port, or free http=80"),
-        ({}, "raise the node's limit of allocations"),
+        ({}, "raise the node option node_max_allocs"),
     ],
 )
 def test_a_suggestion_is_evaluated_without_the_limit_that_it_removes(group: dict[str, Any], remedy: str) -> None:
