@@ -140,3 +140,11 @@ def test_the_program_is_asked_to_stop_and_killed_before_the_lock_expires() -> No
     assert [(lease.is_ending(now), lease.is_over(now)) for now in (10, 11, 13)] == [(0, 0), (1, 0), (1, 1)]
     lease.renewed(sent=10, now=11)
     assert lease.is_over(13)
+
+
+def test_a_root_key_is_removed_by_the_id_that_the_list_shows(run: Run) -> None:
+    assert run("operator", "root", "keyring", "rotate").code == 0
+    listed = run("operator", "root", "keyring", "list").out.splitlines()
+    old = next(line.split()[0] for line in listed if "inactive" in line)
+    assert run("operator", "root", "keyring", "remove", "-force", old).code == 0
+    assert old not in run("operator", "root", "keyring", "list").out

@@ -206,8 +206,13 @@ def _key_table(call: Call, keys: Iterable[Json]) -> str:
 def remove_key(call: Call) -> None:
     """Delete a root key that is no longer in use."""
     with call.trying("Keyring request failed"):
-        call.client.delete(f"/v1/operator/keyring/key/{call.args[0]}", force=call.on("force") or None)
-    call.say(f"Removed root key {call.args[0]}")
+        key_id = call.args[0]
+        if key_id == short(key_id):  # as `keyring list` prints an ID; a whole ID needs no permission to list
+            known = [one["KeyID"] for one in call.client.get("/v1/operator/keyring/keys").data or ()]
+            matches = [one for one in known if short(one) == key_id]
+            key_id = matches[0] if len(matches) == 1 else key_id
+        call.client.delete(f"/v1/operator/keyring/key/{key_id}", force=call.on("force") or None)
+    call.say(f"Removed root key {key_id}")
 
 
 @command(
