@@ -18,6 +18,8 @@ from orch.cli.command import Call
 from orch.cli.main import main
 from orch.client.sync_client import Client
 from orch.model.values import SECOND
+from orch.runtime.health.checks import CheckResult
+from orch.runtime.health.services import _output
 from orch.sdk.handle import JobHandle
 from tests.support.secured import job_of, shell_task
 from tests.support.threaded_cluster import ThreadedCluster, threaded_cluster
@@ -106,6 +108,10 @@ def test_a_check_that_fails_before_its_task_has_started_says_so(cluster: Threade
     expected = re.compile(r'task "t" has not started \(.*nomad/jobs/blocked.*\), so check "alive"')
     wait_until(lambda: any(expected.match(one["Message"]) for one in job.health()["Problems"] or ()), "the cause")
     job.stop(purge=True)
+
+
+def test_a_failing_check_names_the_status_that_its_body_lacks() -> None:
+    assert _output(CheckResult(id="c", mode="", status="failure", status_code=404, output="no")) == "status 404: no"
 
 
 def test_an_update_under_load_loses_no_request(cluster: ThreadedCluster) -> None:

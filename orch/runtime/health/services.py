@@ -67,7 +67,7 @@ class AllocServices:
     def check_states(self) -> tuple[CheckState, ...]:
         """The state of every check, whether the node or Consul runs it."""
         own = (
-            CheckState(service=one.service, check=one.check, task=one.task, status=one.status, output=one.output)
+            CheckState(service=one.service, check=one.check, task=one.task, status=one.status, output=_output(one))
             for one in self.results.values()
         )
         return (*own, *self._consul.check_states)
@@ -145,3 +145,9 @@ class AllocServices:
             address=service.address or address,
             port=port,
         )
+
+
+def _output(result: CheckResult) -> str:
+    """The output of a failed HTTP check is the response's body, which may not name the status."""
+    is_unnamed = result.status == "failure" and result.status_code and str(result.status_code) not in result.output
+    return f"status {result.status_code}: {result.output}" if is_unnamed else result.output
