@@ -4,9 +4,10 @@
 
 The servers run in one other process, with ACLs, the audit log and fake nodes, but no scheduler: schedulers are
 processes of their own, and the tenant's plans run their code. The ordinary client reads, lists and registers a job in
-turn. `loop` is the most CPU time, threads included, between two turns of the server's event loop, and `gc_ms` the
-longest garbage collection. `server_cpu_ms` is the p99 of the servers' CPU time during an ordinary request, which other
-load on the machine affects little. A kind runs until the tenant has completed a request with the expected status.
+turn. `loop` is the most CPU time, threads included, between two turns of the server's event loop; `own_ms` counts
+only the loop's thread, and `gc_ms` is the longest garbage collection. `server_cpu_ms` is the p99 of the servers' CPU
+time during an ordinary request, which other load on the machine affects little. A kind runs until the tenant has
+completed a request with the expected status.
 Exits 1 if a p99 is above 250 ms, or if a kind completes nothing.
 """
 
@@ -58,7 +59,7 @@ async def serve(folder: Path, port: int, servers: int) -> None:
     """Run the servers. Each line on stdin is answered with the longest loop turn and collection since the last line."""
     from orch.api.server.http import serve as serve_http
 
-    cluster, voters, longest = LocalCluster(folder), tuple(range(1, servers + 1)), [0.0, 0.0]
+    cluster, voters, longest = LocalCluster(folder), tuple(range(1, servers + 1)), [0.0] * 3
     for server_id in voters:
         cluster.start_server(server_id, voters, options={"acl_enabled": "1", "audit.enabled": "1"})
     await until(lambda: cluster.server.state().cluster_id)
@@ -68,9 +69,10 @@ async def serve(folder: Path, port: int, servers: int) -> None:
     shorten_pauses()
     loop = asyncio.get_running_loop()
 
-    def tick(before: float) -> None:
+    def tick(before: float, own_before: float) -> None:
         longest[0] = max(longest[0], time.process_time() - before)
-        loop.call_later(0.002, tick, time.process_time())
+        longest[2] = max(longest[2], time.thread_time() - own_before)
+        loop.call_later(0.002, tick, time.process_time(), time.thread_time())
 
     def on_collection(phase: str, _: object) -> None:
         collecting.append(time.thread_time())
@@ -79,7 +81,7 @@ async def serve(folder: Path, port: int, servers: int) -> None:
 
     collecting: list[float] = []
     gc.callbacks.append(on_collection)
-    tick(time.process_time())
+    tick(time.process_time(), time.thread_time())
     http = asyncio.create_task(serve_http(cluster.server, "127.0.0.1", port, on_open=lambda: print(flush=True)))
     while await loop.run_in_executor(None, sys.stdin.readline):
         measured, state = tuple(longest), cluster.server.state()
@@ -90,7 +92,7 @@ async def serve(folder: Path, port: int, servers: int) -> None:
             )
             await cluster.server.replica.propose(ApplyPlanResults(allocs_updated=(alloc,)))
         print(*measured, flush=True)
-        longest[:] = 0.0, 0.0
+        longest[:] = [0.0] * 3
     http.cancel()
 
 
@@ -211,8 +213,9 @@ def measure(process: subprocess.Popen[str], port: int, wanted: argparse.Namespac
         print(file=process.stdin, flush=True)
         config = {"servers": wanted.servers, "requests": len(latencies), "tenant": dict(statuses)}
         spread(f"tenants.{name}", latencies, **config, server_cpu_ms=round(p99(cpu_times) * 1e3))
-        turn, collection = (float(one) * 1e3 for one in process.stdout.readline().split())
-        report(f"tenants.{name}.loop", turn, "ms", gc_ms=round(collection), rss_mib=server.memory_info().rss >> 20)
+        turn, collection, own = (float(one) * 1e3 for one in process.stdout.readline().split())
+        parts = {"own_ms": round(own), "gc_ms": round(collection), "rss_mib": server.memory_info().rss >> 20}
+        report(f"tenants.{name}.loop", turn, "ms", **parts)
         if p99(latencies) > TARGET_SECONDS:
             failed["above_target"].append(name)
         if kind.connections and not statuses[str(kind.status)]:
