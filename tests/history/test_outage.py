@@ -7,7 +7,7 @@ import pytest
 from orch.cli.attention import show_cluster
 from orch.model.values import DAY
 from orch.runtime.fs import gc, spool
-from orch.state.job_history import saved_allocs
+from orch.state.job_history import histories, saved_allocs
 from tests.history.conftest import batch, world_of
 from tests.history.test_history import LONG, OUTPUT, cli, maintain, stored
 from tests.history.test_limits import MODEL, collected, files, is_archived, outage, trim
@@ -68,6 +68,10 @@ def test_past_every_limit_the_node_keeps_what_the_archive_lacks(tmp_path, monkey
         assert "Needs attention" not in attention(world)
 
 
+def indexed_jobs(state):
+    return sum(bool(row.record and saved_allocs(row)) for row in histories(state).values())
+
+
 def test_a_new_job_with_the_same_id_does_not_cost_the_waiting_outputs(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive)}) as world:
@@ -75,6 +79,8 @@ def test_a_new_job_with_the_same_id_does_not_cost_the_waiting_outputs(tmp_path):
             collected(world, "nightly", MODEL, task=OUTPUT)
             wait_until(lambda: world.row("nightly").outputs_kept_on)
             world.finish(batch("nightly", "echo small > local/model", task=OUTPUT))
+            # Maintenance two hours ahead would delete a piece that is written but not yet in the index.
+            wait_until(lambda: world.cluster.read(indexed_jobs) == 2)
             maintain(world, later=7200)
         wait_until(lambda: not health(world)["PendingJobs"])
         assert sum(one.stat().st_size for one in files(archive)) > 1_500_000
