@@ -106,14 +106,14 @@ async def listen(server: Server, settings: ServerSettings) -> None:
         if server.trouble.startswith("the HTTP API"):
             server.trouble = ""
 
-    told = ""
+    reported = ""
     while True:
         try:
             while server.replica.is_left_behind:
                 clear_error()
                 await asyncio.sleep(LISTEN_SECONDS)
             await serve(server, settings.http_host, settings.http_port, on_open=clear_error)
-            told = ""
+            reported = ""
             continue
         except UserError as error:
             server.trouble = f"the HTTP API cannot serve TLS: {error}"
@@ -124,9 +124,9 @@ async def listen(server: Server, settings: ServerSettings) -> None:
                 f"the HTTP API cannot listen on {settings.http_host}:{settings.http_port}: {error}: "
                 "choose another port with -http-port, or stop the program that uses it"
             )
-        if server.trouble != told:
-            told = server.trouble
-            logging.getLogger("orch").error(told)
+        if server.trouble != reported:
+            reported = server.trouble
+            logging.getLogger("orch").error(reported)
         await asyncio.sleep(LISTEN_SECONDS)
 
 

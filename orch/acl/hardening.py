@@ -65,7 +65,7 @@ def _access(state: Snapshot, settings: Mapping[str, Any]) -> Iterator[HardeningC
     if not problem and not state.acl_bootstrap_index():
         problem = "ACLs are not bootstrapped: the first caller of the bootstrap endpoint gets a management token."
     yield _check("acl", "ACLs", problem, "Run `orch up -acl`, then `orch acl bootstrap`.")
-    is_open = principal_of_secret(state, "", 0).rights.grants_anything()
+    is_open = principal_of_secret(state, "", 0).acl.grants_anything()
     problem = "Requests without a token have the privileges of the policy `anonymous`." if is_open else ""
     yield _check("anonymous", "Anonymous access", problem, "`orch acl policy delete anonymous`")
     methods = (one for one in state.acl_auth_methods() if one.type == "JWT")

@@ -20,7 +20,7 @@ ANONYMOUS: Final = ACLToken(accessor_id="anonymous", name="Anonymous Token", typ
 class Principal(NamedTuple):
     """The caller of a request: its privileges, and its token (None for a workload, or when ACLs are disabled)."""
 
-    rights: ACL = MANAGEMENT
+    acl: ACL = MANAGEMENT
     token: ACLToken | None = None
     alloc_id: str = ""
     """The allocation whose workload identity authenticated the request."""

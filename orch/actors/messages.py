@@ -268,7 +268,7 @@ class Nothing(Record):
     """A request without arguments."""
 
 
-class Tell(Record):
+class LeaderOperation(Record):
     """A leader operation that is not a write: `gc`, the leader's `facts`, or to `renew` a lock."""
 
     what: str

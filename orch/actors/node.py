@@ -110,7 +110,7 @@ class NodeAgent:
         self._registering = asyncio.Lock()
         self._is_record_stale = False
         self._parking: asyncio.Task[None] | None = None
-        self._mouths = TunnelListeners(servers)
+        self._tunnel_listeners = TunnelListeners(servers)
         self._port: ApiPort | None = None
         self._keeping: asyncio.Task[None] | None = None
         self._was_eligible: bool | None = None
@@ -119,7 +119,7 @@ class NodeAgent:
     def for_tasks(self, node_id: str, secret_id: str) -> ServersForTasks:
         """The server RPC client for this node's tasks."""
         proof = ReportAllocs(node_id=node_id, secret_id=secret_id, epoch=self._epoch)
-        return ServersForTasks(self._servers, self._loop, proof, self._mouths)
+        return ServersForTasks(self._servers, self._loop, proof, self._tunnel_listeners)
 
     def start(self, client: Client, lock: int) -> None:
         """Adopt the tasks that run here, then register and poll for allocations.
@@ -148,7 +148,7 @@ class NodeAgent:
 
     def answer_api(self, host: str, port: int) -> None:
         """Proxy the HTTP API on this port whenever no server on this host serves it."""
-        self._port = ApiPort(self._mouths, host, port)
+        self._port = ApiPort(self._tunnel_listeners, host, port)
         self._keeping = asyncio.create_task(self._port.keep())
 
     async def close(self, *, stop_tasks: bool = False) -> None:
@@ -157,7 +157,7 @@ class NodeAgent:
         if self.health is not None:
             await asyncio.to_thread(self.health.close)
         self._endpoint.close()
-        self._mouths.close()
+        self._tunnel_listeners.close()
         await end_tasks([task for task in (self._task, self._keeping, *self._changes) if task is not None])
         if not self._registered.is_set():  # or pending reports would block forever
             self._is_unknown = True
@@ -177,9 +177,9 @@ class NodeAgent:
 
         Raises: SystemFailure if no leader accepted the updates; the client retries.
         """
-        asyncio.run_coroutine_threadsafe(self.tell(allocs), self._loop).result()
+        asyncio.run_coroutine_threadsafe(self.report_async(allocs), self._loop).result()
 
-    async def tell(self, allocs: tuple[Allocation, ...]) -> None:
+    async def report_async(self, allocs: tuple[Allocation, ...]) -> None:
         """`report`, on the event loop."""
         if urgent := self._reports.add(allocs):
             try:

@@ -133,7 +133,7 @@ class Secrets:
     def _acl_of(self, request: ReadVariables, state: Snapshot) -> ACL:
         alloc_on_node(state, request.alloc_id, request.node_id)
         claims = {"nomad_allocation_id": request.alloc_id, "nomad_task": request.task}
-        return principal_of_claims(state, claims).rights
+        return principal_of_claims(state, claims).acl
 
     async def answer(self, request: ReadVariables | SignIdentity, replica: Replica) -> object:
         """Serve a task, which may start before a follower has its allocation or a new cluster has its first key."""

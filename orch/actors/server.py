@@ -36,6 +36,7 @@ from orch.actors.messages import (
     EndDelivery,
     FakeNodeCall,
     Forwarded,
+    LeaderOperation,
     LeaveNode,
     LoadView,
     MembershipChange,
@@ -49,7 +50,6 @@ from orch.actors.messages import (
     ReportCaches,
     SignIdentity,
     SubmitPlans,
-    Tell,
     UpdateEvals,
 )
 from orch.actors.multiregion import Multiregion
@@ -147,7 +147,7 @@ class Server:
             "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
             "ask": (Ask, self._execute),
-            "tell": (Tell, lambda m: self._leader_state.told(m)),
+            "tell": (LeaderOperation, lambda m: self._leader_state.operate(m)),
             "group.change": (MembershipChange, lambda m: self._leading.membership.change(m)),
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
         }

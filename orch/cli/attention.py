@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from orch.cli.command import Call
@@ -13,8 +13,8 @@ from orch.cli.lookup import path
 from orch.cli.quarantine import faults_of, summary_of
 from orch.cli.render import age, short, wrapped
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 MOST_SHOWN: Final = 5
 """Entries of each kind: degraded jobs, failed jobs, nodes."""
 RECENT: Final = 24 * 3600 * 10**9

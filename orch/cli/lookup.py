@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -13,10 +13,10 @@ from orch.cli.shapes import shaped
 from orch.cli.tables import alloc_list, deployment_list, job_list, node_list
 from orch.model.errors import NotFound, OrchError
 from orch.model.path_segments import segment
+from orch.model.values import Json
 
 ID_LENGTH = 36
 HEX = frozenset("0123456789abcdefABCDEF-")
-Json = Mapping[str, Any]
 
 
 def path(*parts: str) -> str:

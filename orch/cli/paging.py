@@ -30,7 +30,7 @@ def read_page(call: Call, kind: str, where: str) -> tuple[list[Any], str]:
     return in_order(kind, shaped(kind, data)), meta.next_token
 
 
-def tell_next(call: Call, token: str) -> None:
+def print_next_token(call: Call, token: str) -> None:
     """Print the command for the next page, if there is a next page."""
     if token:
         given = [shlex.quote(f"-{name}={value}") for name, value in call.parsed.flags.items()

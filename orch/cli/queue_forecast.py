@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import Call
 from orch.cli.commands.quotas import quota_request
 from orch.cli.render import duration, moment, table, wrapped
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 HEAD: Final = ("Position", "Job ID", "Namespace", "Expected Start", "In", "Details")
 SECOND: Final = 1_000_000_000
 

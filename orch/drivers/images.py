@@ -26,7 +26,7 @@ from orch.options.drivers import IMAGE_DELAY, PULL_TIMEOUT
 from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.spec.durations import parse_duration
 
-Tell = Callable[[str], None]
+Reporter = Callable[[str], None]
 
 PROGRESS_PERIOD: Final = 10.0
 REMOVE_DELAY: Final = IMAGE_DELAY.default / SECOND
@@ -69,10 +69,10 @@ class Images:
         for name in tuple(self._pulled.names):  # a timer may already remove a name
             self._remove_later(name)
 
-    def provide(self, config: Mapping[str, Any], task_dir: str, tell: Tell, cancellation: threading.Event) -> str:
+    def provide(self, config: Mapping[str, Any], task_dir: str, report: Reporter, cancellation: threading.Event) -> str:
         """Pull or load the task's image if necessary. Returns the daemon's name for the image.
 
-        `tell` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
+        `report` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
         """
         name = image_name(config)
         if name.startswith(ARCHIVES):
@@ -90,7 +90,7 @@ class Images:
             found = self._find(name)
             wants_newest = is_true(config.get("force_pull")) or split_image(name)[1] == "latest"
             if found is None or (wants_newest and not config.get("load")):
-                self._pull(name, config, tell, cancellation, is_here=found is not None)
+                self._pull(name, config, report, cancellation, is_here=found is not None)
                 found = self._find(name)
         finally:
             lock.release()
@@ -159,34 +159,34 @@ class Images:
         return names
 
     def _pull(
-        self, name: str, config: Mapping[str, Any], tell: Tell, cancellation: threading.Event, *, is_here: bool
+        self, name: str, config: Mapping[str, Any], report: Reporter, cancellation: threading.Event, *, is_here: bool
     ) -> None:
         auth = merged(config.get("auth"))
         login = {inside: auth[key] for key, inside in LOGIN.items() if auth.get(key)} or None
         seconds = parse_duration(str(config.get("image_pull_timeout") or PULL_TIMEOUT.default_text)) / SECOND
-        tell("Downloading image")
+        report("Downloading image")
         header: str | None = None
         try:
             header = self._credentials.header(self._client, split_image(name)[0], login)
         except (DockerException, StoreError) as error:
             problem = f"cannot get the registry credentials from the host: {error}"
         else:
-            problem = self._try_pull(name, header, seconds, tell, cancellation)
+            problem = self._try_pull(name, header, seconds, report, cancellation)
         if problem and header != "" and is_true(config.get("auth_soft_fail")):
-            problem = self._try_pull(name, "", seconds, tell, cancellation)
+            problem = self._try_pull(name, "", seconds, report, cancellation)
         if not problem:
             with self._guard:
                 self._pulled.note(name)
         elif is_here and not is_true(config.get("force_pull")):
-            tell(f"The pull of {name} failed, so the task runs this node's copy, which may be older: {problem}")
+            report(f"The pull of {name} failed, so the task runs this node's copy, which may be older: {problem}")
         else:
             raise DriverError(
                 f"cannot pull the image {name}: {problem}", recoverable="not found" not in problem.lower()
             )
 
-    def _try_pull(self, name: str, header: str, seconds: float, tell: Tell, cancellation: threading.Event) -> str:
+    def _try_pull(self, name: str, header: str, seconds: float, report: Reporter, cancellation: threading.Event) -> str:
         """Returns an error message, or ""."""
-        progress = _Progress(tell)
+        progress = _Progress(report)
         repository, tag = split_image(name)
         try:
             for step in self._download(repository, tag, header, seconds=seconds, cancellation=cancellation):
@@ -229,8 +229,8 @@ class _Ledger:
 class _Progress:
     """Reports the progress of a pull periodically."""
 
-    def __init__(self, tell: Tell) -> None:
-        self._tell = tell
+    def __init__(self, report: Reporter) -> None:
+        self._report = report
         self._next = time.monotonic() + PROGRESS_PERIOD
         self._layers: dict[str, tuple[int, int]] = {}
 
@@ -242,7 +242,7 @@ class _Progress:
         if self._layers and time.monotonic() >= self._next:
             self._next += PROGRESS_PERIOD
             here, total = (sum(column) // MIB for column in zip(*self._layers.values(), strict=True))
-            self._tell(f"Downloading image: {here} of {total} MiB")
+            self._report(f"Downloading image: {here} of {total} MiB")
 
 
 def image_name(config: Mapping[str, Any]) -> str:

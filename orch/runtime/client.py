@@ -164,7 +164,7 @@ class Client:
                 for name, one in consuls.items()
             },
             changed=self._reporter.changed,
-            tell=self._outbox.tell,
+            send=self._outbox.send,
             disabled_drivers=disabled,
             task_env=lambda task: self.task_env(task),
         )
@@ -247,7 +247,7 @@ class Client:
                 if alloc.id in self._runners:
                     failed += 1
                 else:
-                    self._reporter.tell(cannot_run(alloc, error))
+                    self._reporter.send(cannot_run(alloc, error))
         self.heard_from_servers()
         self._is_complete = self._is_complete or wanted.full
         if self._is_complete and time.monotonic() >= self._next_search:
@@ -300,7 +300,7 @@ class Client:
     def _add(self, alloc: Allocation, job: Job | None) -> None:
         if alloc.is_terminal:
             if not alloc.is_client_terminal:
-                self._reporter.tell(never_ran(alloc))
+                self._reporter.send(never_ran(alloc))
             return
         if alloc.awaits_quota:  # the servers send the allocation again when it may start
             return

@@ -87,7 +87,7 @@ class Shared:
     consuls: Mapping[str, ConsulCluster]
     """By cluster name; empty if orch's service catalog replaces Consul."""
     changed: Callable[[str], None]
-    tell: Callable[[Callable[[], None]], None]
+    send: Callable[[Callable[[], None]], None]
     disabled_drivers: Mapping[str, Driver] = field(default_factory=dict)
     """These start no task, but still supervise and stop the tasks that they started earlier."""
     counters: TaskCounters = field(default_factory=TaskCounters)

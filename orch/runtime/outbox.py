@@ -27,7 +27,7 @@ class Outbox:
         self._thread = threading.Thread(target=self._run, name="outbox", daemon=True)
         self._thread.start()
 
-    def tell(self, call: Callable[[], None]) -> None:
+    def send(self, call: Callable[[], None]) -> None:
         """Queue a call."""
         with self._changed:
             self._waiting.append(call)

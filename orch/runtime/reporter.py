@@ -48,7 +48,7 @@ class Reporter:
                 self._waiting[alloc_id] = None
                 self._condition.notify()
 
-    def tell(self, alloc: Allocation) -> None:
+    def send(self, alloc: Allocation) -> None:
         """Send this state of an allocation that has no runner."""
         with self._condition:
             self._waiting[alloc.id] = alloc

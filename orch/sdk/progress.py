@@ -57,14 +57,14 @@ def last_error(alloc: Json) -> str:
     if not task and (checks := _failing_checks(alloc)):
         return f"check {checks[0]['Check']!r} of service {checks[0]['Service']!r} fails: {checks[0]['Output']}"
     events = (alloc["TaskStates"][task]["Events"] or ()) if task else ()
-    telling = [
+    causes = [
         event["DisplayMessage"]
         for event in events
         if event["Type"] == "Terminated"
         or "Fail" in event["Type"]
         or (event.get("FailsTask") and event["Type"] != "Not Restarting")
     ]
-    return f"task {task!r}: {telling[-1]}" if telling else ""
+    return f"task {task!r}: {causes[-1]}" if causes else ""
 
 
 @dataclass(frozen=True)

@@ -27,15 +27,15 @@ def test_a_token_has_the_policies_of_its_roles() -> None:
     """An unchanged ACL resolves to the same object."""
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="client", roles=({"ID": "r", "Name": "staff"},)))
     first = principal_of_secret(store.snapshot(), "s", 0)
-    assert first.rights.allows("default", "read-job")
-    assert not first.rights.allows("default", "submit-job")
-    assert principal_of_secret(store.snapshot(), "s", 0).rights is first.rights
+    assert first.acl.allows("default", "read-job")
+    assert not first.acl.allows("default", "submit-job")
+    assert principal_of_secret(store.snapshot(), "s", 0).acl is first.acl
 
 
 def test_expired_deleted_and_unknown_tokens_are_rejected() -> None:
     """A token is expired from exactly its expiration time."""
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="management", expiration_time=10))
-    assert principal_of_secret(store.snapshot(), "s", 9).rights.is_management
+    assert principal_of_secret(store.snapshot(), "s", 9).acl.is_management
     with pytest.raises(Expired):
         principal_of_secret(store.snapshot(), "s", 10)
     store.apply(5, ACLTokenDelete(accessor_ids=("a",)))
@@ -48,7 +48,7 @@ def test_no_privileges_are_granted_without_a_policy() -> None:
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="client"))
     principal = principal_of_secret(store.snapshot(), "", 0)
     assert principal.token is ANONYMOUS
-    assert not principal.rights.allows("*", "read-job")
+    assert not principal.acl.allows("*", "read-job")
     with pytest.raises(Forbidden):
         principal_of_claims(store.snapshot(), {"nomad_allocation_id": "none"})
 
@@ -63,15 +63,15 @@ def _workload(job_acl: dict[str, str] | None, **alloc: str) -> Principal:
 def test_a_workload_gets_only_policies_that_name_it_exactly() -> None:
     own = {"Namespace": "default", "JobID": "web", "Group": "g", "Task": "t"}
     for length in range(1, 5):
-        assert _workload(dict(list(own.items())[:length])).rights.allows("default", "read-job")
+        assert _workload(dict(list(own.items())[:length])).acl.allows("default", "read-job")
     others = ({"Namespace": "other"}, {"JobID": "we"}, {"JobID": "web2"}, {"Group": "h"}, {"Task": "u"})
     for job_acl in (None, {}, *({**own, **change} for change in others)):
-        assert not _workload(job_acl).rights.grants_anything()
+        assert not _workload(job_acl).acl.grants_anything()
 
 
 def test_a_workload_identity_expires_with_its_allocation() -> None:
     running = _workload(None)
-    assert running.accessor == "alloc:a1" and running.rights.allows_variable("default", "nomad/jobs/web", "read")
+    assert running.accessor == "alloc:a1" and running.acl.allows_variable("default", "nomad/jobs/web", "read")
     with pytest.raises(Forbidden):
         _workload(None, client_status="complete")
 
@@ -81,11 +81,11 @@ def test_a_dispatched_job_has_the_identity_of_its_parent() -> None:
     cluster.apply(JobRegister(job=make_job("web/1", ParentID="web"), namespace="default"))
     job = cluster.store.snapshot().job("default", "web/1")
     cluster.apply(ApplyPlanResults(job=job, allocs_updated=(make_alloc("a1", "n1", job_id="web/1"),)))
-    workload = principal_of_claims(cluster.store.snapshot(), {"nomad_allocation_id": "a1"}).rights.workload
+    workload = principal_of_claims(cluster.store.snapshot(), {"nomad_allocation_id": "a1"}).acl.workload
     assert workload is not None and workload.job == "web"
 
 
 def test_a_policy_stored_by_an_earlier_release_stays_in_force() -> None:
     store = _store(ACLToken(accessor_id="a", secret_id="s", type="client", policies=("readers",)))
     store.apply(5, ACLPolicyUpsert(policies=(ACLPolicy(name="readers", rules=f"{READ}\nunknown {{}}"),)))
-    assert principal_of_secret(store.snapshot(), "s", 0).rights.allows("default", "read-job")
+    assert principal_of_secret(store.snapshot(), "s", 0).acl.allows("default", "read-job")

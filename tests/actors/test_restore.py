@@ -114,7 +114,7 @@ async def test_a_late_report_of_an_undone_stop_does_not_complete_a_batch_job(tmp
         sent, arrived, handle = [], threading.Event(), server.handle
 
         def restore_slowly(store, *arguments):
-            sent.append(asyncio.run_coroutine_threadsafe(agent.tell(late), loop))
+            sent.append(asyncio.run_coroutine_threadsafe(agent.report_async(late), loop))
             wait_until(arrived.is_set, "the report")
             return after_restore(store, *arguments)
 
@@ -132,7 +132,7 @@ async def test_a_late_report_of_an_undone_stop_does_not_complete_a_batch_job(tmp
         if moment == "after an agent restart":
             cluster.start_node("n1")
         else:
-            await (asyncio.wrap_future(sent[0]) if sent else agent.tell(late))
+            await (asyncio.wrap_future(sent[0]) if sent else agent.report_async(late))
 
         (alloc,) = server.state().allocs()
         assert not alloc.is_terminal

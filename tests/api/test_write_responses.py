@@ -24,7 +24,7 @@ from orch.actors.secrets import active_key
 from orch.api.endpoints.variables import write
 from orch.api.server.query import Query
 from orch.api.server.router import Router
-from orch.api.server.routes import ROUTES, Route, Untold
+from orch.api.server.routes import ROUTES, Route, Undocumented
 from orch.model.command import CSIVolumeClaim, DeploymentStatusUpdateRequest, NodeRegister
 from orch.model.deployment import DeploymentStatusUpdate
 from orch.model.node import Node
@@ -314,7 +314,7 @@ async def write_nodes_and_volumes(writers: Writers, directory: Path) -> None:
 
 def unreached(sent: list[Sent]) -> set[str]:
     """The names of the handlers that write to the log, and that got none of these requests."""
-    calls = [route for route in ROUTES if route.kind == "call" and route.gives is not Untold]
+    calls = [route for route in ROUTES if route.kind == "call" and route.gives is not Undocumented]
     router: Router[Route] = Router((route.methods, route.path, route) for route in calls)
     places = ((router.find("/v1/" + one.path.partition("?")[0]), one.method) for one in sent)
     reached = {place.methods[method].handler for place, method in places if place is not None}

@@ -20,8 +20,8 @@ YIELD_SECONDS: Final = 15.0
 class ApiPort:
     """Holds the port while no server on this host does."""
 
-    def __init__(self, mouths: TunnelListeners, host: str, port: int) -> None:
-        self._mouths = mouths
+    def __init__(self, tunnels: TunnelListeners, host: str, port: int) -> None:
+        self._tunnel_listeners = tunnels
         self._address = (host, port)
         self._listener: socket.socket | None = None
         self._left_until = 0.0
@@ -43,7 +43,7 @@ class ApiPort:
             return  # a server on this host serves the port
         with ExitStack() as on_fault:
             on_fault.enter_context(listener)
-            self._mouths.open(listener, CLIENTS)
+            self._tunnel_listeners.open(listener, CLIENTS)
             on_fault.pop_all()
         self._listener = listener
 
@@ -52,5 +52,5 @@ class ApiPort:
         self._left_until = asyncio.get_running_loop().time() + YIELD_SECONDS
         listener, self._listener = self._listener, None
         if listener is not None:
-            await self._mouths.release(listener)
+            await self._tunnel_listeners.release(listener)
         return listener is not None

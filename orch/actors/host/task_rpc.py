@@ -43,13 +43,13 @@ class ServersForTasks:
     """Implements `interfaces.Servers` for one node."""
 
     def __init__(
-        self, servers: Servers, loop: asyncio.AbstractEventLoop, proof: ReportAllocs, mouths: TunnelListeners
+        self, servers: Servers, loop: asyncio.AbstractEventLoop, proof: ReportAllocs, tunnels: TunnelListeners
     ) -> None:
         """`proof` is an empty report of the node: it carries the node's ID, secret and epoch."""
         self._servers = servers
         self._loop = loop
         self._proof = proof
-        self._mouths = mouths
+        self._tunnel_listeners = tunnels
 
     def register_services(self, services: Sequence[ServiceRegistration]) -> None:
         """Register or renew services in the service catalog."""
@@ -140,11 +140,11 @@ class ServersForTasks:
 
     def answer_api(self, listener: socket.socket) -> Callable[[], None]:
         """Proxy this socket's connections to a server's API. The returned function closes the socket."""
-        self._loop.call_soon_threadsafe(self._mouths.open, listener)
+        self._loop.call_soon_threadsafe(self._tunnel_listeners.open, listener)
 
         def close() -> None:
             if not self._loop.is_closed():
-                self._loop.call_soon_threadsafe(self._mouths.shut, listener)
+                self._loop.call_soon_threadsafe(self._tunnel_listeners.shut, listener)
 
         return close
 

@@ -29,7 +29,7 @@ from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.leadership.scheduler_liveness import SchedulerLiveness
 from orch.actors.leadership.view_feed import ViewFeed, encoded
 from orch.actors.leadership.watchdog import Watchdog
-from orch.actors.messages import Dequeue, EndDelivery, LoadView, Refresh, Tell, UpdateEvals, Work
+from orch.actors.messages import Dequeue, EndDelivery, LeaderOperation, LoadView, Refresh, UpdateEvals, Work
 from orch.actors.rpc.transport import Peers
 from orch.actors.server_options import heartbeat_policy, rejection_policy, thresholds
 from orch.actors.telemetry import Measure
@@ -230,7 +230,7 @@ class Leader:
 
     # --- operators -------------------------------------------------------------------------------------------------
 
-    async def told(self, request: Tell) -> LeaderFacts | tuple[Measure, ...] | None:
+    async def operate(self, request: LeaderOperation) -> LeaderFacts | tuple[Measure, ...] | None:
         """Execute an operator's action or query. Raises: NotFound."""
         match request.what:
             case "facts":

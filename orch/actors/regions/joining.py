@@ -182,7 +182,7 @@ def _authorize(regions: LocalRegion, token: str) -> str:
     if not is_on(server.settings) or not server.state().acl_bootstrap_index():
         return ""
     with suppress(UserError):
-        if (principal := principal_of_secret(server.state(), token, server.clock.now())).rights.is_management:
+        if (principal := principal_of_secret(server.state(), token, server.clock.now())).acl.is_management:
             return principal.accessor
     raise Forbidden(
         f'Permission denied: joining region "{regions.name}" needs a management token of that region. Pass the '

@@ -122,7 +122,7 @@ def list_tokens(state: Snapshot, query: Query) -> Found:
 @read("/v1/acl/token/self", gives=objects.ACLToken)
 def own_token(state: Snapshot, query: Query) -> Found:
     """The caller's token."""
-    token = query.holder.token
+    token = query.principal.token
     if token is None:
         return Found(missing="ACL token not found", index=state.table_index("acl_token"))
     return Found(token_json(token), token.modify_index or state.table_index("acl_token"))
@@ -131,8 +131,8 @@ def own_token(state: Snapshot, query: Query) -> Found:
 @read("/v1/acl/token/{accessor_id}", gives=objects.ACLToken)
 def one_token(state: Snapshot, query: Query) -> Found:
     """One token. Reading the caller's own token needs no capability."""
-    accessor_id, own = query.path["accessor_id"], query.holder.token
-    query.demand(query.holder.rights.is_management or (own is not None and own.accessor_id == accessor_id))
+    accessor_id, own = query.path["accessor_id"], query.principal.token
+    query.demand(query.principal.acl.is_management or (own is not None and own.accessor_id == accessor_id))
     if len(accessor_id) != ID_LENGTH:
         raise Rejected("an accessor ID has 36 characters: pass the token's full accessor ID")
     token = state.acl_token(accessor_id)
@@ -183,7 +183,7 @@ class ExchangeRequest(Record):
 @call("/v1/acl/token/onetime", gives=objects.OneTimeTokenResponse)
 async def make_one_time(server: Server, query: Query) -> Any:
     """Create a one-time secret that can be exchanged for the caller's token."""
-    token = query.holder.token
+    token = query.principal.token
     if token is None or token is ANONYMOUS:
         raise Rejected("the request has no token: send its secret ID in the X-Nomad-Token header")
     reply = await ask(server, "acl.onetime.make", {"AccessorID": token.accessor_id})
@@ -213,9 +213,9 @@ class PolicyRequest(Record):
 
 def _own_policies(state: Snapshot, query: Query) -> list[ACLPolicy]:
     """The policies that the caller may see: all for a management token, otherwise its own."""
-    if query.holder.rights.is_management:
+    if query.principal.acl.is_management:
         return sorted(state.acl_policies(), key=lambda one: one.name)
-    token = query.holder.token
+    token = query.principal.token
     return [] if token is None else sorted(policies_of(state, token), key=lambda one: one.name)
 
 
@@ -238,7 +238,7 @@ def one_policy(state: Snapshot, query: Query) -> Found:
     if not query.path["name"]:
         raise BadRequest("add the policy's name to the path")
     found = next((one for one in _own_policies(state, query) if one.name == query.path["name"]), None)
-    query.demand(found is not None or query.holder.rights.is_management)
+    query.demand(found is not None or query.principal.acl.is_management)
     return one_of(
         found, "ACL policy not found: see `orch acl policy list`", state.table_index("acl_policy"), policy_json
     )
@@ -274,7 +274,7 @@ class RoleRequest(Record):
 
 
 def _own_roles(state: Snapshot, query: Query) -> list[ACLRole]:
-    token, is_management = query.holder.token, query.holder.rights.is_management
+    token, is_management = query.principal.token, query.principal.acl.is_management
     own = {link.get("ID") for link in token.roles} if token is not None else set()
     return sorted((one for one in state.acl_roles() if is_management or one.id in own), key=lambda one: one.id)
 
@@ -291,7 +291,7 @@ def one_role(state: Snapshot, query: Query) -> Found:
     """One role, by its id or its name."""
     wanted = query.path.get("id"), query.path.get("name")
     found = next((one for one in _own_roles(state, query) if one.id == wanted[0] or one.name == wanted[1]), None)
-    query.demand(found is not None or query.holder.rights.is_management)
+    query.demand(found is not None or query.principal.acl.is_management)
     return one_of(found, "ACL role not found: see `orch acl role list`", state.table_index("acl_roles"), full)
 
 

@@ -243,7 +243,7 @@ async def change_schedulers(server: Server, query: Query) -> Any:
 
 def _check_debug(server: Server, query: Query) -> None:
     """With ACLs enabled, the route's permission has been checked already."""
-    if query.holder.token is None and not is_debug(server.settings):
+    if query.principal.token is None and not is_debug(server.settings):
         raise Forbidden("Permission denied")
 
 
@@ -283,7 +283,7 @@ def _text_of(file: str) -> str:
 @raw("GET", "/v1/agent/pprof/{profile}", "/debug/pprof/{profile}")
 async def profile(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Profile this process: `goroutine` shows the stack of every thread."""
-    if request.path.startswith("/debug/") and query.holder.token is None and not is_debug(server.settings):
+    if request.path.startswith("/debug/") and query.principal.token is None and not is_debug(server.settings):
         return web.Response(status=404)
     _check_debug(server, query)
     match query.path["profile"]:

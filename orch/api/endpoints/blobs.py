@@ -124,7 +124,7 @@ async def stored_bytes(server: Server, query: Query) -> dict[str, int]:
 
     With `caches`, the bytes of packages and models that the nodes cache instead.
     """
-    acl = query.holder.rights
+    acl = query.principal.acl
     used = await (server.cached_bytes() if query.flag("caches") else asyncio.to_thread(server.blobs.store.usage))
     return {
         name: size

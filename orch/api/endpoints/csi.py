@@ -105,7 +105,7 @@ def _find(state: Snapshot, query: Query) -> CSIVolume | None:
 
 def _find_writable(state: Snapshot, query: Query) -> CSIVolume | None:
     """The volume of the path. With the namespace `*`, only namespaces where the caller may write volumes count."""
-    acl = query.holder.rights
+    acl = query.principal.acl
     found = (one for one in state.csi_volumes() if one.id == query.path["volume_id"])
     allowed = (one for one in found if acl.allows(one.namespace, "csi-write-volume"))
     return next((one for one in allowed if query.namespaces in (None, one.namespace)), None)
@@ -167,7 +167,7 @@ def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
         namespace = query.text("namespace") or one.namespace or "default"
         if query.text("namespace") and one.namespace not in ("", namespace):
             raise BadRequest(f'volume "{one.id}" is for namespace "{one.namespace}", the request for "{namespace}"')
-        query.demand(query.holder.rights.allows(namespace, "csi-write-volume"))
+        query.demand(query.principal.acl.allows(namespace, "csi-write-volume"))
         fields = {name: getattr(one, name) for name in one.__struct_fields__}
         volume = with_known_secrets(
             server.state(), CSIVolume(**{**fields, "namespace": namespace, "name": one.name or one.id})
@@ -187,7 +187,7 @@ def _kept(query: Query, reply: Mapping[str, Any]) -> Any:
     """The response to a registration. It has the volumes' stored fields only for a caller who may read them."""
     shown = []
     for stored, plugin in unpack(result_in(reply), list[tuple[CSIVolume, PluginStatus]]):
-        if not query.holder.rights.allows(stored.namespace, "csi-read-volume"):
+        if not query.principal.acl.allows(stored.namespace, "csi-read-volume"):
             stored = replace(stored, context={}, parameters={}, read_allocs={}, write_allocs={})
         shown.append({**full(stored), **full(plugin)})
     return {"Volumes": shown, "Warnings": "", "Index": reply["Index"]}

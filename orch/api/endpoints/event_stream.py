@@ -83,11 +83,11 @@ _parts: Final = JSONCache(32 << 20)
 
 
 class Subscription(NamedTuple):
-    """A subscription: topics with their keys, and a namespace; `*` matches any. `rights` limits the events."""
+    """A subscription: topics with their keys, and a namespace; `*` matches any. `acl` limits the events."""
 
     topics: frozenset[tuple[str, str]]
     namespace: str
-    rights: ACL = MANAGEMENT
+    acl: ACL = MANAGEMENT
 
 
 class Batch(NamedTuple):
@@ -350,14 +350,14 @@ def is_wanted(event: Event, subscription: Subscription) -> bool:
         return False
     keys = (ALL, event.key, *event.filter_keys)
     is_asked = any((topic, key) in subscription.topics for topic in (event.topic, ALL) for key in keys)
-    return is_asked and (subscription.rights is MANAGEMENT or hears(subscription.rights, event))
+    return is_asked and (subscription.acl is MANAGEMENT or hears(subscription.acl, event))
 
 
 @raw("GET", "/v1/event/stream", gives=bytes, params={"index": str, "topic": list[str]})
 async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Events as lines of JSON, one for each command; `{}` is a heartbeat."""
     index = int_param(query, "index")
-    subscription = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.holder.rights)
+    subscription = Subscription(read_topics(query.lists.get("topic", ())), query.namespace, query.principal.acl)
     hub = hub_of(server)
     sender = Sender(request, {"Content-Type": "application/json", "Cache-Control": "no-cache"}, may_compress=False)
     closings = hub.closings

@@ -39,8 +39,8 @@ class ForecastRequest(Record):
 @call("/v1/queue/forecast", gives=Forecast, takes=ForecastRequest)
 async def forecast_queue(server: Server, query: Query) -> Any:
     """When each waiting job of a namespace is expected to start. Nothing is written."""
-    what_if, namespace, rights = _what_if(query), query.namespaces, query.holder.rights
-    if what_if != WhatIf() and not rights.allows_level("operator", "read"):
+    what_if, namespace, acl = _what_if(query), query.namespaces, query.principal.acl
+    if what_if != WhatIf() and not acl.allows_level("operator", "read"):
         raise Forbidden("Permission denied: a forecast with added nodes or changed quotas needs operator:read")
     if server in _busy:
         raise TooManyRequests("this server is computing another forecast: try again in a few seconds")
@@ -53,7 +53,7 @@ async def forecast_queue(server: Server, query: Query) -> Any:
     finally:
         _busy.discard(server)
     names = {one.namespace for one in forecast.jobs or ()}
-    readable = {name for name in names if namespace in (None, name) and rights.allows(name, "read-job")}
+    readable = {name for name in names if namespace in (None, name) and acl.allows(name, "read-job")}
     return full(replace(forecast, jobs=tuple(one for one in forecast.jobs or () if one.namespace in readable)))
 
 

@@ -44,14 +44,14 @@ class CollectedJob(Record):
 @call("/v1/history/jobs", methods=("GET",), gives=list[CollectedJob], params={"prefix": str})
 async def collected_jobs(server: Server, query: Query) -> Any:
     """The newest 1,000 batch jobs that were garbage-collected and have a final record. An exact match is first."""
-    state, prefix, rights = server.state(), query.text("prefix"), query.holder.rights
+    state, prefix, acl = server.state(), query.text("prefix"), query.principal.acl
     newest = {
         row.key[:2]: row
         for row in histories(state).values()
         if row.job_id.startswith(prefix) and query.namespaces in (None, row.namespace)
         if row.record is not None and row.record.is_readable
     }
-    rows = [row for key, row in newest.items() if state.job(*key) is None and rights.allows(key[0], "list-jobs")]
+    rows = [row for key, row in newest.items() if state.job(*key) is None and acl.allows(key[0], "list-jobs")]
     rows.sort(key=lambda row: (row.job_id != prefix, -row.updated_at))
     return [
         {"ID": row.job_id, "Namespace": row.namespace, "Outcome": row.outcome, "FinishTime": row.updated_at}
@@ -84,12 +84,12 @@ async def history_health(server: Server, query: Query) -> Any:
 
     Only jobs that the token may list are counted. The error's text needs `operator:read`.
     """
-    failure, state, rights = await archive_failure(server), server.state(), query.holder.rights
-    readable = {one.name for one in state.namespaces() if rights.allows(one.name, "list-jobs")}
+    failure, state, acl = await archive_failure(server), server.state(), query.principal.acl
+    readable = {one.name for one in state.namespaces() if acl.allows(one.name, "list-jobs")}
     rows = histories(state).values() if pieces_of(server).archive else ()
     losses = [one for one in recent_losses(state, server.clock.now()) if one[0].namespace in readable]
     return {
-        "Error": failure.error if rights.allows_level("operator", "read") else "",
+        "Error": failure.error if acl.allows_level("operator", "read") else "",
         "FailingSince": failure.since,
         "PendingJobs": sum(row.namespace in readable and bool(pieces_to_upload(state, row)) for row in rows),
         "Losses": [
@@ -131,7 +131,7 @@ async def stored_logs(
     found = [one for one in (row.logs if row else ()) if holds(one, alloc_id)]
     if row is None or not found or (alloc is not None and task not in alloc.task_states):
         return None
-    query.demand(query.holder.rights.allows(row.namespace, "read-logs", "read-fs"))
+    query.demand(query.principal.acl.allows(row.namespace, "read-logs", "read-fs"))
     piece = found[-1]
     tails = await pieces_of(server).read(row, piece, list[LogTail]) if piece.name else []
     if tails is None:

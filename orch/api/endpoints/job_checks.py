@@ -83,11 +83,11 @@ async def plan(server: Server, query: Query) -> Any:
         took = time.perf_counter_ns() - started
     done = replace(
         done,
-        evaluation=_without_hidden_victims(timed_eval(done.evaluation, took), server.state(), query.holder.rights),
+        evaluation=_without_hidden_victims(timed_eval(done.evaluation, took), server.state(), query.principal.acl),
         created=tuple(timed_eval(one, took) for one in done.created),
     )
     describe_plan = partial(
-        _planned, done, query.holder.rights, with_diff=request.diff, warnings=prepared.warnings, now=now
+        _planned, done, query.principal.acl, with_diff=request.diff, warnings=prepared.warnings, now=now
     )
     shown = Deferred(lambda: describe_plan() | ({"Explanations": full(done.groups)} if request.explain else {}))
     index = done.existing.modify_index if done.existing else 0
@@ -167,7 +167,7 @@ def _in_readable_namespace(query: Query, job: dict[str, Any]) -> dict[str, Any]:
     named = [value for key, value in job.items() if key.lower() == "namespace"]
     namespace = query.text("namespace") or (named[-1] if named else None) or DEFAULT_NAMESPACE
     query.demand(
-        query.holder.rights.is_management or (namespace != "*" and query.holder.rights.allows(namespace, "read-job"))
+        query.principal.acl.is_management or (namespace != "*" and query.principal.acl.allows(namespace, "read-job"))
     )
     return {**{key: value for key, value in job.items() if key.lower() != "namespace"}, "Namespace": namespace}
 

@@ -84,8 +84,8 @@ def job_document(
         raise Rejected("No path to region")
     rest = {key: value for key, value in _with_merged_maps(job).items() if key.lower() not in DECIDED}
     namespace = query.text("namespace") or known.get("namespace") or DEFAULT_NAMESPACE
-    if not query.holder.rights.is_management:
-        query.demand(may_submit(query.holder.rights, str(namespace), job, capability))
+    if not query.principal.acl.is_management:
+        query.demand(may_submit(query.principal.acl, str(namespace), job, capability))
     return {**rest, "ID": known["id"], "Region": own, "Namespace": namespace}
 
 
@@ -174,7 +174,7 @@ def checked_job(query: Query) -> dict[str, Any]:
 
 
 def _caller(query: Query) -> dict[str, Any]:
-    return {"Submitter": query.holder.accessor, "IsManager": query.holder.rights.is_management}
+    return {"Submitter": query.principal.accessor, "IsManager": query.principal.acl.is_management}
 
 
 @call(
@@ -188,7 +188,7 @@ async def deregister(server: Server, query: Query) -> Any:
     is_global, priority = query.flag("global"), query.number("eval_priority") or 0
     check_priority(priority)
     options = StopOptions(
-        submitter=query.holder.accessor,
+        submitter=query.principal.accessor,
         purge=query.flag("purge"),
         no_shutdown_delay=query.flag("no_shutdown_delay"),
         eval_priority=priority,
@@ -304,13 +304,13 @@ async def revert(server: Server, query: Query) -> Any:
     """Register an older version again."""
     request = query.read(JobRevertRequest)
     check_job_id(query, request.job_id)
-    if not query.holder.rights.is_management:  # the old version may mount volumes that the caller may not
+    if not query.principal.acl.is_management:  # the old version may mount volumes that the caller may not
         await server.replica.read_barrier()
         old = server.state().job_version(query.namespace, request.job_id, request.job_version)
         if old is not None:
             document = await asyncio.to_thread(old.to_json)
             query.demand(
-                await asyncio.to_thread(may_submit, query.holder.rights, query.namespace, document, "revert-job")
+                await asyncio.to_thread(may_submit, query.principal.acl, query.namespace, document, "revert-job")
             )
     versions = {"JobVersion": request.job_version, "EnforcePriorVersion": request.enforce_prior_version}
     reply = await ask(server, "job.revert", {**checked_job(query), **versions})

@@ -19,7 +19,7 @@ from aiohttp import web
 from prometheus_client import Metric, generate_latest
 from prometheus_client.registry import Collector
 
-from orch.actors.messages import Tell
+from orch.actors.messages import LeaderOperation
 from orch.actors.server import Server
 from orch.actors.telemetry import QUANTILES, Measure
 from orch.api.encoding.metric_catalog import CATALOG
@@ -69,7 +69,7 @@ async def server_metrics(server: Server, *, connections: int = 0, with_leader: b
     found = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
-            found += unpack(await server.handle("tell", pack(Tell(what="metrics"))), list[Measure])
+            found += unpack(await server.handle("tell", pack(LeaderOperation(what="metrics"))), list[Measure])
             found += autopilot_measures(await server.group_health())
             found += cluster_measures(server.state(), server.clock.now())
     return own + await in_time_slices(_labelled(found, host))

@@ -67,7 +67,7 @@ async def job_regions(server: Server, query: Query) -> Any:
 
 
 async def _describe(server: Server, query: Query, stamp: states.Stamp, regions: tuple[str, ...]) -> dict[str, Report]:
-    message = _message(server, query.namespace, query.path["job_id"], stamp=stamp, submitter=query.holder.accessor)
+    message = _message(server, query.namespace, query.path["job_id"], stamp=stamp, submitter=query.principal.accessor)
     names = tuple(dict.fromkeys((*regions, stamp[1])))
     calls = (attempt(Call(name, status.DESCRIBE, message, STATUS_SECONDS)) for name in names)
     return dict(zip(names, await asyncio.gather(*map(server.multiregion.converse, calls)), strict=True))

@@ -115,7 +115,7 @@ async def drain(server: Server, query: Query) -> Any:
         "DrainSpec": spec,
         "MarkEligible": wanted.mark_eligible,
         "Meta": dict(wanted.meta),
-        "UpdatedBy": f"token:{query.holder.accessor or 'acls-disabled'}",
+        "UpdatedBy": f"token:{query.principal.accessor or 'acls-disabled'}",
     }
     return await ask(server, "node.drain", {**_checked(query, wanted.node_id), **arguments})
 
@@ -238,7 +238,7 @@ async def upsert_pool(server: Server, query: Query) -> Any:
     sent, name = query.read(PoolRequest), query.path.get("name")
     if name and sent.name != name:
         raise BadRequest("Name in the body differs from the path: make them equal")
-    query.demand(query.holder.rights.allows_pool(sent.name, "write"))
+    query.demand(query.principal.acl.allows_pool(sent.name, "write"))
     pool = NodePool(**{field: getattr(sent, field) for field in PoolRequest.__struct_fields__})
     return written(await ask(server, "node_pool.upsert", {"NodePools": [to_json(pool)]}))
 

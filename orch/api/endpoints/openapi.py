@@ -12,7 +12,7 @@ import msgspec
 from orch.actors.consensus.server_status import BUILD
 from orch.actors.server import Server
 from orch.api.server.query import Query
-from orch.api.server.routes import ROUTES, Route, Untold, call
+from orch.api.server.routes import ROUTES, Route, Undocumented, call
 from orch.client import objects
 from orch.spec.json_schema import json_schema
 
@@ -50,7 +50,7 @@ async def openapi(server: Server, query: Query) -> Any:
 @cache
 def document() -> Json:
     """All documented paths with their types, as OpenAPI 3.1."""
-    routes = tuple(route for route in ROUTES if route.gives is not Untold)
+    routes = tuple(route for route in ROUTES if route.gives is not Undocumented)
     kinds = {kind: None for route in routes for kind in (route.gives, route.takes) if kind not in (None, bytes)}
     shown, schemas = _plain_names(*msgspec.json.schema_components(kinds, ref_template=_REF))
     schema_of = dict(zip(kinds, shown, strict=True))

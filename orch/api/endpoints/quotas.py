@@ -73,7 +73,7 @@ def _usage_json(quota: QuotaSpec, state: Snapshot, query: Query) -> dict[str, An
         used[limit.hash] = _limit_json(replace(limit, region_limit=held))
     return {
         "Name": quota.name,
-        "Namespaces": [name for name in namespaces_of(state, quota.name) if query.holder.rights.knows(name)],
+        "Namespaces": [name for name in namespaces_of(state, quota.name) if query.principal.acl.knows(name)],
         "Used": used,
         "CreateIndex": quota.create_index,
         "ModifyIndex": _usage_index(state),

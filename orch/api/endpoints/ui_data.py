@@ -45,7 +45,7 @@ def session(state: Snapshot, query: Query) -> Found:
     """The caller's token and capabilities. As a blocking query it returns after any change of the state."""
 
     def body() -> dict[str, Any]:
-        acl, token = query.holder.rights, query.holder.token if query.token else None
+        acl, token = query.principal.acl, query.principal.token if query.token else None
         shown = ("AccessorID", "Name", "Type", "Policies", "Roles", "ExpirationTime")
         return {
             "Token": token and {name: value for name, value in full(token).items() if name in shown},
@@ -65,7 +65,7 @@ def session(state: Snapshot, query: Query) -> Found:
 @read("/v1/ui/variable-capabilities")
 def variable_capabilities(state: Snapshot, query: Query) -> Found:
     """What the caller may do with the variable at `path`."""
-    allows, path = query.holder.rights.allows_variable, query.text("path")
+    allows, path = query.principal.acl.allows_variable, query.text("path")
     found = sorted(name for name in VARIABLE_CAPABILITIES - {DENY} if allows(query.namespace, path, name))
     return Found(found, state.index)
 
@@ -133,7 +133,7 @@ def alloc_detail(state: Snapshot, query: Query) -> Found:
         )
     need = need_of("GET", f"{ALLOC}/exec")
     assert need is not None, "every route has a permission"
-    acl = query.holder.rights
+    acl = query.principal.acl
     tasks = [task for task in alloc.task_states if need.check(acl, state, replace(query, values={"task": task}))]
     return Found({**allocs.alloc_row(alloc, time.time_ns()), "ExecTasks": tasks}, state.index)
 

@@ -48,7 +48,7 @@ async def totals(server: Server, query: Query) -> Any:
     """Free, held, idle and queued GPUs by model and by namespace."""
     asked = await _idle_cards(server)
     state, idle = server.state(), {node_id: cards for node_id, cards in asked.items() if cards}
-    readable = {one.name for one in state.namespaces() if query.holder.rights.allows(one.name, "read-job")}
+    readable = {one.name for one in state.namespaces() if query.principal.acl.allows(one.name, "read-job")}
     found = await in_time_slices(gpu_totals(state, readable, idle))
     return {**found, "UnmeasuredNodes": sum(cards is None for cards in asked.values())}
 

@@ -28,7 +28,7 @@ def usage(state: Snapshot, query: Query) -> Found:
 
     `since` is a UTC date, or a time ago such as `7d` or `12h`; the report starts at the beginning of that day.
     """
-    now, acl = time.time_ns(), query.holder.rights
+    now, acl = time.time_ns(), query.principal.acl
     first = first_day(query.text("since") or DEFAULT_SINCE, now)
 
     def report() -> dict[str, Any]:

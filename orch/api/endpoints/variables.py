@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from orch.actors.messages import Tell
+from orch.actors.messages import LeaderOperation
 from orch.actors.server import Server
 from orch.api.encoding.responses import GUESSED
 from orch.api.encoding.wire import full
@@ -57,7 +57,7 @@ def _about(variable: StoredVariable, query: Query, lock_id: str = "") -> dict[st
     names = ("Namespace", "Path", "CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime")
     shown = {name: value for name, value in full(variable).items() if name in names}
     lock = variable.lock
-    if lock is not None and (query.holder.rights.is_management or lock.id == lock_id):
+    if lock is not None and (query.principal.acl.is_management or lock.id == lock_id):
         shown["Lock"] = {
             "ID": lock.id,
             "TTL": format_duration(lock.ttl),
@@ -92,7 +92,7 @@ async def write(server: Server, query: Query) -> Any:
     path, cas = _path(query), _cas(query)
     request = query.read(VariableRequest)
     namespace = request.namespace or query.namespace
-    query.demand(query.holder.rights.allows_variable(namespace, path, "write"))
+    query.demand(query.principal.acl.allows_variable(namespace, path, "write"))
     if sum(name in query.values for name in LOCKING) > 1:
         raise BadRequest("pass only one of lock-acquire, lock-renew and lock-release")
     held = StoredVariable(namespace=namespace, path=path, lock=_lock_of(request))
@@ -190,7 +190,7 @@ async def _conflict(server: Server, query: Query, op: str, variable: StoredVaria
 def _whole(server: Server, query: Query, variable: StoredVariable, lock_id: str) -> dict[str, Any]:
     """A variable's metadata, with its items if the caller may read them."""
     shown = _about(variable, query, lock_id)
-    if query.holder.rights.allows_variable(variable.namespace, variable.path, "read"):
+    if query.principal.acl.allows_variable(variable.namespace, variable.path, "read"):
         shown["Items"] = server.secrets.items(variable, server.state())
     return shown
 
@@ -217,7 +217,7 @@ async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
     if found.lock.id != held.lock.id:
         raise Conflict("the variable is locked: send its lock ID, or wait for the release")
     try:
-        await server.handle("tell", pack(Tell(what="renew", lock=(held.namespace, held.path, held.lock.id))))
+        await server.handle("tell", pack(LeaderOperation(what="renew", lock=(held.namespace, held.path, held.lock.id))))
     except Conflict as error:
         raise Conflict("the lock has expired or was released: acquire the lock again") from error
     return _about(found, query, held.lock.id)

@@ -44,7 +44,7 @@ class WebhookStatus(Record):
 async def list_webhooks(server: Server, query: Query) -> Any:
     """The webhooks that the jobs of a namespace may name."""
     await server.replica.read_barrier()
-    state, rights = server.state(), query.holder.rights
+    state, acl = server.state(), query.principal.acl
     pending = Counter((one.namespace, one.webhook) for one in state.rows(NOTIFICATIONS).values())
     found = [
         WebhookStatus(
@@ -59,7 +59,7 @@ async def list_webhooks(server: Server, query: Query) -> Any:
         )
         for key, hook in sorted(state.rows(WEBHOOKS).items())
         if query.namespaces in (None, hook.namespace)
-        and (rights.allows(hook.namespace, "list-jobs") or rights.allows_level("operator", "read"))
+        and (acl.allows(hook.namespace, "list-jobs") or acl.allows_level("operator", "read"))
     ]
     return msgspec.to_builtins(found)
 

@@ -73,7 +73,7 @@ def check_task(server: Server, token: str) -> None:
     """Task API requests need a token even when ACLs are disabled. Raises: Unauthorized, Forbidden, Expired."""
     if not token:
         raise Unauthorized("Unauthorized")
-    Authorizer(server).holder(server.state(), token)
+    Authorizer(server).principal(server.state(), token)
 
 
 @final
@@ -83,7 +83,7 @@ class Authorizer:
     def __init__(self, server: Server) -> None:
         self._server = server
 
-    def holder(self, state: Snapshot, token: str) -> Principal:
+    def principal(self, state: Snapshot, token: str) -> Principal:
         """The caller with this token secret or workload identity. Raises: Forbidden, Expired."""
         if token.count(".") == 2:
             return principal_of_claims(state, self._server.secrets.claims(token, state))
@@ -92,7 +92,7 @@ class Authorizer:
     def accessor(self, token: str) -> str:
         """The name of a valid token; empty for any other."""
         try:
-            return self.holder(self._server.state(), token).accessor if token else ""
+            return self.principal(self._server.state(), token).accessor if token else ""
         except UserError:
             return ""
 
@@ -116,12 +116,12 @@ class Authorizer:
         if need is None:
             raise Forbidden(DENIED)
         if need is PUBLIC:
-            return route, replace(query, holder=NOBODY)
+            return route, replace(query, principal=NOBODY)
         if route.kind == "read":
             return replace(route, handler=self._reader(need, route.handler)), query
         is_late = need.is_late and query.text("ws_handshake") == "true" and not query.token
         if not is_late:
-            query = replace(query, holder=await self._check(need, query))
+            query = replace(query, principal=await self._check(need, query))
         elif (entry := audit.current.get()) is not None:
             entry.awaits_token = True
         if route.kind == "raw":
@@ -131,14 +131,14 @@ class Authorizer:
     def _allowed(self, need: Need, state: Snapshot, query: Query) -> Principal:
         """The caller. Raises: Forbidden if the caller lacks the permission."""
         try:
-            principal = self.holder(state, query.token)
+            principal = self.principal(state, query.token)
         except Expired as error:
             if need is SELF:
                 raise
             raise Forbidden(DENIED) from error
         if (entry := audit.current.get()) is not None:
             entry.identify(principal)
-        if not need.check(principal.rights, state, query):
+        if not need.check(principal.acl, state, query):
             raise Forbidden(DENIED)
         return principal
 
@@ -151,8 +151,8 @@ class Authorizer:
     def _reader(self, need: Need, handler: Any) -> Any:
         def read(state: Snapshot, query: Query) -> Found:
             principal = self._allowed(need, state, query)
-            view = state if principal.rights.is_management else VisibleState(state, principal.rights, need.shows)
-            found: Found = handler(view, replace(query, holder=principal))
+            view = state if principal.acl.is_management else VisibleState(state, principal.acl, need.shows)
+            found: Found = handler(view, replace(query, principal=principal))
             return found
 
         return read
@@ -215,5 +215,5 @@ class _Shown:
                 principal = self._authorizer._allowed(self._need, self._authorizer._server.state(), self._query)
             except Forbidden:
                 return
-            if self._need.is_exact and principal.rights is not self._query.holder.rights:
+            if self._need.is_exact and principal.acl is not self._query.principal.acl:
                 return

@@ -50,8 +50,8 @@ async def with_history(
     if row is None or row.record is None:
         return admitted
     admitted.handler(server.replica.store.lasting(), query)
-    holder = query.holder if authorizer is None else authorizer.holder(server.state(), query.token)
-    if not holder.rights.allows(row.namespace, "read-job"):
+    principal = query.principal if authorizer is None else authorizer.principal(server.state(), query.token)
+    if not principal.acl.allows(row.namespace, "read-job"):
         return admitted
     if (record := await pieces_of(server).read(row, row.record, FinalRecord)) is None:
         return admitted
@@ -61,7 +61,7 @@ async def with_history(
         present: Found = admitted.handler(state, query)
         if query.min_index and _history_for(state, route, query) is None:
             return present  # the job was purged or registered again during a blocking query
-        found: Found = route.handler(past.lasting(), replace(query, holder=holder))
+        found: Found = route.handler(past.lasting(), replace(query, principal=principal))
         return replace(found, headers={**found.headers, HEADER: "1"})
 
     return replace(admitted, handler=read)

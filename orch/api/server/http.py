@@ -50,7 +50,7 @@ from orch.api.server.permissions import PUBLIC, need_of
 from orch.api.server.query import SECOND, Query
 from orch.api.server.request_body import LONG, MAX_BODY, MAX_PUBLIC_BODY, HalfRead, decoded, read_bytes, read_short
 from orch.api.server.router import Place, Router
-from orch.api.server.routes import DEAF, ROUTES, STARTS_AT_ZERO, ApiResponse, Found, Route
+from orch.api.server.routes import IGNORES_METHOD, ROUTES, STARTS_AT_ZERO, ApiResponse, Found, Route
 from orch.api.server.tls import files_of
 from orch.model.errors import OrchError
 from orch.options.server import MAX_MAP_ENTRIES
@@ -307,8 +307,8 @@ def _method(request: web.Request, place: Place[Route]) -> str:
     reader = place.methods.get("GET")
     if request.method == "OPTIONS" and is_shared(request.path):
         return "GET"
-    is_deaf = request.method not in place.methods and reader is not None and reader.path in DEAF
-    return "GET" if is_deaf else request.method
+    ignores_method = request.method not in place.methods and reader is not None and reader.path in IGNORES_METHOD
+    return "GET" if ignores_method else request.method
 
 
 def redirect(request: web.Request, path: str) -> web.Response:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from orch.actors.consensus.server_status import LeaderFacts, ServerFacts
-from orch.actors.messages import Tell
+from orch.actors.messages import LeaderOperation
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader
@@ -51,7 +51,7 @@ async def leader_address(server: Server) -> str:
 
 async def call_leader(server: Server, what: str) -> LeaderFacts | None:
     """Send the leader a request that is not a write. Raises: NoLeader, or the leader's error."""
-    return unpack(await server.handle("tell", pack(Tell(what=what))), LeaderFacts | None)  # type: ignore[arg-type]  # a union is a type for msgspec
+    return unpack(await server.handle("tell", pack(LeaderOperation(what=what))), LeaderFacts | None)  # type: ignore[arg-type]  # a union is a type for msgspec
 
 
 def full_name(facts: ServerFacts) -> str:

@@ -100,7 +100,7 @@ def page(
     all_records = list(records)
 
     def is_wanted(record: T) -> tuple[bool, int]:
-        return (True, 0) if chosen is None else _matches(chosen, redacted(record, query.holder.rights), extra)
+        return (True, 0) if chosen is None else _matches(chosen, redacted(record, query.principal.acl), extra)
 
     def batches() -> Batches:
         runs: list[Sequence[T]] = []

@@ -143,16 +143,16 @@ def _may_stop_job(acl: ACL, state: Snapshot, query: Query) -> bool:
 
 
 SEARCHED: Final[Mapping[str, Callable[[ACL, str], bool]]] = {
-    **dict.fromkeys(("jobs", "allocs", "evals", "deployment"), lambda rights, space: rights.allows(space, "read-job")),
-    "nodes": lambda rights, space: rights.allows_level("node", "read"),
-    "node_pools": lambda rights, space: rights.knows_pools(),
-    "plugins": lambda rights, space: rights.allows_level("plugin", "list"),
-    "volumes": lambda rights, space: rights.allows(space, "csi-list-volume", "csi-read-volume"),
-    "host_volumes": lambda rights, space: rights.allows(space, "host-volume-read"),
-    "scaling_policy": lambda rights, space: rights.allows(space, "read-job", "list-scaling-policies"),
-    "vars": lambda rights, space: rights.knows("*"),
-    "namespaces": lambda rights, space: rights.knows("*"),
-    "quotas": lambda rights, space: rights.allows_level("quota", "read") or rights.knows("*"),
+    **dict.fromkeys(("jobs", "allocs", "evals", "deployment"), lambda acl, space: acl.allows(space, "read-job")),
+    "nodes": lambda acl, space: acl.allows_level("node", "read"),
+    "node_pools": lambda acl, space: acl.knows_pools(),
+    "plugins": lambda acl, space: acl.allows_level("plugin", "list"),
+    "volumes": lambda acl, space: acl.allows(space, "csi-list-volume", "csi-read-volume"),
+    "host_volumes": lambda acl, space: acl.allows(space, "host-volume-read"),
+    "scaling_policy": lambda acl, space: acl.allows(space, "read-job", "list-scaling-policies"),
+    "vars": lambda acl, space: acl.knows("*"),
+    "namespaces": lambda acl, space: acl.knows("*"),
+    "quotas": lambda acl, space: acl.allows_level("quota", "read") or acl.knows("*"),
 }
 """The permission for each search context; each match is also checked individually."""
 
@@ -191,13 +191,13 @@ def _pool(capability: str, and_nodes: str = "") -> Need:
     return Need(check)
 
 
-PUBLIC: Final = Need(lambda rights, state, query: True)
+PUBLIC: Final = Need(lambda acl, state, query: True)
 """The response is the same for all callers, and the token is not even validated."""
-OPEN: Final = Need(lambda rights, state, query: True)
+OPEN: Final = Need(lambda acl, state, query: True)
 """Any caller is admitted; the response shows what its token may see."""
 SELF: Final = Need(OPEN.check)
 """The only route whose error says that a token has expired."""
-MANAGEMENT: Final = Need(lambda rights, state, query: rights.is_management)
+MANAGEMENT: Final = Need(lambda acl, state, query: acl.is_management)
 READ_JOB: Final = spaces("read-job")
 AGENT_READ, AGENT_WRITE = level("agent", "read"), level("agent", "write")
 NODE_READ, NODE_WRITE = level("node", "read"), level("node", "write")
@@ -308,7 +308,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     "GET /v1/node/{node_id}/{other:.*}": NODE_READ,
     **{f"PUT /v1/node/{{node_id}}/{verb}": NODE_WRITE for verb in ("drain", "eligibility", "evaluate", "purge")},
     "GET /v1/node/pools": OPEN,
-    "PUT /v1/node/pools": Need(lambda rights, state, query: rights.knows_pools()),
+    "PUT /v1/node/pools": Need(lambda acl, state, query: acl.knows_pools()),
     "GET /v1/node/pool/{name:.*}": _pool("read"),
     "GET /v1/node/pool/{name}/nodes": _pool("read", and_nodes="read"),
     "GET /v1/node/pool/{name}/jobs": _pool("read"),
@@ -316,7 +316,7 @@ NEEDS: Final[Mapping[str, Need]] = {
     "DELETE /v1/node/pool/{name:.*}": _pool("delete"),
     # namespaces, variables, services, volumes, search
     "GET /v1/namespaces": OPEN,
-    "GET /v1/namespace/{name}": Need(lambda rights, state, query: rights.knows(query.path["name"])),
+    "GET /v1/namespace/{name}": Need(lambda acl, state, query: acl.knows(query.path["name"])),
     "PUT /v1/namespace": MANAGEMENT,
     "PUT /v1/namespaces/plan": MANAGEMENT,
     "* /v1/namespace/{name}": MANAGEMENT,
@@ -329,8 +329,8 @@ NEEDS: Final[Mapping[str, Need]] = {
     "PUT /v1/var/{path:.*}": OPEN,
     "DELETE /v1/var/{path:.*}": _variable("destroy"),
     "* /v1/var/{path:.*}": PUBLIC,
-    "GET /v1/services": Need(lambda rights, state, query: rights.allows_services(query.namespace)),
-    "GET /v1/service/{name:.+}": Need(lambda rights, state, query: rights.allows_services(query.namespace)),
+    "GET /v1/services": Need(lambda acl, state, query: acl.allows_services(query.namespace)),
+    "GET /v1/service/{name:.+}": Need(lambda acl, state, query: acl.allows_services(query.namespace)),
     "DELETE /v1/service/{name}/{service_id}": spaces("submit-job", "delete-service-registration"),
     "GET /v1/volumes": Need(_may_list_volumes),
     "GET /v1/volume/host/{volume_id}": spaces("host-volume-read"),

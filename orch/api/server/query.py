@@ -50,7 +50,7 @@ class Query:
     """Decrypts variables. Set in every client request."""
     plugin_secrets: Mapping[str, str] = field(default_factory=dict)
     """Secrets for a CSI plugin, from a header."""
-    holder: Principal = EVERYBODY
+    principal: Principal = EVERYBODY
     """The caller and its privileges."""
     present: Callable[[str], None] | None = None
     """Accepts a token that follows the WebSocket handshake; None if no token is awaited."""

@@ -65,7 +65,7 @@ class ApiResponse:
 ANY_METHOD: Final = ("GET", "PUT", "POST", "DELETE", "PATCH")
 Params: TypeAlias = Mapping[str, Any]
 """Parameters of a request by name, with their types."""
-DEAF: Final = frozenset(
+IGNORES_METHOD: Final = frozenset(
     {f"/v1/job/{{job_id:.*}}/{what}" for what in ("versions", "submission", "summary", "action")}
     | {f"/v1/client/allocation/{{alloc_id}}/{what}" for what in ("stats", "checks", "exec", "snapshot", "gc")}
     | {"/v1/client/fs/ls/{alloc_id}", "/v1/client/fs/{verb}/{alloc_id}", "/v1/allocation/{alloc_id}/checks"}
@@ -89,7 +89,7 @@ PAGED: Final[Params] = {"filter": str, "per_page": int, "next_token": str, "reve
 """The parameters of paginated lists."""
 
 
-class Untold:
+class Undocumented:
     """The response type of a route that is not part of the documented API."""
 
 
@@ -107,7 +107,7 @@ class Route:
     path: str
     handler: Any
     is_json: bool = True
-    gives: Any = Untold
+    gives: Any = Undocumented
     takes: type[Record] | None = None
     params: Params = field(default_factory=dict)
 
@@ -118,7 +118,7 @@ ROUTES: Final[list[Route]] = []
 def read(
     *paths: str,
     methods: tuple[str, ...] = ("GET",),
-    gives: Any = Untold,
+    gives: Any = Undocumented,
     takes: type[Record] | None = None,
     params: Params = MappingProxyType({}),
 ) -> Callable[[Read], Read]:
@@ -135,7 +135,7 @@ def call(
     *paths: str,
     methods: tuple[str, ...] = ("PUT", "POST"),
     is_json: bool = True,
-    gives: Any = Untold,
+    gives: Any = Undocumented,
     takes: type[Record] | None = None,
     params: Params = MappingProxyType({}),
 ) -> Callable[[Call], Call]:
@@ -151,7 +151,9 @@ def call(
     return register
 
 
-def raw(method: str, *paths: str, gives: Any = Untold, params: Params = MappingProxyType({})) -> Callable[[Raw], Raw]:
+def raw(
+    method: str, *paths: str, gives: Any = Undocumented, params: Params = MappingProxyType({})
+) -> Callable[[Raw], Raw]:
     """Declare a stream, a file or a WebSocket. The body is not read: `query.body` is None."""
 
     def register(function: Raw) -> Raw:

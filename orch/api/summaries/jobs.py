@@ -206,7 +206,7 @@ def job_page(state: Snapshot, query: Query, now: int) -> Steps[dict[str, Any]]:
     search, parent = query.text("search").lower(), query.text("parent")
     jobs = state.jobs_by_parent(query.namespace, parent) if parent else state.jobs(query.namespaces)
     if query.flag("mine"):
-        jobs = (job for job in jobs if job.nomad_token_id == query.holder.accessor)
+        jobs = (job for job in jobs if job.nomad_token_id == query.principal.accessor)
     rows = yield from _healths(state, (job for job in jobs if search in job.id.lower()), now)
     if not (parent or search or query.flag("mine") or query.text("status")):
         rows = [one for one in rows if not one.job.parent_id or one.status in ATTENTION]

@@ -60,7 +60,7 @@ def _end_of(alloc: Allocation) -> int:
 def owner(state: Snapshot, query: Query, job: Job) -> str:
     """The submitting token's name if the caller may read that token, or else the start of its accessor ID."""
     accessor = job.nomad_token_id
-    may_read = query.holder.rights.is_management or accessor == query.holder.accessor
+    may_read = query.principal.acl.is_management or accessor == query.principal.accessor
     token = state.acl_token(accessor) if may_read else None
     return (token.name if token else "") or accessor[:8]
 

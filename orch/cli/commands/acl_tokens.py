@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -12,8 +11,7 @@ from orch.cli.failure import Failure
 from orch.cli.lookup import path
 from orch.cli.render import moment, nanoseconds, pairs, table
 from orch.model.errors import OrchError
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 
 def token_text(token: Json) -> str:

@@ -11,7 +11,7 @@ from orch.cli.explanation import explanation
 from orch.cli.failure import Failure
 from orch.cli.lookup import HEX, ID_LENGTH, check_id, even, find_job, find_node, path, read_or_none
 from orch.cli.monitor import monitor
-from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
 from orch.cli.shapes import in_order, shaped
 from orch.cli.tables import (
@@ -178,7 +178,7 @@ def list_all(call: Call) -> None:
         call.say("There are no evaluations")
         return
     call.say(_table(found, verbose=call.on("verbose")))
-    tell_next(call, meta.next_token)
+    print_next_token(call, meta.next_token)
     call.hint("View evaluations", "evaluations")
 
 

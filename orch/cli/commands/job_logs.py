@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 from orch.cli import outcome
 from orch.cli.command import Call, command, option, switch
@@ -17,6 +17,7 @@ from orch.cli.render import nanoseconds
 from orch.client.base import BUSY_SECONDS
 from orch.client.logs import ARCHIVE_UNREADABLE, follow_all
 from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
+from orch.model.values import Json
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
 TERMINAL: Final = ("complete", "failed", "lost")
@@ -26,7 +27,6 @@ DISCOVERY_SECONDS: Final = 1.0
 BATCH: Final = ("batch", "sysbatch")
 PARALLEL_READS: Final = 16
 """Limit on concurrent reads of logs that are not followed."""
-Json = Mapping[str, Any]
 Key = tuple[str, str, str]
 """A log stream: the allocation's ID, the task, and `stdout` or `stderr`."""
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
@@ -16,8 +15,7 @@ from orch.cli.namespace_file import namespace_request
 from orch.cli.quota_usage import show_quota
 from orch.cli.render import as_json, go_duration, pairs, size, table
 from orch.model.errors import OrchError
-
-Json = Mapping[str, Any]
+from orch.model.values import Json
 
 _FILE_KEYS: Final = {
     "Quota": "quota",

@@ -10,7 +10,7 @@ from orch.cli.failure import Failure
 from orch.cli.file_schema import Schema, check_api_json, checked
 from orch.cli.hcl_file import read_block
 from orch.cli.lookup import path
-from orch.cli.paging import FILTER, PAGES, read_page, tell_next
+from orch.cli.paging import FILTER, PAGES, print_next_token, read_page
 from orch.cli.render import go_duration, pairs, table
 from orch.cli.tables import job_list, node_list
 from orch.model.values import Json
@@ -62,7 +62,7 @@ def list_all(call: Call) -> None:
         found, token = read_page(call, "NodePool", "/v1/node/pools")
     if not call.prints_data(found):
         call.say(_table(found) if found else "There are no node pools")
-        tell_next(call, token)
+        print_next_token(call, token)
 
 
 @command("[options] <node-pool>", JSON, TEMPLATE, takes=(1, 1))
@@ -94,7 +94,7 @@ def jobs(call: Call) -> None:
         found, token = read_page(call, "JobListStub", where)
     if not call.prints_data(found):
         call.say(job_list(found, with_namespace=call.namespace == "*") if found else "There are no jobs")
-        tell_next(call, token)
+        print_next_token(call, token)
 
 
 @command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, VERBOSE, takes=(1, 1))
@@ -106,7 +106,7 @@ def nodes(call: Call) -> None:
         found, token = read_page(call, "NodeListStub", where)
     if not call.prints_data(found):
         call.say(node_list(found, verbose=call.on("verbose"), with_pool=False) if found else "There are no nodes")
-        tell_next(call, token)
+        print_next_token(call, token)
 
 
 @command(

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.devices import HEAD, device_rows
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_node, path
-from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
 from orch.cli.quarantine import show_list, show_node
 from orch.cli.render import go_duration, moment, nanoseconds, pairs, size, table
 from orch.cli.shapes import in_order, shaped
 from orch.cli.tables import alloc_list, node_list
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
 MIB = 1 << 20
-Json = Mapping[str, Any]
 
 
 @command(
@@ -55,7 +54,7 @@ def status(call: Call) -> None:
     else:
         call.say("There are no nodes")
     show_list(call, found)
-    tell_next(call, meta.next_token)
+    print_next_token(call, meta.next_token)
     call.hint("All nodes in the web UI", "clients")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any, Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, option, switch
@@ -13,9 +13,9 @@ from orch.cli.commands.snapshots import bare_stale
 from orch.cli.failure import Failure
 from orch.cli.flags import boolean, integer
 from orch.cli.render import as_json, go_duration, moment, short, table
+from orch.model.values import Json
 from orch.options.kinds import DURATION
 
-Json = Mapping[str, Any]
 PEER: Final = "/v1/operator/raft/peer"
 AUTOPILOT: Final = "/v1/operator/autopilot/configuration"
 _SETTINGS: Final = (

@@ -26,8 +26,8 @@ from orch.cli.render import age, short, table, wrapped
 from orch.cli.shapes import shaped
 from orch.cli.terminal import control
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 RECENT: Final = 10 * 60 * 10**9
 MOST_FAILURES: Final = 10
 MOST_NODES: Final = 10

@@ -8,7 +8,7 @@ from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.lookup import read_or_none
-from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
 from orch.cli.render import duration, moment, pairs, size, table
 from orch.cli.shapes import shaped
 from orch.model.errors import OrchError
@@ -49,7 +49,7 @@ def list_queue(call: Call) -> None:
         call.say("No waiting jobs")
     else:
         call.say(table(rows))
-        tell_next(call, meta.next_token)
+        print_next_token(call, meta.next_token)
     if call.is_terminal and call.namespace != "*" and not call.text("job"):
         _print_other_namespaces(call)
 

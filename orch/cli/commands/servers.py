@@ -11,8 +11,8 @@ from orch.cli.failure import Failure, said
 from orch.cli.lookup import find_node
 from orch.cli.render import pairs, table
 from orch.model.errors import OrchError
+from orch.model.values import Json
 
-Json = Mapping[str, Any]
 JOIN_SECONDS: Final = 120.0
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import path
-from orch.cli.paging import FILTER, PAGES, asked_page, tell_next
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
 from orch.cli.render import pairs, short, table
 from orch.cli.shapes import shaped
 from orch.model.values import Json
@@ -73,7 +73,7 @@ def info(call: Call) -> None:
     if call.prints_data(found):
         return
     call.say(_details(found, health) if call.on("verbose") else _instances(found, health if call.is_terminal else {}))
-    tell_next(call, meta.next_token)
+    print_next_token(call, meta.next_token)
 
 
 def _instances(found: Sequence[Json], health: Mapping[str, str]) -> str:

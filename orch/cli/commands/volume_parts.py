@@ -11,7 +11,7 @@ from orch.cli.commands.volume_status import find_volume
 from orch.cli.commands.volumes import SECRET
 from orch.cli.failure import Failure
 from orch.cli.lookup import path
-from orch.cli.paging import tell_next
+from orch.cli.paging import print_next_token
 from orch.cli.render import moment, short, size, table
 from orch.model.values import Json
 
@@ -134,4 +134,4 @@ def list_snapshots(call: Call) -> None:
         pages = {"per_page": call.number("per-page"), "next_token": call.text("page-token") or None}
         found = call.client.get(SNAPSHOTS, plugin_id=plugin, **pages).data
     _show(call, found["Snapshots"])
-    tell_next(call, found.get("NextToken") or "")
+    print_next_token(call, found.get("NextToken") or "")

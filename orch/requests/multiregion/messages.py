@@ -132,11 +132,11 @@ def acl_of(snapshot: Snapshot, origin: str, accessor: str, context: Context) -> 
     if origin == own_region(context) or not is_on(context.settings):
         return MANAGEMENT
     if accessor in ("", ANONYMOUS.accessor_id):
-        return principal_of_secret(snapshot, "", context.now).rights
+        return principal_of_secret(snapshot, "", context.now).acl
     token = snapshot.acl_token(accessor)
     if token is None or not token.is_global:
         raise Forbidden("Permission denied: the token is not valid in this region; use a global token")
     try:
-        return principal_of_secret(snapshot, token.secret_id, context.now).rights
+        return principal_of_secret(snapshot, token.secret_id, context.now).acl
     except Expired as error:
         raise Forbidden("Permission denied: the token has expired") from error

@@ -78,9 +78,9 @@ def reason_to_go(limits: Limits, *, count: int, age: int, disk: DiskUse, used: i
     return ""
 
 
-def measure_disk(folder: Path) -> DiskUse:
+def measure_disk(directory: Path) -> DiskUse:
     """The usage of a directory's file system, as seen by unprivileged users."""
-    space, (inodes, free) = shutil.disk_usage(folder), disk.inodes(folder)
+    space, (inodes, free) = shutil.disk_usage(directory), disk.inodes(directory)
     usable = space.used + space.free
     return DiskUse(
         bytes=100 * space.used / usable if usable else 0.0, inodes=100 * (1 - free / inodes) if inodes else 0.0

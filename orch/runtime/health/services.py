@@ -108,7 +108,7 @@ class AllocServices:
         )
         changed = [entry for key, entry in wanted.items() if is_switched or before.get(key) != entry]
         if listed := [entry for entry in changed if entry.is_passing or not passing_only]:
-            self._shared.tell(lambda: self._shared.servers.register_services(listed))
+            self._shared.send(lambda: self._shared.servers.register_services(listed))
         own_ids = {entry.id for entry in before.values()}  # an assumed entry has no ID
         hidden = [one.id for one in changed if one not in listed and (one.health == "failing" or one.id in own_ids)]
         self._remove([*(key for key in before if key not in wanted), *hidden])
@@ -127,7 +127,7 @@ class AllocServices:
 
     def _remove(self, ids: Sequence[str]) -> None:
         if ids:
-            self._shared.tell(lambda: self._shared.servers.deregister_services(self._namespace, ids))
+            self._shared.send(lambda: self._shared.servers.deregister_services(self._namespace, ids))
 
     def _registration(
         self, alloc: Allocation, owner: str, service: Service, addresses: Addresses

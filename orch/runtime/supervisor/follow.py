@@ -28,7 +28,7 @@ from typing import Any, Final
 from orch.platform import LINUX, sockets
 
 from .kill import read_control
-from .records import REQUEST_TIMEOUT, own_marks, record, tell, tell_exit
+from .records import REQUEST_TIMEOUT, broadcast, broadcast_exit, own_marks, record
 from .rotate import RotatingFile
 from .wire import Message, receive
 
@@ -103,7 +103,7 @@ class Follower:
 
     def _follow(self) -> None:
         record(self._directory, "state.json", {**self._spec["state"], **own_marks()})
-        tell(self._watchers, {"started": self._spec["state"]})
+        broadcast(self._watchers, {"started": self._spec["state"]})
         while True:
             try:
                 self._find_process()
@@ -128,7 +128,7 @@ class Follower:
             record(self._directory, "exit.json", {**ended, "time": time.time_ns()})
         for file in self._files.values():
             file.close()
-        tell_exit(self._watchers, ended)
+        broadcast_exit(self._watchers, ended)
 
     # --- the daemon ------------------------------------------------------------------------------------------
 

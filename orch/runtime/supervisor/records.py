@@ -53,7 +53,7 @@ def _write_draft(directory: str, name: str, data: bytes) -> None:
         os.close(handle)
 
 
-def tell(connections: list[socket.socket], message: Message) -> None:
+def broadcast(connections: list[socket.socket], message: Message) -> None:
     """Send a message to every connected watcher."""
     for connection in connections:
         with contextlib.suppress(OSError):
@@ -61,6 +61,6 @@ def tell(connections: list[socket.socket], message: Message) -> None:
             send(connection, message)
 
 
-def tell_exit(connections: list[socket.socket], outcome: Message) -> None:
+def broadcast_exit(connections: list[socket.socket], outcome: Message) -> None:
     """Report a task's exit. Naming the protocol offers this supervisor for the next task."""
-    tell(connections, {"exited": outcome, "protocol": PROTOCOL} if IS_REUSED else {"exited": outcome})
+    broadcast(connections, {"exited": outcome, "protocol": PROTOCOL} if IS_REUSED else {"exited": outcome})

@@ -28,7 +28,7 @@ from orch.platform import LINUX, processes, sockets
 from .family import own_family
 from .kill import kill_cgroup, oom_kills
 from .launch import SHORTAGES, LaunchError, spawn
-from .records import REQUEST_TIMEOUT, own_marks, record, reserve, tell, tell_exit
+from .records import REQUEST_TIMEOUT, broadcast, broadcast_exit, own_marks, record, reserve
 from .rotate import RotatingFile
 from .wire import Message, receive
 
@@ -115,7 +115,7 @@ class Supervisor:
             self._start()
         except (LaunchError, OSError) as error:
             self._family.kill()
-            tell(self._watchers, {"error": str(error), "may_pass": error.errno in SHORTAGES})
+            broadcast(self._watchers, {"error": str(error), "may_pass": error.errno in SHORTAGES})
             return False
         return True
 
@@ -138,7 +138,7 @@ class Supervisor:
         }
         record(self._directory, "state.json", state)
         reserve(self._directory, "exit.json")
-        tell(self._watchers, {"started": state})
+        broadcast(self._watchers, {"started": state})
 
     def _output(self, logs: Message, stream: str) -> int:
         """Create the pipe of one output stream, and return the task's end."""
@@ -179,7 +179,7 @@ class Supervisor:
             return []
         except OSError:  # a failing disk: connected watchers still get the exit
             traceback.print_exc()
-        tell_exit(self._watchers, self._exit)
+        broadcast_exit(self._watchers, self._exit)
         return self._watchers
 
     # --- the loop ------------------------------------------------------------------------------------------
@@ -239,7 +239,7 @@ class Supervisor:
                 connection = self._commands.pop(pid)
                 if connection in self._selector.get_map():
                     self._selector.unregister(connection)
-                tell([connection], {"exited": _outcome(status)})
+                broadcast([connection], {"exited": _outcome(status)})
                 connection.close()
 
     def _main_ended(self, status: int) -> None:
@@ -312,7 +312,7 @@ class Supervisor:
                 self._after(float(message["timeout"]), self._kill_all)
             case other:
                 response = {"error": f"unknown request {other!r}"}
-        tell([connection], response)
+        broadcast([connection], response)
         connection.close()
 
     def _signal(self, number: int) -> Message:
@@ -331,7 +331,7 @@ class Supervisor:
         try:
             pid = spawn(spec, files, is_command=True)
         except (LaunchError, OSError) as error:
-            tell([connection], {"error": str(error)})
+            broadcast([connection], {"error": str(error)})
             connection.close()
         else:
             self._commands[pid] = connection

@@ -34,7 +34,7 @@ class TemplatesHook(TaskHook):
             return
         if context.alloc.group.services and not context.has_run:  # a template may list them
             is_sent = threading.Event()
-            context.shared.tell(is_sent.set)
+            context.shared.send(is_sent.set)
             give_way()
             is_sent.wait(REGISTRATION_TIMEOUT)
         policy = context.task.restart_policy or context.alloc.group.restart_policy

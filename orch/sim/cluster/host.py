@@ -273,7 +273,7 @@ class Host:
             updates, self._updates = self._updates, {}
             reports = [fixed or self.runs[key].report() for key, fixed in updates.items() if fixed or key in self.runs]
             try:
-                await agent.tell(tuple(reports))
+                await agent.report_async(tuple(reports))
             except OrchError:
                 self._updates = {**updates, **self._updates}
                 self._wake.set()

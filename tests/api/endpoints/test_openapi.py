@@ -14,7 +14,7 @@ import pytest
 
 from orch.api.endpoints.openapi import document
 from orch.api.server import http
-from orch.api.server.routes import ROUTES, Untold
+from orch.api.server.routes import ROUTES, Undocumented
 from orch.client.base import Meta, Reply
 from orch.client.calls import Calls
 from orch.client.sync_client import Client
@@ -121,7 +121,7 @@ def test_every_route_is_documented_or_listed_as_undocumented(spec: dict[str, Any
     used: set[str] = set()
     for route in ROUTES:
         module, handler = route.handler.__module__.rpartition(".")[2], route.handler.__name__
-        if route.gives is not Untold:
+        if route.gives is not Undocumented:
             path = re.sub(r"\{(\w+)(?::[^{}]+)?\}", r"{\1}", route.path)
             assert {method.lower() for method in route.methods} & set(spec["paths"][path]), f"{path} is left out"
             continue

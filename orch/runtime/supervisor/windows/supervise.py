@@ -27,7 +27,7 @@ assert sys.platform == "win32"
 from orch.platform.windows import api
 from orch.platform.windows.processes import KILL, KILLED, SIGNALS, find_program, start_time
 from orch.platform.windows.sockets import listen
-from orch.runtime.supervisor.records import REQUEST_TIMEOUT, own_marks, record, reserve, tell, tell_exit
+from orch.runtime.supervisor.records import REQUEST_TIMEOUT, broadcast, broadcast_exit, own_marks, record, reserve
 from orch.runtime.supervisor.rotate import RotatingFile
 from orch.runtime.supervisor.windows.jobs import Job, Process, inheritable_copy, spawn
 from orch.runtime.supervisor.wire import Message, receive
@@ -78,7 +78,7 @@ class Supervisor:
             main = self._start()
         except (OSError, ValueError) as error:
             may_pass = getattr(error, "winerror", 0) in SHORTAGES
-            tell(self._watchers, {"error": _failure(self._spec, error), "may_pass": may_pass})
+            broadcast(self._watchers, {"error": _failure(self._spec, error), "may_pass": may_pass})
             return self._watchers
         _background(self._accept, listener)
         outcome = {**self._outcome(main.wait()), "oom_killed": False, "time": time.time_ns()}
@@ -87,7 +87,7 @@ class Supervisor:
         with contextlib.suppress(OSError):  # connected watchers still get the exit
             record(self._directory, "exit.json", outcome)
         with self._lock:
-            tell_exit(self._watchers, outcome)
+            broadcast_exit(self._watchers, outcome)
             return list(self._watchers)
 
     def _start(self) -> Process:
@@ -102,7 +102,7 @@ class Supervisor:
         state = {"pid": main.pid, "start": start_time(main.pid), "time": time.time_ns(), **own_marks()}
         record(self._directory, "state.json", state)
         reserve(self._directory, "exit.json")
-        tell(self._watchers, {"started": state})
+        broadcast(self._watchers, {"started": state})
         return main
 
     def _output(self, logs: Message, stream: str, theirs: contextlib.ExitStack) -> int:
@@ -163,7 +163,7 @@ class Supervisor:
                 _background(self._kill_after, float(message["timeout"]))
             case other:
                 response = {"error": f"unknown request {other!r}"}
-        tell([connection], response)
+        broadcast([connection], response)
         connection.close()
 
     def _kill_after(self, seconds: float) -> None:
@@ -192,7 +192,7 @@ class Supervisor:
             command = _Command(spec, self._job, message["pid"], message["handles"])
         except (OSError, ValueError) as error:
             return {"error": _failure(spec, error)}
-        tell([connection], {"started": {}})
+        broadcast([connection], {"started": {}})
         _background(command.follow, connection)
         return {"exited": {"exit_code": command.wait(), "signal": 0}}
 
