@@ -181,7 +181,8 @@ class Agent:
         awaits_network = (
             self._server_head and settings.health_checks == "long" and now < self._quorum_at + RETURN_SECONDS
         )
-        self._election.is_last_resort = self._old is not None and self._old.is_head
+        heads_in_use = (self._old and self._old.head, *(one.server_head for one in statuses))
+        self._election.is_last_resort = any(head and head.host == settings.name for head in heads_in_use)
         self._election.step(
             (one.vote for one in statuses),
             now=now,

@@ -9,7 +9,7 @@ Every agent polls the agents of the server hosts and applies the same rules:
 4. Otherwise the server hosts take turns by name. With a quorum of server hosts the first starts a head at once, in a
    new term. Without a quorum it waits twice the timeout and uses term 0, so an isolated host never outranks a head
    that a quorum started. Such a head accepts no writes, but lets orch supervise tasks and serve stale reads.
-   A host whose server still runs on the Ray of its own failed head goes last, because a new head there stops that Ray.
+   A host goes last while any server still runs on the Ray of its failed head, because a new head there stops that Ray.
 5. A new head is a standby until its agent says otherwise. A host whose server still runs on an older head's Ray prefers
    that head to a standby, so a head that returns in time is not replaced.
 
@@ -70,7 +70,7 @@ class Election:
         self.is_standby = False
         """Set when this host starts a head. The agent clears the flag once the hosts may stop their old Ray."""
         self.is_last_resort = False
-        """Set by the agent while a head on this host would interrupt the host's server."""
+        """Set by the agent while a head on this host would interrupt servers."""
         self._term = 0
         self._confirmed = 0.0
         self._vacant_since: float | None = None
