@@ -14,7 +14,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from orch.actors.rpc.batching import Sessions
 from orch.actors.rpc.transport import LIVENESS_METHOD, RAY_NAMESPACE, Receiver, liveness_response, respond_in_envelope
@@ -32,8 +32,6 @@ PIN: Final = 0.001
 MAX_CALLS: Final = 100_000
 """Concurrent Ray calls per actor; most wait for a long poll."""
 
-RETRY_SECONDS: Final = 0.5
-"""How long an actor that cannot start waits before it retries. The wait is part of the pause when Ray's head moves."""
 END_SECONDS: Final = 10.0
 DESCRIBE: Final = "shell.describe"
 
@@ -117,6 +115,9 @@ class Shell:
     reason to callers. Ray would never restart an actor whose constructor raised.
     """
 
+    retry_seconds: ClassVar[float] = 0.5
+    """How long an actor that cannot start waits before it retries."""
+
     def __init__(self, entry: str, config: bytes) -> None:
         if USER_HOME in os.environ:
             os.environ["USERPROFILE" if os.name == "nt" else "HOME"] = os.environ.pop(USER_HOME)
@@ -135,7 +136,7 @@ class Shell:
             if str(error) != str(self._receiver):
                 log.warning("cannot start yet: %s", error)
             self._receiver = Waiting(str(error))
-            asyncio.get_running_loop().call_later(RETRY_SECONDS, self._start)
+            asyncio.get_running_loop().call_later(self.retry_seconds, self._start)
 
     async def exchange(self, batch: bytes) -> bytes:
         """Start a batch of another actor's requests, and return the next responses for that actor."""
@@ -154,6 +155,8 @@ class Shell:
 
 class OrchServer(Shell):
     """A server. `ps` and Ray's dashboard show an actor's class name."""
+
+    retry_seconds = 0.1  # the wait is part of the API's pause when Ray's head moves
 
 
 class OrchBroker(Shell):

@@ -37,4 +37,5 @@ class Pacer:
 def shorten_pauses() -> None:
     """Set this process's collector up for a server."""
     gc.set_threshold(*YOUNG, NEVER)
-    gc.callbacks.append(Pacer())
+    if not any(isinstance(one, Pacer) for one in gc.callbacks):  # a server that cannot start yet retries
+        gc.callbacks.append(Pacer())

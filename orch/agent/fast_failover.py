@@ -14,6 +14,7 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 from orch.actors.tasks import end_tasks
+from orch.raft.messages import NOBODY
 
 if TYPE_CHECKING:
     from orch.actors.consensus.replica import Replica
@@ -64,8 +65,9 @@ async def _hold_connections(listening: socket.socket) -> None:
 
 
 async def _follow_leaders(server: Server) -> None:
-    """Start an election as soon as the leader's process exits."""
+    """Start an election when this server starts, and as soon as the leader's process exits."""
     replica = server.replica
+    await _succeed(NOBODY, replica)  # all servers may have just started; a live leader's followers grant no vote
     while True:
         leader = replica.leader
         loss = asyncio.create_task(replica.loss_of(leader))

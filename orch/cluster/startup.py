@@ -18,6 +18,7 @@ from orch.agent.config.layers import from_settings, under
 from orch.agent.host_calls import HostCall, on_hosts, server_dir
 from orch.agent.options import check_options
 from orch.agent.ray_launcher import api_address, start_broker, start_node, start_schedulers, start_server
+from orch.agent.running import describe
 from orch.agent.settings import ClusterSettings
 from orch.agent.stored import StoredSettings, remember_data_dir, write_settings
 from orch.cluster import readiness, rollout
@@ -123,13 +124,15 @@ def _store(plan: Plan, stored: StoredSettings, warn: Callable[[str], None]) -> N
 def _start_missing(plan: Plan, progress: Callable[[str], None]) -> None:
     names, actors = rollout.server_names(plan), plan.found.actors
     for name, (identity, host) in zip(names, plan.places, strict=True):
-        start_broker(identity.server_id, host)
         if name not in actors:
             progress(f"starting server {identity.server_id} on {host.address}, port {plan.settings[host].http_port}")
             start_server(plan.settings[host], identity, host)
+    if not plan.founding:  # clients are waiting for the API, so the other actors must not compete for the CPU yet
+        describe(name for name in names if name not in actors)
     for host in plan.nodes:
         start_node(plan.settings[host], names, host)
     for position, (identity, host) in enumerate(plan.places):
+        start_broker(identity.server_id, host)
         schedulers = [name for name in actors if name.startswith(f"scheduler-{identity.server_id}-")]
         if len(schedulers) != plan.settings[host].schedulers:  # their shards depend on their number
             for name in schedulers:

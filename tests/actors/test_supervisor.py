@@ -32,7 +32,7 @@ def make_at_third_try(config: bytes) -> Echo:
 
 
 async def test_an_actor_that_cannot_start_retries_and_reports_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(supervisor, "RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(supervisor.Shell, "retry_seconds", 0.01)
     TRIES.clear()
     shell = Shell(f"{__name__}:make_at_third_try", b"settings")
     assert unpack(open_envelope(await shell.handle("ping", b"")), dict)["trouble"] == "the folder is in use"
