@@ -81,7 +81,6 @@ install_prometheus() {
 tier=${1:-}
 if [ "${1:-}" = --extended ]; then
     install_packages "debootstrap debootstrap
-mkfs.ext4 e2fsprogs
 /usr/lib/wine/wine64 wine64
 /usr/lib/wine/wineapploader wine
 ld binutils"
@@ -111,6 +110,8 @@ java default-jre-headless
 cc gcc
 /usr/include/stdio.h libc6-dev
 cpio cpio
+mkfs.ext4 e2fsprogs
+go golang-go
 fish fish
 ip iproute2
 /usr/lib/cni/bridge containernetworking-plugins

@@ -5,6 +5,7 @@
 - `variables.py`   clients of variables and locks, which record a history
 - `checker/`       a Go program that checks the history with Porcupine; `linearizability.py` runs the program
 - `workload.py`    a service, dispatches, gangs under a quota and maps, with their checks
+- `churn.py`       a user who keeps changing the jobs of `churn_jobs.py`, with the checks of their final state
 - `rounds.py`      one fault from injection to recovery
 - `report.py`      the counts, and the outage for each kind
 """

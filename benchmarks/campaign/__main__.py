@@ -41,7 +41,8 @@ from typing import Final
 
 import msgspec
 
-from benchmarks.campaign.faults import Fault, draw, parse
+from benchmarks.campaign.churn import Churn
+from benchmarks.campaign.faults import DURATIONS, KINDS, Fault, draw, parse
 from benchmarks.campaign.hosts import HOSTS, Hosts, running_hosts, until
 from benchmarks.campaign.linearizability import build_checker, history_violations
 from benchmarks.campaign.report import REPORT_FILE, Outcome, Report, render
@@ -67,7 +68,7 @@ def _clients(
     if hosts.has_far:
         clients += [(partial(variables.add_far, host), 0.5) for host in HOSTS]
     for host in hosts.net.hosts:
-        clients.append((partial(variables.add, host), 0.2))
+        clients.append((partial(variables.add, host), 0.1))
         clients.append((partial(variables.use_register, host, Random(f"{seed} {host}")), 0.3))
         clients.append((partial(variables.use_lock, host), 0.7))
     return clients
@@ -104,11 +105,11 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 
             step()
 
     with running_hosts(root, regions) as hosts:
-        variables, workload = Variables(hosts, done), Workload(hosts)
+        variables, workload, churn = Variables(hosts, done), Workload(hosts), Churn(hosts, Random(seed))
         _wait_until_whole(partial(cluster_problem, hosts))
         workload.register()
         _wait_until_whole(workload.service_problem)
-        clients = _clients(hosts, variables, workload, seed)
+        clients = [*_clients(hosts, variables, workload, seed), (churn.step, 3.0)]
         with ThreadPoolExecutor(len(clients)) as threads:
             running = [threads.submit(repeat, *client) for client in clients]
             try:
@@ -117,9 +118,13 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 
                 done.set()
         violations += [f"a client failed: {one.exception()!r}" for one in running if one.exception()]
         say("checking")
-        (writes, wrong_writes), (jobs, wrong_jobs) = variables.audit(), workload.audit()
-    violations += [*wrong_writes, *wrong_jobs, *history_violations(checker, root / HISTORY_FILE)]
-    report = Report(seed, outcomes, {**writes, **jobs}, violations)
+        counts: dict[str, int] = {}
+        for client in (variables, workload, churn):  # the last audit collects garbage, which the others still read
+            counted, wrong = client.audit()
+            counts |= counted
+            violations += wrong
+    violations += [*hosts.tracebacks(), *history_violations(checker, root / HISTORY_FILE)]
+    report = Report(seed, outcomes, counts, violations)
     (root / REPORT_FILE).write_bytes(msgspec.json.encode(report))
     return report
 
@@ -143,13 +148,15 @@ def main() -> None:
     )
     parser.add_argument("faults", nargs="*", metavar="FAULT")
     parser.add_argument("--random", type=int, default=0, metavar="COUNT", help="how many faults to draw")
+    parser.add_argument("--kinds", nargs="+", choices=KINDS, default=KINDS, metavar="KIND", help="the kinds to draw")
+    parser.add_argument("--seconds", nargs="+", type=int, default=DURATIONS, help="the durations to draw")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--regions", type=int, choices=(1, 2), default=1)
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
     options = parser.parse_args()
     try:
         faults = [parse(text, options.regions) for text in options.faults]
-        faults += draw(options.random, options.seed, options.regions)
+        faults += draw(options.random, options.seed, options.regions, kinds=options.kinds, durations=options.seconds)
         reports = [msgspec.json.decode((one / REPORT_FILE).read_bytes(), type=Report) for one in options.summarize]
     except (ValueError, OSError) as error:
         parser.error(str(error))

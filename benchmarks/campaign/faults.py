@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import permutations
 from random import Random
@@ -62,11 +62,13 @@ def parse(text: str, regions: int = 1) -> Fault:
     return Fault(parts, int(fields[2]))
 
 
-def draw(count: int, seed: int, regions: int = 1) -> list[Fault]:
+def draw(
+    count: int, seed: int, regions: int = 1, *, kinds: Sequence[str] = KINDS, durations: Sequence[int] = DURATIONS
+) -> list[Fault]:
     """Random faults. No kind repeats before every kind has been drawn."""
     rng = Random(seed)
-    kinds = [kind for _ in range(count // len(KINDS) + 1) for kind in rng.sample(KINDS, len(KINDS))]
-    return [Fault(((kind, rng.choice(targets_of(kind, regions))),), rng.choice(DURATIONS)) for kind in kinds[:count]]
+    drawn = [kind for _ in range(count // len(kinds) + 1) for kind in rng.sample(kinds, len(kinds))]
+    return [Fault(((kind, rng.choice(targets_of(kind, regions))),), rng.choice(durations)) for kind in drawn[:count]]
 
 
 def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:

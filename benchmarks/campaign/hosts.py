@@ -6,6 +6,7 @@ import fcntl
 import json
 import os
 import random
+import re
 import secrets
 import shutil
 import signal
@@ -41,6 +42,7 @@ PROGRAMS: Final = {
     "agent": "orch",
 }
 """How the names of a host's processes start."""
+TRACEBACK: Final = re.compile(r"^Traceback .*\n(?: .*\n)+.*", re.MULTILINE)
 DISK_BYTES: Final = 3 << 30
 LOOP_MAJOR: Final = 7
 EXT4_IOC_SHUTDOWN: Final = 0x8004587D
@@ -193,6 +195,17 @@ class Hosts:
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, copy)
 
+    def tracebacks(self) -> list[str]:
+        """The distinct tracebacks through orch's code in the logs of hosts that are powered off."""
+        logs = [*self.root.glob("*/logs/session_2*/logs/worker-*.err"), *self.root.glob("*/agent.log")]
+        found = {
+            match[0]: path
+            for path in logs
+            for match in TRACEBACK.finditer(path.read_text(errors="replace"))
+            if "/orch/" in match[0]
+        }
+        return [f"a traceback in {path}: {text.splitlines()[-1]}" for text, path in found.items()]
+
     def processes(self, host: str, program: str = "") -> list[psutil.Process]:
         """All processes of a host, or those of one of `PROGRAMS`."""
         found = []
@@ -212,16 +225,24 @@ class Hosts:
         return f"{'https' if self.has_far else 'http'}://{self.net.address(host)}:4646"
 
     def request(
-        self, host: str, path: str, body: Any = None, *, key: str = "", timeout: float = 5, region: str = REGION
+        self,
+        host: str,
+        path: str,
+        body: Any = None,
+        *,
+        key: str = "",
+        timeout: float = 5,
+        region: str = REGION,
+        method: str = "",
     ) -> Response:
-        """A GET, or a PUT of `body` with the idempotency key `key`. A host of another region forwards the request."""
+        """By default a GET, or a PUT of `body`. `key` is the idempotency key. A host of another region forwards."""
         if self.has_far:
             path += f"{'&' if '?' in path else '?'}region={region}"
         request = urllib.request.Request(
             f"{self.url(host)}/v1/{path}",
             None if body is None else json.dumps(body).encode(),
             {"Idempotency-Key": key} if key else {},
-            method="GET" if body is None else "PUT",
+            method=method or ("GET" if body is None else "PUT"),
         )
         try:
             try:
@@ -237,9 +258,9 @@ class Hosts:
         except ValueError:
             return Response(status, text)
 
-    def api(self, path: str, body: Any = None, *, key: str = "", timeout: float = 5) -> Any:
+    def api(self, path: str, body: Any = None, **options: Any) -> Any:
         """The body of the first successful response of any host; None if there is none."""
-        responses = (self.request(host, path, body, key=key, timeout=timeout) for host in random.sample(HOSTS, 3))
+        responses = (self.request(host, path, body, **options) for host in random.sample(HOSTS, 3))
         return next((response.body for response in responses if response.status == 200), None)
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import orch
+from benchmarks.campaign.churn_jobs import NAMESPACE
 from benchmarks.campaign.hosts import HOSTS, Hosts, until
 from orch.model.values import SECOND
 
@@ -148,7 +149,8 @@ class Workload:
         jobs = self._hosts.api("jobs?namespace=*", timeout=60)
         if jobs is None:
             return ["no server lists the jobs"]
-        live = [one["ID"] for one in jobs if one["Status"] != "dead" and one["ID"] not in ("service", "once")]
+        batch = (one for one in jobs if one["Namespace"] != NAMESPACE and one["ID"] not in ("service", "once"))
+        live = [one["ID"] for one in batch if one["Status"] != "dead"]
         maps = [f"the map of {one.name} did not return" for one in self._maps if one.is_alive()]
         return [*(f"job {name} did not finish" for name in live), *maps]
 

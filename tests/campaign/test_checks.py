@@ -48,7 +48,6 @@ ILLEGAL = {
 
 
 @pytest.mark.slow
-@pytest.mark.extended
 @pytest.mark.skipif(not shutil.which("go"), reason="needs Go")
 def test_the_checker_tells_legal_histories_from_illegal_histories(tmp_path: Path) -> None:
     checker, history = build_checker(tmp_path), tmp_path / "history"

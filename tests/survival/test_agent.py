@@ -9,7 +9,7 @@ import pytest
 from tests.support.wait import wait_until
 from tests.survival.agents import agents
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 def test_the_cluster_survives_the_loss_of_the_heads_host_and_a_reboot_of_all_hosts() -> None:
@@ -47,7 +47,6 @@ def test_the_cluster_survives_the_loss_of_the_heads_host_and_a_reboot_of_all_hos
         assert not writer.lost("a")
 
 
-@pytest.mark.extended
 def test_tasks_keep_running_through_restarts_of_ray_and_of_the_agent() -> None:
     everyone = ("a", "b", "c", "w")
     with agents(*everyone, grace="3m") as (cluster, writer):  # Ray may restart slowly on a busy machine
@@ -77,7 +76,6 @@ def test_tasks_keep_running_through_restarts_of_ray_and_of_the_agent() -> None:
         assert not writer.lost("a")
 
 
-@pytest.mark.extended
 def test_two_heads_are_harmless_and_converge() -> None:
     with agents("a", "b", "c") as (cluster, writer):
         (head,) = cluster.heads()

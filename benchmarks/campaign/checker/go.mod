@@ -1,5 +1,5 @@
 module orch/checker
 
-go 1.23
+go 1.19
 
 require github.com/anishathalye/porcupine v1.3.1

@@ -9,10 +9,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
-	"maps"
 	"math"
 	"os"
-	"slices"
+	"sort"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -84,7 +83,10 @@ func registerHistory(ops []Op) (history []porcupine.Operation) {
 			if op.Kind == "read" || !found {
 				continue
 			}
-			op.Shown, op.Index, op.Return = op.Sent, first.Index, max(first.Return, op.Call)
+			op.Shown, op.Index, op.Return = op.Sent, first.Index, first.Return
+			if op.Return < op.Call {
+				op.Return = op.Call
+			}
 		}
 		history = append(history, porcupine.Operation{Input: op, Call: op.Call, Return: op.Return})
 	}
@@ -129,8 +131,13 @@ func main() {
 	if len(byKey) == 0 {
 		log.Fatal("the history is empty")
 	}
+	var keys []string
+	for key := range byKey {
+		keys = append(keys, key)
+	}
+	sort.Strings(keys)
 	code := 0
-	for _, key := range slices.Sorted(maps.Keys(byKey)) {
+	for _, key := range keys {
 		switch check(byKey[key]) {
 		case porcupine.Illegal:
 			fmt.Printf("the history of %s is not linearizable\n", key)

@@ -1,26 +1,21 @@
-"""The jobs of the chaos test, one kind for each failure mode."""
+"""The jobs that change during the campaign, one kind for each failure mode."""
 
 from __future__ import annotations
 
-import os
 from typing import Any, Final
 
 from orch.model.values import SECOND
-from tests.support.docker import IMAGE
 
-MARK: Final = "CHAOS"
-"""An environment variable of all tasks, which identifies their processes even when they are orphaned."""
-KINDS: Final = (
-    "service", "service", "canary", "docker", "exec", "crash", "system", "batch", "web", "template", "periodic",
-)  # fmt: skip
-EVERY: Final = 10
+NAMESPACE: Final = "churn"
+KINDS: Final = ("service", "canary", "exec", "crash", "system", "batch", "web", "template", "periodic")
+EVERY: Final = 20
 """Seconds between two launches of a periodic job."""
 
 SCRIPTS: Final = {
-    "crash": "sleep 1; exit 1",
+    "crash": "sleep 5; exit 1",
     "batch": "sleep 3",
     "periodic": "sleep 2",
-    "web": "echo $VERSION > local/index.html; exec busybox httpd -f -p 8000 -h local",
+    "web": "echo $VERSION > local/index.html; exec busybox httpd -f -p $NOMAD_PORT_http -h local",
 }
 TYPES: Final = {"system": "system", "batch": "batch", "periodic": "batch"}
 
@@ -34,18 +29,16 @@ def document(kind: str, number: int, count: int) -> dict[str, Any]:
     """A job document of the given kind. Its tasks carry their version in the environment variable `VERSION`."""
     job_id = f"{kind}-{number}"
     group: dict[str, Any] = {"Name": "g", "Count": 1 if kind in ("system", "periodic") else count}
-    group["Tasks"] = [_task(kind, job_id)]
+    group |= {"Tasks": [_task(kind, job_id)], "EphemeralDisk": {"SizeMB": 10}}
     if kind != "system":
         group["ReschedulePolicy"] = {"Unlimited": True, "Delay": 5 * SECOND, "DelayFunction": "constant"}
     if kind in ("batch", "periodic"):
         group["ReschedulePolicy"] |= {"Unlimited": False, "Attempts": 20, "Interval": 3600 * SECOND}
     if kind == "web":
-        group["Networks"] = [{"Mode": "bridge", "DynamicPorts": [{"Label": "http", "To": 8000}]}]
+        group["Networks"] = [{"DynamicPorts": [{"Label": "http"}]}]
         check = {"Type": "http", "Path": "/index.html", "Interval": SECOND, "Timeout": SECOND}
-        group["Services"] = [
-            {"Name": job_id, "Provider": "nomad", "PortLabel": "http", "AddressMode": "alloc", "Checks": [check]}
-        ]
-    job = {"ID": job_id, "Type": TYPES.get(kind, "service"), "TaskGroups": [group]}
+        group["Services"] = [{"Name": job_id, "Provider": "nomad", "PortLabel": "http", "Checks": [check]}]
+    job = {"ID": job_id, "Namespace": NAMESPACE, "Type": TYPES.get(kind, "service"), "TaskGroups": [group]}
     if kind in ("service", "canary", "web", "template", "exec"):
         job["Update"] = {"MaxParallel": 2, "MinHealthyTime": SECOND // 5, "ProgressDeadline": 600 * SECOND}
     if kind == "canary":
@@ -59,9 +52,10 @@ def _task(kind: str, job_id: str) -> dict[str, Any]:
     config: dict[str, Any] = {"command": "/bin/sh", "args": ["-c", SCRIPTS.get(kind, "exec sleep 100000")]}
     task = {
         "Name": "main",
-        "Driver": kind if kind in ("docker", "exec") else "raw_exec",
-        "Config": {"image": IMAGE, **config} if kind == "docker" else config,
-        "Env": {MARK: str(os.getpid()), "VERSION": "0"},
+        "Driver": "exec" if kind == "exec" else "raw_exec",
+        "Config": config,
+        "Env": {"VERSION": "0"},
+        "LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1},
         "KillTimeout": SECOND,
         "Resources": {"CPU": 20, "MemoryMB": 24},
         "RestartPolicy": {"Attempts": 10_000, "Interval": 3600 * SECOND, "Delay": SECOND // 2, "Mode": "delay"},

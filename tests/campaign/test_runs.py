@@ -1,0 +1,51 @@
+"""The fault campaign on three real hosts: three faults in CI, and twenty in the extended tests."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(3600),
+    pytest.mark.skipif(
+        sys.platform != "linux" or os.geteuid() != 0 or not Path("/dev/loop-control").exists(),
+        reason="the hosts' namespaces and disks need root and loop devices on Linux",
+    ),
+]
+
+
+def run_without_violations(faults):
+    from benchmarks.campaign.__main__ import TOOLS, run_campaign
+    from benchmarks.campaign.report import render
+
+    if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
+        pytest.skip(f"needs {', '.join(missing)}")
+    root = Path(tempfile.mkdtemp(prefix="campaign-", dir="/tmp"))
+    root.chmod(0o755)
+    report = run_campaign(root, faults, seed=1)
+    print(render([report]))
+    assert (report.violations, len(report.outcomes)) == ([], len(faults)), f"the logs are in {root}"
+    return root
+
+
+def test_three_faults_lose_nothing_and_need_no_operator():
+    from benchmarks.campaign.faults import parse
+
+    root = run_without_violations(
+        [parse(one) for one in ("isolate:leader:5", "kill-server:leader:1", "kill-host:both:1")]
+    )
+    assert "the Ray head moves from a to b" in (root / "c/agent.log").read_text(), "a new head on a stops the old Ray"
+    shutil.rmtree(root)
+
+
+@pytest.mark.extended
+def test_twenty_faults_lose_nothing_and_need_no_operator():
+    from benchmarks.campaign.faults import draw
+
+    shutil.rmtree(run_without_violations(draw(20, seed=1)))
