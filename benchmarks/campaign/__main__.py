@@ -68,7 +68,7 @@ def _clients(
     if hosts.has_far:
         clients += [(partial(variables.add_far, host), 0.5) for host in HOSTS]
     for host in hosts.net.hosts:
-        clients.append((partial(variables.add, host), 0.1))
+        clients.append((partial(variables.add, host), 0.06))
         clients.append((partial(variables.use_register, host, Random(f"{seed} {host}")), 0.3))
         clients.append((partial(variables.use_lock, host), 0.7))
     return clients
