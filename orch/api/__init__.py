@@ -1,7 +1,7 @@
 """The HTTP API: Nomad's routes and JSON, served from a server's state.
 
 There are three kinds of handlers (`server/routes.py`). A *read* is a pure function `(state, query) -> Found` that also
-returns the index of its last change. A *call* passes plain arguments to an operation of `requests/` on the leader. A
+returns the index of its last change. A *call* has the leader execute an operation of `requests/`. A
 *raw* handler sends a stream, a file or a websocket. `server/http.py` does the rest for all of them: routing, request
 bodies, authentication, blocking queries, auditing, compression and errors.
 
@@ -15,6 +15,6 @@ until the object exists.
 - `filtering/`       `?filter=` expressions
 - `backup.py`        snapshots as downloadable files
 
-To add a route, write a handler in `endpoints/`, list a new module in `http.ROUTE_MODULES`, and add a row to
-`server/permissions.py`. If the route returns a new secret-bearing field, add a marker to `tests/api/markers.py`.
+To add a route, write a handler in `endpoints/` with the permission that it `needs`, and list a new module in
+`http.ROUTE_MODULES`. If the route returns a new secret-bearing field, add a marker to `tests/api/markers.py`.
 """

@@ -20,6 +20,7 @@ from orch.api.encoding.write_response import written
 from orch.api.server.idempotency import bind_to
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import Order, page
+from orch.api.server.permissions import MANAGEMENT, OPEN, PUBLIC, SELF
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
@@ -71,7 +72,7 @@ class BootstrapRequest(Record):
     bootstrap_secret: str = ""
 
 
-@call("/v1/acl/bootstrap", gives=objects.ACLToken, takes=BootstrapRequest)
+@call("/v1/acl/bootstrap", needs=PUBLIC, gives=objects.ACLToken, takes=BootstrapRequest)
 async def bootstrap(server: Server, query: Query) -> Any:
     """Create the first management token."""
     secret = query.read(BootstrapRequest, optional=True).bootstrap_secret
@@ -111,7 +112,7 @@ class TokenRequest(Record):
     expiration_time: str = ""
 
 
-@read("/v1/acl/tokens", gives=list[objects.ACLTokenListStub], params={"prefix": str, **PAGED})
+@read("/v1/acl/tokens", needs=MANAGEMENT, gives=list[objects.ACLTokenListStub], params={"prefix": str, **PAGED})
 def list_tokens(state: Snapshot, query: Query) -> Found:
     """All tokens, without their secrets."""
     prefix = query.text("prefix")
@@ -119,7 +120,7 @@ def list_tokens(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_TIME, token_stub), state.table_index("acl_token"))
 
 
-@read("/v1/acl/token/self", gives=objects.ACLToken)
+@read("/v1/acl/token/self", needs=SELF, gives=objects.ACLToken)
 def own_token(state: Snapshot, query: Query) -> Found:
     """The caller's token."""
     token = query.principal.token
@@ -128,7 +129,7 @@ def own_token(state: Snapshot, query: Query) -> Found:
     return Found(token_json(token), token.modify_index or state.table_index("acl_token"))
 
 
-@read("/v1/acl/token/{accessor_id}", gives=objects.ACLToken)
+@read("/v1/acl/token/{accessor_id}", needs=OPEN, gives=objects.ACLToken)
 def one_token(state: Snapshot, query: Query) -> Found:
     """One token. Reading the caller's own token needs no capability."""
     accessor_id, own = query.path["accessor_id"], query.principal.token
@@ -142,6 +143,7 @@ def one_token(state: Snapshot, query: Query) -> Found:
 @call(
     "/v1/acl/token",
     "/v1/acl/token/{accessor_id}",
+    needs=MANAGEMENT,
     gives=objects.ACLToken,
     takes=TokenRequest,
     params=if_match_param(TOKEN),
@@ -166,7 +168,7 @@ def _moment(text: str) -> int:
     return int(moment.timestamp()) * 1_000_000_000
 
 
-@call("/v1/acl/token/{accessor_id}", methods=("DELETE",), gives=None, params=if_match_param(TOKEN))
+@call("/v1/acl/token/{accessor_id}", methods=("DELETE",), needs=MANAGEMENT, gives=None, params=if_match_param(TOKEN))
 async def delete_token(server: Server, query: Query) -> Any:
     """Delete a token, which revokes it at once."""
     accessor_id = query.path["accessor_id"]
@@ -180,7 +182,7 @@ class ExchangeRequest(Record):
     one_time_secret_id: str = ""
 
 
-@call("/v1/acl/token/onetime", gives=objects.OneTimeTokenResponse)
+@call("/v1/acl/token/onetime", needs=OPEN, gives=objects.OneTimeTokenResponse)
 async def make_one_time(server: Server, query: Query) -> Any:
     """Create a one-time secret that can be exchanged for the caller's token."""
     token = query.principal.token
@@ -190,7 +192,7 @@ async def make_one_time(server: Server, query: Query) -> Any:
     return {"Index": reply["Index"], "OneTimeToken": one_time_json(reply["OneTimeToken"])}
 
 
-@call("/v1/acl/token/onetime/exchange", gives=objects.OneTimeTokenExchangeResponse, takes=ExchangeRequest)
+@call("/v1/acl/token/onetime/exchange", needs=PUBLIC, gives=objects.OneTimeTokenExchangeResponse, takes=ExchangeRequest)
 async def exchange_one_time(server: Server, query: Query) -> Any:
     """Exchange a one-time token for its ACL token."""
     secret = query.read(ExchangeRequest, optional=True).one_time_secret_id
@@ -219,20 +221,20 @@ def _own_policies(state: Snapshot, query: Query) -> list[ACLPolicy]:
     return [] if token is None else sorted(policies_of(state, token), key=lambda one: one.name)
 
 
-@read("/v1/acl/policies", gives=list[objects.ACLPolicyListStub], params={"prefix": str})
+@read("/v1/acl/policies", needs=OPEN, gives=list[objects.ACLPolicyListStub], params={"prefix": str})
 def list_policies(state: Snapshot, query: Query) -> Found:
     """Policies, without their rules."""
     found = [one for one in _own_policies(state, query) if one.name.startswith(query.text("prefix"))]
     return Found([policy_stub(one) for one in found], state.table_index("acl_policy"))
 
 
-@read("/v1/acl/policy/self", gives=list[objects.ACLPolicy])
+@read("/v1/acl/policy/self", needs=OPEN, gives=list[objects.ACLPolicy])
 def own_policies(state: Snapshot, query: Query) -> Found:
     """The caller's policies."""
     return Found([policy_json(one) for one in _own_policies(state, query)], state.table_index("acl_policy"))
 
 
-@read("/v1/acl/policy/{name}", gives=objects.ACLPolicy)
+@read("/v1/acl/policy/{name}", needs=OPEN, gives=objects.ACLPolicy)
 def one_policy(state: Snapshot, query: Query) -> Found:
     """One policy."""
     if not query.path["name"]:
@@ -244,7 +246,7 @@ def one_policy(state: Snapshot, query: Query) -> Found:
     )
 
 
-@call("/v1/acl/policy/{name}", gives=None, takes=PolicyRequest, params=if_match_param(POLICY))
+@call("/v1/acl/policy/{name}", needs=MANAGEMENT, gives=None, takes=PolicyRequest, params=if_match_param(POLICY))
 async def upsert_policy(server: Server, query: Query) -> Any:
     """Create or update a policy."""
     request = query.read(PolicyRequest)
@@ -254,7 +256,7 @@ async def upsert_policy(server: Server, query: Query) -> Any:
     return written(await ask(server, "acl.policy.upsert", arguments))
 
 
-@call("/v1/acl/policy/{name}", methods=("DELETE",), gives=None, params=if_match_param(POLICY))
+@call("/v1/acl/policy/{name}", methods=("DELETE",), needs=MANAGEMENT, gives=None, params=if_match_param(POLICY))
 async def delete_policy(server: Server, query: Query) -> Any:
     """Delete a policy."""
     name = query.path["name"]
@@ -279,14 +281,14 @@ def _own_roles(state: Snapshot, query: Query) -> list[ACLRole]:
     return sorted((one for one in state.acl_roles() if is_management or one.id in own), key=lambda one: one.id)
 
 
-@read("/v1/acl/roles", gives=list[objects.ACLRole], params={"prefix": str})
+@read("/v1/acl/roles", needs=OPEN, gives=list[objects.ACLRole], params={"prefix": str})
 def list_roles(state: Snapshot, query: Query) -> Found:
     """List roles: all for a management token, otherwise the token's own roles."""
     found = [one for one in _own_roles(state, query) if one.id.startswith(query.text("prefix"))]
     return Found([full(one) for one in found], state.table_index("acl_roles"))
 
 
-@read("/v1/acl/role/{id}", "/v1/acl/role/name/{name}", gives=objects.ACLRole)
+@read("/v1/acl/role/{id}", "/v1/acl/role/name/{name}", needs=OPEN, gives=objects.ACLRole)
 def one_role(state: Snapshot, query: Query) -> Found:
     """One role, by its id or its name."""
     wanted = query.path.get("id"), query.path.get("name")
@@ -295,7 +297,14 @@ def one_role(state: Snapshot, query: Query) -> Found:
     return one_of(found, "ACL role not found: see `orch acl role list`", state.table_index("acl_roles"), full)
 
 
-@call("/v1/acl/role", "/v1/acl/role/{id}", gives=objects.ACLRole, takes=RoleRequest, params=if_match_param(ROLE))
+@call(
+    "/v1/acl/role",
+    "/v1/acl/role/{id}",
+    needs=MANAGEMENT,
+    gives=objects.ACLRole,
+    takes=RoleRequest,
+    params=if_match_param(ROLE),
+)
 async def upsert_role(server: Server, query: Query) -> Any:
     """Create or update a role."""
     request = query.read(RoleRequest)
@@ -305,7 +314,7 @@ async def upsert_role(server: Server, query: Query) -> Any:
     return stored(await ask(server, "acl.role.upsert", arguments), "Role", ACLRole, full)
 
 
-@call("/v1/acl/role/{id}", methods=("DELETE",), gives=None, params=if_match_param(ROLE))
+@call("/v1/acl/role/{id}", methods=("DELETE",), needs=MANAGEMENT, gives=None, params=if_match_param(ROLE))
 async def delete_role(server: Server, query: Query) -> Any:
     """Delete a role; tokens that hold it lose its policies."""
     role_id = query.path["id"]

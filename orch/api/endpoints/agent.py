@@ -23,6 +23,7 @@ from orch.api.encoding.agent_config import config_json, is_debug
 from orch.api.encoding.wire import rfc3339
 from orch.api.server.members import call_leader, full_name, leader_address, members, remote_members
 from orch.api.server.node_proxy import HOSTNAME, chosen_node
+from orch.api.server.permissions import AGENT_READ, AGENT_WRITE, NODE_READ, PUBLIC
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
 from orch.api.server.tls import files_of, reload_certificates
@@ -61,7 +62,7 @@ def _has_node(server: Server) -> bool:
     return any(node.status == READY and node.attributes.get(HOSTNAME) == here for node in server.state().nodes())
 
 
-@call("/v1/agent/self", methods=("GET",), gives=objects.AgentSelf)
+@call("/v1/agent/self", methods=("GET",), needs=AGENT_READ, gives=objects.AgentSelf)
 async def agent_self(server: Server, query: Query) -> Any:
     """This server: its configuration, membership and statistics."""
     own, known = await _own(server)
@@ -96,7 +97,7 @@ def _client_stats(server: Server, group: Iterable[ServerFacts]) -> dict[str, Any
     return {"client": {"node_id": node.id, "known_servers": ",".join(known), "num_allocations": str(allocs)}}
 
 
-@call("/v1/agent/members", methods=("GET",), gives=objects.ServerMembers)
+@call("/v1/agent/members", methods=("GET",), needs=NODE_READ, gives=objects.ServerMembers)
 async def agent_members(server: Server, query: Query) -> Any:
     """The servers of all regions."""
     own, known = await _own(server)
@@ -110,20 +111,20 @@ async def agent_members(server: Server, query: Query) -> Any:
     }
 
 
-@call("/v1/agent/servers", methods=("GET",), gives=list[str])
+@call("/v1/agent/servers", methods=("GET",), needs=AGENT_READ, gives=list[str])
 async def servers(server: Server, query: Query) -> Any:
     """Addresses of the reachable servers."""
     return [one.address for one in await members(server) if one.is_alive]
 
 
-@call("/v1/agent/servers", gives=None, params={"address": str})
+@call("/v1/agent/servers", needs=AGENT_WRITE, gives=None, params={"address": str})
 async def set_servers(server: Server, query: Query) -> None:
     """Accepted without effect: orch nodes discover their servers themselves."""
     if not query.text("address"):
         raise BadRequest("pass at least one server as the parameter address")
 
 
-@call("/v1/agent/reload", gives=dict[str, str])
+@call("/v1/agent/reload", needs=AGENT_WRITE, gives=dict[str, str])
 async def reload(server: Server, query: Query) -> Any:
     """Read this server's TLS files again, and fail if they are invalid. `orch up` applies all other settings."""
     if files := files_of(server.settings):
@@ -135,7 +136,7 @@ async def reload(server: Server, query: Query) -> Any:
     return {"message": "agent configuration reloaded"}
 
 
-@call("/v1/agent/health", methods=("GET",), gives=objects.AgentHealthResponse, params={"type": str})
+@call("/v1/agent/health", methods=("GET",), needs=PUBLIC, gives=objects.AgentHealthResponse, params={"type": str})
 async def health(server: Server, query: Query) -> Any:
     """Whether this server and the node on its host are healthy; status 500 if not."""
     wanted = query.text("type")
@@ -156,7 +157,7 @@ def _health_result(ok: bool, problem: str) -> dict[str, Any]:
 # --- membership ------------------------------------------------------------------------------------------------------
 
 
-@call("/v1/agent/keyring/{what}", methods=ANY_METHOD)
+@call("/v1/agent/keyring/{what}", methods=ANY_METHOD, needs=AGENT_WRITE)
 async def gossip_keys(server: Server, query: Query) -> Any:
     """orch has no gossip keyring."""
     if query.path["what"] not in ("list", "install", "use", "remove"):
@@ -166,13 +167,13 @@ async def gossip_keys(server: Server, query: Query) -> Any:
     raise Rejected("orch has no gossip keyring: its servers communicate through Ray")
 
 
-@call("/v1/status/leader", methods=("GET",), gives=str)
+@call("/v1/status/leader", methods=("GET",), needs=PUBLIC, gives=str)
 async def leader(server: Server, query: Query) -> Any:
     """The leader's address."""
     return await leader_address(server)
 
 
-@call("/v1/status/peers", methods=("GET",), gives=list[str])
+@call("/v1/status/peers", methods=("GET",), needs=PUBLIC, gives=list[str])
 async def peers(server: Server, query: Query) -> Any:
     """Addresses of the voters."""
     return [one.address for one in await members(server) if one.is_voter and one.address]
@@ -188,7 +189,7 @@ class SchedulersRequest(Record):
     enabled_schedulers: tuple[str, ...] = ()
 
 
-@call("/v1/agent/schedulers", methods=("GET",), gives=dict[str, Any])
+@call("/v1/agent/schedulers", methods=("GET",), needs=AGENT_READ, gives=dict[str, Any])
 async def schedulers(server: Server, query: Query) -> Any:
     """The schedulers that dequeue evaluations, and the broker actor that the leader uses."""
     own, _ = await _own(server)
@@ -210,7 +211,7 @@ async def schedulers(server: Server, query: Query) -> Any:
     }
 
 
-@call("/v1/agent/schedulers/config", methods=("GET",), gives=dict[str, Any])
+@call("/v1/agent/schedulers/config", methods=("GET",), needs=AGENT_READ, gives=dict[str, Any])
 async def scheduler_config(server: Server, query: Query) -> Any:
     """The number and types of schedulers."""
     own, _ = await _own(server)
@@ -223,7 +224,7 @@ async def scheduler_config(server: Server, query: Query) -> Any:
     }
 
 
-@call("/v1/agent/schedulers/config", gives=dict[str, Any], takes=SchedulersRequest)
+@call("/v1/agent/schedulers/config", needs=AGENT_WRITE, gives=dict[str, Any], takes=SchedulersRequest)
 async def change_schedulers(server: Server, query: Query) -> Any:
     """`orch up` sets the number of schedulers, so only a request for the current number succeeds."""
     if query.body is None:
@@ -247,7 +248,7 @@ def _check_debug(server: Server, query: Query) -> None:
         raise Forbidden("Permission denied")
 
 
-@call("/v1/agent/host", methods=("GET",), gives=dict[str, Any])
+@call("/v1/agent/host", methods=("GET",), needs=AGENT_READ, gives=dict[str, Any])
 async def host(server: Server, query: Query) -> Any:
     """Diagnostic data about this server's host, without secrets."""
     _check_debug(server, query)
@@ -280,7 +281,7 @@ def _text_of(file: str) -> str:
         return str(error)
 
 
-@raw("GET", "/v1/agent/pprof/{profile}", "/debug/pprof/{profile}")
+@raw("GET", "/v1/agent/pprof/{profile}", "/debug/pprof/{profile}", needs=AGENT_WRITE)
 async def profile(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Profile this process: `goroutine` shows the stack of every thread."""
     if request.path.startswith("/debug/") and query.principal.token is None and not is_debug(server.settings):

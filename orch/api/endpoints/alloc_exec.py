@@ -18,6 +18,7 @@ from orch.api.encoding.json_text import read_json
 from orch.api.encoding.numbers import bool_param
 from orch.api.server.cors import check_tokenless
 from orch.api.server.node_proxy import ask_host, node_of_alloc, opened, parts_of
+from orch.api.server.permissions import EXEC
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import raw
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
@@ -28,7 +29,7 @@ MAX_REASON: Final = 123
 """The longest close reason of a websocket, in bytes."""
 
 
-@raw("GET", "/v1/client/allocation/{alloc_id}/exec")
+@raw("GET", "/v1/client/allocation/{alloc_id}/exec", needs=EXEC)
 async def run_command(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Run a command in a task."""
 
@@ -51,7 +52,7 @@ def _command(text: str) -> list[str]:
     return command
 
 
-@raw("GET", "/v1/job/{job_id:.*}/action")
+@raw("GET", "/v1/job/{job_id:.*}/action", needs=EXEC)
 async def run_action(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Run an action that the job defines."""
 

@@ -12,6 +12,7 @@ from orch.api.encoding.wire import full
 from orch.api.server.idempotency import first_reply
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import BY_AGE, page
+from orch.api.server.permissions import OPEN, PUBLIC, READ_JOB, of_alloc
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
@@ -23,6 +24,7 @@ from orch.state.snapshot import Snapshot
 
 @read(
     "/v1/allocations",
+    needs=READ_JOB,
     gives=list[objects.AllocationListStub],
     params={"resources": bool, "task_states": bool, "prefix": str, **PAGED},
 )
@@ -51,7 +53,7 @@ def check_id(text: str, noun: str) -> None:
         raise Rejected(f"{noun} IDs have 36 characters: pass the full ID")
 
 
-@read("/v1/allocation/{alloc_id}", gives=objects.Allocation)
+@read("/v1/allocation/{alloc_id}", needs=OPEN, gives=objects.Allocation)
 def one_alloc(state: Snapshot, query: Query) -> Found:
     """One allocation with its job."""
     check_id(query.path["alloc_id"], "allocation")
@@ -64,7 +66,7 @@ def one_alloc(state: Snapshot, query: Query) -> Found:
     return Found(lambda: alloc_json(alloc, state), alloc.modify_index)
 
 
-@read("/v1/allocation/{alloc_id}/services", gives=list[objects.ServiceRegistration])
+@read("/v1/allocation/{alloc_id}/services", needs=OPEN, gives=list[objects.ServiceRegistration])
 def services(state: Snapshot, query: Query) -> Found:
     """Service instances that the allocation registered."""
     check_id(query.path["alloc_id"], "allocation")
@@ -79,6 +81,7 @@ def services(state: Snapshot, query: Query) -> Found:
 
 @call(
     "/v1/allocation/{alloc_id}/stop",
+    needs=of_alloc("alloc-lifecycle"),
     gives=objects.AllocStopResponse,
     params={"no_shutdown_delay": bool, "reschedule": bool, **if_match_param(ALLOCATION)},
 )
@@ -99,7 +102,7 @@ async def stop(server: Server, query: Query) -> Any:
     return await ask(server, "alloc.stop", arguments)
 
 
-@call("/v1/allocation/{alloc_id}/{other:.*}", methods=ANY_METHOD)
+@call("/v1/allocation/{alloc_id}/{other:.*}", methods=ANY_METHOD, needs=PUBLIC)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an allocation."""
     return ApiResponse("this path is not part of the API: see /v1/openapi.json", status=404)

@@ -15,6 +15,7 @@ from orch.api.encoding.bodies import Duration
 from orch.api.encoding.write_response import written
 from orch.api.endpoints.acl import check_path, one_of, stored
 from orch.api.filtering.evaluate import compile_filter
+from orch.api.server.permissions import MANAGEMENT, PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, ask, call, read
 from orch.client import objects
@@ -38,7 +39,7 @@ class MethodRequest(Record):
     config: Any = None
 
 
-@read("/v1/acl/auth-methods", gives=list[objects.ACLAuthMethodListStub], params={"prefix": str})
+@read("/v1/acl/auth-methods", needs=PUBLIC, gives=list[objects.ACLAuthMethodListStub], params={"prefix": str})
 def list_methods(state: Snapshot, query: Query) -> Found:
     """All auth methods. The list is public, since a caller needs it before logging in."""
     prefix = query.text("prefix")
@@ -46,7 +47,7 @@ def list_methods(state: Snapshot, query: Query) -> Found:
     return Found([method_stub(one) for one in found], state.table_index("acl_auth_methods"))
 
 
-@read("/v1/acl/auth-method/{name}", gives=objects.ACLAuthMethod)
+@read("/v1/acl/auth-method/{name}", needs=MANAGEMENT, gives=objects.ACLAuthMethod)
 def one_method(state: Snapshot, query: Query) -> Found:
     """One auth method."""
     found = state.acl_auth_method(query.path["name"])
@@ -58,7 +59,13 @@ def one_method(state: Snapshot, query: Query) -> Found:
     )
 
 
-@call("/v1/acl/auth-method", "/v1/acl/auth-method/{name}", gives=objects.ACLAuthMethod, takes=MethodRequest)
+@call(
+    "/v1/acl/auth-method",
+    "/v1/acl/auth-method/{name}",
+    needs=MANAGEMENT,
+    gives=objects.ACLAuthMethod,
+    takes=MethodRequest,
+)
 async def upsert_method(server: Server, query: Query) -> Any:
     """Create or update an auth method."""
     request = query.read(MethodRequest)
@@ -77,7 +84,7 @@ async def upsert_method(server: Server, query: Query) -> Any:
     )
 
 
-@call("/v1/acl/auth-method/{name}", methods=("DELETE",), gives=None)
+@call("/v1/acl/auth-method/{name}", methods=("DELETE",), needs=MANAGEMENT, gives=None)
 async def delete_method(server: Server, query: Query) -> Any:
     """Delete an auth method."""
     return written(await ask(server, "acl.method.delete", {"Name": query.path["name"]}))
@@ -94,14 +101,14 @@ class RuleRequest(Record):
     bind_name: str = ""
 
 
-@read("/v1/acl/binding-rules", gives=list[objects.ACLBindingRuleListStub])
+@read("/v1/acl/binding-rules", needs=MANAGEMENT, gives=list[objects.ACLBindingRuleListStub])
 def list_rules(state: Snapshot, query: Query) -> Found:
     """All binding rules."""
     found = sorted(state.acl_binding_rules(), key=lambda one: one.id)
     return Found([rule_stub(one) for one in found], state.table_index("acl_binding_rules"))
 
 
-@read("/v1/acl/binding-rule/{id}", gives=objects.ACLBindingRule)
+@read("/v1/acl/binding-rule/{id}", needs=MANAGEMENT, gives=objects.ACLBindingRule)
 def one_rule(state: Snapshot, query: Query) -> Found:
     """One binding rule."""
     found = state.acl_binding_rule(query.path["id"])
@@ -113,7 +120,13 @@ def one_rule(state: Snapshot, query: Query) -> Found:
     )
 
 
-@call("/v1/acl/binding-rule", "/v1/acl/binding-rule/{id}", gives=objects.ACLBindingRule, takes=RuleRequest)
+@call(
+    "/v1/acl/binding-rule",
+    "/v1/acl/binding-rule/{id}",
+    needs=MANAGEMENT,
+    gives=objects.ACLBindingRule,
+    takes=RuleRequest,
+)
 async def upsert_rule(server: Server, query: Query) -> Any:
     """Create or update a binding rule."""
     request = query.read(RuleRequest)
@@ -127,7 +140,7 @@ async def upsert_rule(server: Server, query: Query) -> Any:
     return stored(await ask(server, "acl.rule.upsert", {"Rule": pack(rule)}), "Rule", ACLBindingRule, rule_json)
 
 
-@call("/v1/acl/binding-rule/{id}", methods=("DELETE",), gives=None)
+@call("/v1/acl/binding-rule/{id}", methods=("DELETE",), needs=MANAGEMENT, gives=None)
 async def delete_rule(server: Server, query: Query) -> Any:
     """Delete a binding rule."""
     return written(await ask(server, "acl.rule.delete", {"ID": query.path["id"]}))

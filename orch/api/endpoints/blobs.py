@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from orch.actors.calls import CallRequest
 from orch.actors.server import Server
 from orch.api.endpoints.history import collected_blob, collected_blobs, collected_calls
+from orch.api.server.permissions import DELETE_BLOBS, OWN_JOB, READ_BLOBS, READ_SOME_QUOTA, WRITE_BLOB
 from orch.api.server.query import Query
 from orch.api.server.request_body import TooLarge
 from orch.api.server.routes import call, raw
@@ -46,7 +47,7 @@ async def _existing_job(server: Server, query: Query) -> JobKey:
     return job
 
 
-@call("/v1/blob/{name}", is_json=False, gives=None, params=JOB)
+@call("/v1/blob/{name}", needs=WRITE_BLOB, is_json=False, gives=None, params=JOB)
 async def put_blob(server: Server, query: Query) -> None:
     """Store the body on a quorum of servers. Its job may be registered afterwards.
 
@@ -60,7 +61,7 @@ async def put_blob(server: Server, query: Query) -> None:
     await server.blobs.put(_job(query), query.path["name"], query.body or b"")
 
 
-@raw("GET", "/v1/blob/{name}", gives=bytes, params=JOB)
+@raw("GET", "/v1/blob/{name}", needs=READ_BLOBS, gives=bytes, params=JOB)
 async def get_blob(server: Server, query: Query, request: web.Request) -> web.Response:
     """The bytes of a blob."""
     data = await collected_blob(server, query)
@@ -71,7 +72,7 @@ async def get_blob(server: Server, query: Query, request: web.Request) -> web.Re
     return web.Response(body=data, content_type="application/octet-stream")
 
 
-@call("/v1/blobs", methods=("GET",), gives=list[str], params=JOB)
+@call("/v1/blobs", methods=("GET",), needs=READ_BLOBS, gives=list[str], params=JOB)
 async def list_blobs(server: Server, query: Query) -> list[str]:
     """The names of a job's blobs. Of a garbage-collected job, history has the outputs."""
     if (names := await collected_blobs(server, query)) is not None:
@@ -79,13 +80,13 @@ async def list_blobs(server: Server, query: Query) -> list[str]:
     return await server.blobs.names(await _existing_job(server, query))
 
 
-@call("/v1/blobs", methods=("DELETE",), gives=None, params=JOB)
+@call("/v1/blobs", methods=("DELETE",), needs=DELETE_BLOBS, gives=None, params=JOB)
 async def discard_blobs(server: Server, query: Query) -> None:
     """Delete what was uploaded for a job that is not registered. Such blobs otherwise expire after an hour."""
     await server.blobs.discard(_job(query))
 
 
-@call("/v1/calls", is_json=False)
+@call("/v1/calls", needs=OWN_JOB, is_json=False)
 async def exchange_calls(server: Server, query: Query) -> Any:
     """A worker of a function run reports outcomes and claims calls."""
     if (query.body or b"").count(b",") > MAX_EXCHANGE_VALUES:  # the leader processes an exchange on its loop
@@ -101,7 +102,7 @@ async def exchange_calls(server: Server, query: Query) -> Any:
     return msgspec.to_builtins(unpack(response, Grant))
 
 
-@call("/v1/calls", methods=("GET",))
+@call("/v1/calls", methods=("GET",), needs=READ_BLOBS)
 async def read_outcomes(server: Server, query: Query) -> Any:
     """The outcomes of a function run after `cursor`; `wait` blocks until there are some.
 
@@ -118,7 +119,7 @@ async def read_outcomes(server: Server, query: Query) -> Any:
     return msgspec.to_builtins(unpack(await server.blobs.call_logs.ask(request), OutcomePage))
 
 
-@call("/v1/usage/storage", methods=("GET",), gives=dict[str, int], params={"caches": bool})
+@call("/v1/usage/storage", methods=("GET",), needs=READ_SOME_QUOTA, gives=dict[str, int], params={"caches": bool})
 async def stored_bytes(server: Server, query: Query) -> dict[str, int]:
     """The bytes of run data that this server stores for each namespace whose usage the token may read.
 

@@ -17,6 +17,7 @@ from orch.api.endpoints.history import stored_logs
 from orch.api.endpoints.keyring import AUDIENCE
 from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import Sender, ask_alloc, ask_host, chosen_node, node_of_alloc, opened, parts_of, relay
+from orch.api.server.permissions import NODE_READ, NODE_WRITE, PUBLIC, READ_FILES, of_alloc
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, call, raw
 from orch.client import objects
@@ -40,7 +41,7 @@ FILE: Final = {"path": str, "offset": int, "limit": int, "origin": str, "follow"
 # --- files -----------------------------------------------------------------------------------------------------------
 
 
-@raw("GET", "/v1/client/fs/{verb}/{alloc_id}", gives=bytes, params=FILE)
+@raw("GET", "/v1/client/fs/{verb}/{alloc_id}", needs=READ_FILES, gives=bytes, params=FILE)
 async def files(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Stat, read or stream a file of an allocation, or stream a task's logs."""
     verb, alloc_id = query.path["verb"], query.path["alloc_id"]
@@ -61,6 +62,7 @@ async def files(server: Server, query: Query, request: web.Request) -> web.Strea
 @call(
     "/v1/client/fs/ls/{alloc_id}",
     methods=("GET", "PUT", "POST"),
+    needs=of_alloc("read-fs"),
     gives=list[objects.AllocFileInfo],
     params={"path": str},
 )
@@ -197,6 +199,7 @@ DONE: Final = {"Index": 0}
 
 @call(
     "/v1/client/allocation/{alloc_id}/restart",
+    needs=of_alloc("alloc-lifecycle"),
     gives=dict[str, Any],
     takes=RestartRequest,
     params=if_match_param(ALLOCATION),
@@ -215,6 +218,7 @@ async def restart(server: Server, query: Query) -> Any:
 
 @call(
     "/v1/client/allocation/{alloc_id}/signal",
+    needs=of_alloc("alloc-lifecycle"),
     gives=dict[str, Any],
     takes=SignalRequest,
     params=if_match_param(ALLOCATION),
@@ -229,14 +233,14 @@ async def signal(server: Server, query: Query) -> Any:
     return ApiResponse(DONE, indexed=False)
 
 
-@call("/v1/client/allocation/{alloc_id}/pause", methods=("GET",))
+@call("/v1/client/allocation/{alloc_id}/pause", methods=("GET",), needs=of_alloc("read-job"))
 async def schedule_state(server: Server, query: Query) -> Any:
     """A task's pause state. Always fails, because orch does not support task schedules."""
     node_of_alloc(server, query.path["alloc_id"])
     return ApiResponse(NO_SCHEDULES, status=500)
 
 
-@call("/v1/client/allocation/{alloc_id}/pause")
+@call("/v1/client/allocation/{alloc_id}/pause", needs=of_alloc("alloc-lifecycle", "pause-allocation"))
 async def pause(server: Server, query: Query) -> Any:
     """orch does not support task schedules."""
     wanted = query.read(PauseRequest, optional=True)
@@ -245,7 +249,12 @@ async def pause(server: Server, query: Query) -> Any:
     return ApiResponse(NO_SCHEDULES, status=500)
 
 
-@call("/v1/client/allocation/{alloc_id}/stats", methods=("GET",), gives=objects.AllocResourceUsage)
+@call(
+    "/v1/client/allocation/{alloc_id}/stats",
+    methods=("GET",),
+    needs=of_alloc("read-job"),
+    gives=objects.AllocResourceUsage,
+)
 async def usage(server: Server, query: Query) -> Any:
     """An allocation's resource usage."""
     return await ask_alloc(server, query.path["alloc_id"], "host.usage")
@@ -255,6 +264,7 @@ async def usage(server: Server, query: Query) -> Any:
     "GET",
     "/v1/client/allocation/{alloc_id}/checks",
     "/v1/allocation/{alloc_id}/checks",
+    needs=of_alloc("read-job"),
     gives=dict[str, objects.AllocCheckStatus] | None,
 )
 async def checks(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
@@ -264,13 +274,18 @@ async def checks(server: Server, query: Query, request: web.Request) -> web.Stre
     return json_response(request, shown or None, {})
 
 
-@call("/v1/client/allocation/{alloc_id}/gc", methods=("GET", "PUT", "POST"), gives=None)
+@call(
+    "/v1/client/allocation/{alloc_id}/gc",
+    methods=("GET", "PUT", "POST"),
+    needs=of_alloc("submit-job", "gc-allocation"),
+    gives=None,
+)
 async def collect_alloc(server: Server, query: Query) -> None:
     """Garbage-collect a terminal allocation on its node."""
     await ask_alloc(server, query.path["alloc_id"], "host.collect")
 
 
-@raw("GET", "/v1/client/allocation/{alloc_id}/snapshot", gives=bytes)
+@raw("GET", "/v1/client/allocation/{alloc_id}/snapshot", needs=of_alloc("read-fs"), gives=bytes)
 async def snapshot(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """An allocation's ephemeral disk as a tar archive."""
     alloc_id = query.path["alloc_id"]
@@ -280,7 +295,7 @@ async def snapshot(server: Server, query: Query, request: web.Request) -> web.St
     return await relay(server, request, node_of_alloc(server, alloc_id), "host.snapshot", headers, alloc_id=alloc_id)
 
 
-@call("/v1/client/allocation/{rest:.*}", methods=ANY_METHOD)
+@call("/v1/client/allocation/{rest:.*}", methods=ANY_METHOD, needs=PUBLIC)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an allocation."""
     return ApiResponse("this path is not part of the API: see /v1/openapi.json", status=404)
@@ -299,19 +314,19 @@ class MetadataRequest(Record):
 METADATA_KEY: Final = re.compile(r"[^\W\d][\w-]*(\.[^\W\d][\w-]*)*")
 
 
-@call("/v1/client/stats", methods=("GET", "OPTIONS"), gives=objects.HostStats, params={"node_id": str})
+@call("/v1/client/stats", methods=("GET", "OPTIONS"), needs=NODE_READ, gives=objects.HostStats, params={"node_id": str})
 async def stats(server: Server, query: Query) -> Any:
     """A host's resource usage."""
     return await ask_host(server, chosen_node(server, query, unknown=NotFound), "host.stats")
 
 
-@call("/v1/client/gc", methods=("GET", "PUT", "POST"), gives=None, params={"node_id": str})
+@call("/v1/client/gc", methods=("GET", "PUT", "POST"), needs=NODE_WRITE, gives=None, params={"node_id": str})
 async def collect(server: Server, query: Query) -> None:
     """Garbage-collect all terminal allocations on a node."""
     await ask_host(server, chosen_node(server, query), "host.collect")
 
 
-@call("/v1/client/metadata", methods=("GET",), gives=objects.NodeMetaResponse, params={"node_id": str})
+@call("/v1/client/metadata", methods=("GET",), needs=NODE_READ, gives=objects.NodeMetaResponse, params={"node_id": str})
 async def metadata(server: Server, query: Query) -> Any:
     """A node's metadata: static, dynamic, and both merged."""
     return await ask_host(server, chosen_node(server, query), "host.metadata")
@@ -320,6 +335,7 @@ async def metadata(server: Server, query: Query) -> Any:
 @call(
     "/v1/client/metadata",
     methods=("POST",),
+    needs=NODE_WRITE,
     gives=objects.NodeMetaResponse,
     takes=MetadataRequest,
     params={"node_id": str},
@@ -349,7 +365,7 @@ class RenewRequest(Record):
     node_id: str = ""
 
 
-@call("/v1/client/identity", methods=("GET",), gives=dict[str, Any], params={"node_id": str})
+@call("/v1/client/identity", methods=("GET",), needs=NODE_READ, gives=dict[str, Any], params={"node_id": str})
 async def identity(server: Server, query: Query) -> Any:
     """The claims that identify a node."""
     node = server.state().node(chosen_node(server, query))
@@ -365,7 +381,7 @@ async def identity(server: Server, query: Query) -> Any:
     return {"Claims": claims}
 
 
-@call("/v1/client/identity/renew", gives=dict[str, Any], takes=RenewRequest, params={"node_id": str})
+@call("/v1/client/identity/renew", needs=NODE_WRITE, gives=dict[str, Any], takes=RenewRequest, params={"node_id": str})
 async def renew_identity(server: Server, query: Query) -> Any:
     """Nodes authenticate with a secret that does not expire, so there is nothing to renew."""
     chosen_node(server, query, query.read(RenewRequest, optional=True).node_id)

@@ -15,6 +15,7 @@ from orch.api.server.idempotency import first_reply, result_in
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import BY_ID, page
+from orch.api.server.permissions import PUBLIC, level, somewhere, spaces
 from orch.api.server.query import FALSE, TRUE, Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
@@ -82,7 +83,7 @@ def list_csi_volumes(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_ID, show), index)
 
 
-@read("/v1/volume/csi/{volume_id}", gives=objects.CSIVolume)
+@read("/v1/volume/csi/{volume_id}", needs=spaces("csi-read-volume"), gives=objects.CSIVolume)
 def one_volume(state: Snapshot, query: Query) -> Found:
     """One volume, with the allocations that use it."""
     volume = _find(state, query)
@@ -118,7 +119,7 @@ def _known(state: Snapshot, query: Query) -> CSIVolume:
     return volume
 
 
-@call("/v1/volume/csi/{volume_id}/{part:.+}", methods=ANY_METHOD)
+@call("/v1/volume/csi/{volume_id}/{part:.+}", methods=ANY_METHOD, needs=PUBLIC)
 async def other_method(server: Server, query: Query) -> Any:
     """Any other path under a volume."""
     if query.method == "GET":
@@ -220,7 +221,13 @@ async def _ask_plugin(server: Server, plugin_id: str, method: str, request: csi.
         return unpack(await server.ask_node(node, "host.csi", pack(about), timeout=PLUGIN_SECONDS), Any)
 
 
-@call("/v1/volumes", "/v1/volume/csi/{volume_id}", gives=objects.CSIVolumeCreateResponse, takes=CSIVolumeRequest)
+@call(
+    "/v1/volumes",
+    "/v1/volume/csi/{volume_id}",
+    needs=somewhere("csi-write-volume"),
+    gives=objects.CSIVolumeCreateResponse,
+    takes=CSIVolumeRequest,
+)
 async def register_csi(server: Server, query: Query) -> Any:
     """Register volumes that already exist in the storage system. Their plugin validates the requested capabilities."""
     if reply := await first_reply(server, "csi.register"):
@@ -236,7 +243,12 @@ async def register_csi(server: Server, query: Query) -> Any:
     return await _keep(server, query, volumes)
 
 
-@call("/v1/volume/csi/{volume_id}/create", gives=objects.CSIVolumeCreateResponse, takes=CSIVolumeRequest)
+@call(
+    "/v1/volume/csi/{volume_id}/create",
+    needs=somewhere("csi-write-volume"),
+    gives=objects.CSIVolumeCreateResponse,
+    takes=CSIVolumeRequest,
+)
 async def create_csi(server: Server, query: Query) -> Any:
     """Create volumes through their plugins. Repeating a request returns the same volumes, expanded if necessary."""
     if reply := await first_reply(server, "csi.register"):
@@ -266,6 +278,7 @@ async def create_csi(server: Server, query: Query) -> Any:
 @call(
     "/v1/volume/csi/{volume_id}",
     methods=("DELETE",),
+    needs=spaces("csi-write-volume"),
     gives=dict[str, Any],
     params={"force": bool, **if_match_param(CSI_VOLUME)},
 )
@@ -280,7 +293,7 @@ async def deregister_csi(server: Server, query: Query) -> Any:
     return await ask(server, "csi.deregister", about | if_match(query, CSI_VOLUME, volume.id, volume.namespace))
 
 
-@call("/v1/volume/csi/{volume_id}/delete", methods=("DELETE",), gives=dict[str, Any])
+@call("/v1/volume/csi/{volume_id}/delete", methods=("DELETE",), needs=spaces("csi-write-volume"), gives=dict[str, Any])
 async def delete_csi(server: Server, query: Query) -> Any:
     """Delete a volume and its data through its plugin."""
     if reply := await first_reply(server, "csi.deregister"):
@@ -293,7 +306,13 @@ async def delete_csi(server: Server, query: Query) -> Any:
     return await ask(server, "csi.deregister", {"Namespace": volume.namespace, "ID": volume.id})
 
 
-@call("/v1/volume/csi/{volume_id}/detach", methods=("DELETE",), gives=dict[str, Any], params={"node": str})
+@call(
+    "/v1/volume/csi/{volume_id}/detach",
+    methods=("DELETE",),
+    needs=spaces("csi-write-volume"),
+    gives=dict[str, Any],
+    params={"node": str},
+)
 async def detach_csi(server: Server, query: Query) -> Any:
     """Detach a volume from a node that no longer uses it."""
     node = query.text("node")
@@ -320,6 +339,7 @@ def _paging(query: Query) -> csi.Message:
 @call(
     "/v1/volumes/external",
     methods=("GET",),
+    needs=spaces("csi-write-volume"),
     gives=objects.CSIVolumeListExternalResponse,
     params={"plugin_id": str, "per_page": int, "next_token": str},
 )
@@ -365,7 +385,12 @@ class CSISnapshotCreateRequest(Record):
     snapshots: tuple[SnapshotRequest, ...] = ()
 
 
-@call("/v1/volumes/snapshot", gives=objects.CSISnapshotCreateResponse, takes=CSISnapshotCreateRequest)
+@call(
+    "/v1/volumes/snapshot",
+    needs=spaces("csi-write-volume"),
+    gives=objects.CSISnapshotCreateResponse,
+    takes=CSISnapshotCreateRequest,
+)
 async def create_snapshots(server: Server, query: Query) -> Any:
     """Create volume snapshots through their plugins."""
     made = []
@@ -403,6 +428,7 @@ def _snapshot(found: Mapping[str, Any], plugin_id: str) -> dict[str, Any]:
 @call(
     "/v1/volumes/snapshot",
     methods=("GET",),
+    needs=spaces("csi-write-volume"),
     gives=objects.CSISnapshotListResponse,
     params={"plugin_id": str, "per_page": int, "next_token": str},
 )
@@ -415,7 +441,13 @@ async def list_snapshots(server: Server, query: Query) -> Any:
     return {"Snapshots": found, "NextToken": response.get("next_token", "")}
 
 
-@call("/v1/volumes/snapshot", methods=("DELETE",), gives=None, params={"plugin_id": str, "snapshot_id": str})
+@call(
+    "/v1/volumes/snapshot",
+    methods=("DELETE",),
+    needs=spaces("csi-write-volume"),
+    gives=None,
+    params={"plugin_id": str, "snapshot_id": str},
+)
 async def delete_snapshot(server: Server, query: Query) -> Any:
     """Delete a volume snapshot through its plugin."""
     request = {"snapshot_id": query.text("snapshot_id"), "secrets": dict(query.plugin_secrets)}
@@ -436,7 +468,9 @@ def _plugin_json(plugin: CSIPlugin) -> dict[str, Any]:
     }
 
 
-@read("/v1/plugins", gives=list[objects.CSIPluginListStub], params={"type": Literal["csi"]})
+@read(
+    "/v1/plugins", needs=level("plugin", "list"), gives=list[objects.CSIPluginListStub], params={"type": Literal["csi"]}
+)
 def plugins(state: Snapshot, query: Query) -> Found:
     """List the running CSI plugins."""
     match query.text("type"):
@@ -454,7 +488,7 @@ def _id(plugin: CSIPlugin) -> str:
     return plugin.id
 
 
-@read("/v1/plugin/csi/{plugin_id}", gives=objects.CSIPlugin)
+@read("/v1/plugin/csi/{plugin_id}", needs=level("plugin", "read"), gives=objects.CSIPlugin)
 def one_plugin(state: Snapshot, query: Query) -> Found:
     """One plugin, with its nodes and its health on each."""
     plugin = state.csi_plugin(query.path["plugin_id"])

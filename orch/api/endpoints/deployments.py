@@ -12,6 +12,7 @@ from orch.api.encoding.wire import full_unless_large
 from orch.api.endpoints.allocs import check_id
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import BY_AGE, every, page
+from orch.api.server.permissions import READ_JOB, of_deployment
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
@@ -24,7 +25,7 @@ from orch.state.snapshot import Snapshot
 IF_MATCH: Final = if_match_param(DEPLOYMENT)
 
 
-@read("/v1/deployments", gives=list[objects.Deployment], params={"prefix": str, **PAGED})
+@read("/v1/deployments", needs=READ_JOB, gives=list[objects.Deployment], params={"prefix": str, **PAGED})
 def list_deployments(state: Snapshot, query: Query) -> Found:
     """Deployments of a namespace."""
     prefix, namespace = query.text("prefix"), query.namespaces
@@ -35,7 +36,7 @@ def list_deployments(state: Snapshot, query: Query) -> Found:
     )
 
 
-@read("/v1/deployment/{deployment_id}", gives=objects.Deployment)
+@read("/v1/deployment/{deployment_id}", needs=READ_JOB, gives=objects.Deployment)
 def one_deployment(state: Snapshot, query: Query) -> Found:
     """One deployment."""
     if not query.path["deployment_id"]:
@@ -47,14 +48,14 @@ def one_deployment(state: Snapshot, query: Query) -> Found:
     return Found(lambda: full_unless_large(found), found.modify_index)
 
 
-@call("/v1/deployment/{deployment_id}/{other:.*}", methods=("GET",))
+@call("/v1/deployment/{deployment_id}/{other:.*}", methods=("GET",), needs=READ_JOB)
 async def nothing(server: Server, query: Query) -> Any:
     """As in Nomad, an unknown path under a deployment is treated as a deployment ID."""
     check_id(f"{query.path['deployment_id']}/{query.path['other']}", "deployment")
     raise NotFound("deployment not found: see `orch deployment list`")
 
 
-@read("/v1/deployment/allocations/{deployment_id}", gives=list[objects.AllocationListStub])
+@read("/v1/deployment/allocations/{deployment_id}", needs=READ_JOB, gives=list[objects.AllocationListStub])
 def allocations(state: Snapshot, query: Query) -> Found:
     """Allocations that belong to the deployment."""
     check_id(query.path["deployment_id"], "deployment")
@@ -92,6 +93,7 @@ def _checked(query: Query) -> dict[str, Any]:
 
 @call(
     "/v1/deployment/promote/{deployment_id}",
+    needs=of_deployment("submit-job", "promote-deployment"),
     gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
     params=IF_MATCH,
@@ -105,6 +107,7 @@ async def promote(server: Server, query: Query) -> Any:
 
 @call(
     "/v1/deployment/pause/{deployment_id}",
+    needs=of_deployment("submit-job", "pause-deployment"),
     gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
     params=IF_MATCH,
@@ -117,6 +120,7 @@ async def pause(server: Server, query: Query) -> Any:
 
 @call(
     "/v1/deployment/fail/{deployment_id}",
+    needs=of_deployment("submit-job", "fail-deployment"),
     gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
     params=IF_MATCH,
@@ -128,14 +132,22 @@ async def fail(server: Server, query: Query) -> Any:
     return await ask(server, "deployment.fail", _checked(query))
 
 
-@call("/v1/deployment/unblock/{deployment_id}", gives=objects.DeploymentUpdateResponse, takes=DeploymentRequest)
+@call(
+    "/v1/deployment/unblock/{deployment_id}",
+    needs=of_deployment("submit-job", "unblock-deployment"),
+    gives=objects.DeploymentUpdateResponse,
+    takes=DeploymentRequest,
+)
 async def unblock(server: Server, query: Query) -> Any:
     """Mark a deployment successful that is blocked on other regions."""
     return await ask(server, "deployment.unblock", {"DeploymentID": _requested(query).deployment_id})
 
 
 @call(
-    "/v1/deployment/allocation-health/{deployment_id}", gives=objects.DeploymentUpdateResponse, takes=DeploymentRequest
+    "/v1/deployment/allocation-health/{deployment_id}",
+    needs=of_deployment("submit-job", "set-alloc-health-deployment"),
+    gives=objects.DeploymentUpdateResponse,
+    takes=DeploymentRequest,
 )
 async def health(server: Server, query: Query) -> Any:
     """Set the health of a deployment's allocations."""

@@ -16,6 +16,7 @@ from orch.api.filtering.evaluate import Filter, compile_filter
 from orch.api.server.dry_views import catch_up, dry_view
 from orch.api.server.lists import in_time_slices
 from orch.api.server.pagination import BY_AGE, every, page
+from orch.api.server.permissions import MANAGEMENT, READ_JOB, of_eval
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
@@ -33,7 +34,7 @@ from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
 
 
-@read("/v1/evaluations", gives=list[objects.Evaluation], params={"job": str, "status": str, **PAGED})
+@read("/v1/evaluations", needs=READ_JOB, gives=list[objects.Evaluation], params={"job": str, "status": str, **PAGED})
 def list_evals(state: Snapshot, query: Query) -> Found:
     """Evaluations of a namespace."""
     job_id, status = query.text("job"), query.text("status")
@@ -49,7 +50,7 @@ def _evals(state: Snapshot, query: Query) -> Iterable[Evaluation]:
     return (one for one in found if namespace in (None, one.namespace))
 
 
-@read("/v1/evaluations/count", gives=objects.EvalCountResponse, params={"filter": str})
+@read("/v1/evaluations/count", needs=READ_JOB, gives=objects.EvalCountResponse, params={"filter": str})
 def count(state: Snapshot, query: Query) -> Found:
     """The number of evaluations, optionally filtered."""
     index, wanted = state.table_index("evals"), _filter(query.text("filter"))
@@ -83,7 +84,7 @@ def chosen(evaluations: Iterable[Evaluation], wanted: Filter | None) -> Steps[li
         raise Rejected(str(error)) from error
 
 
-@read("/v1/evaluation/{eval_id}", gives=objects.Evaluation, params={"related": str})
+@read("/v1/evaluation/{eval_id}", needs=READ_JOB, gives=objects.Evaluation, params={"related": str})
 def one_eval(state: Snapshot, query: Query) -> Found:
     """One evaluation; with `related`, also its predecessors and successors."""
     check_id(query.path["eval_id"], "evaluation")
@@ -120,7 +121,7 @@ def _related(state: Snapshot, start: Evaluation) -> list[Evaluation]:
     return found
 
 
-@read("/v1/evaluation/{eval_id}/allocations", gives=list[objects.AllocationListStub])
+@read("/v1/evaluation/{eval_id}/allocations", needs=READ_JOB, gives=list[objects.AllocationListStub])
 def allocations(state: Snapshot, query: Query) -> Found:
     """Allocations that the evaluation placed, or was the last to update."""
     found = state.allocs_by_eval(query.path["eval_id"])
@@ -128,14 +129,14 @@ def allocations(state: Snapshot, query: Query) -> Found:
     return Found(lambda: every(found, lambda alloc: alloc_stub(alloc, state.job_of(alloc))), index)
 
 
-@call("/v1/evaluation/{eval_id}/{other:.*}", methods=("GET",))
+@call("/v1/evaluation/{eval_id}/{other:.*}", methods=("GET",), needs=READ_JOB)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under an evaluation. The whole path is treated as its ID."""
     check_id(f"{query.path['eval_id']}/{query.path['other']}", "evaluation")
     raise NotFound("evaluation not found: check the ID; finished evaluations are garbage-collected")
 
 
-@call("/v1/evaluation/{eval_id}/explain", methods=("GET",), gives=dict[str, Any])
+@call("/v1/evaluation/{eval_id}/explain", methods=("GET",), needs=of_eval("read-job"), gives=dict[str, Any])
 async def explain(server: Server, query: Query) -> Any:
     """Explain how the scheduler would handle the evaluation's job now: each allocation, new placements, and why.
 
@@ -167,7 +168,9 @@ class EvalDeleteRequest(Record):
     filter: str = ""
 
 
-@call("/v1/evaluations", methods=("DELETE",), gives=objects.EvalDeleteResponse, takes=EvalDeleteRequest)
+@call(
+    "/v1/evaluations", methods=("DELETE",), needs=MANAGEMENT, gives=objects.EvalDeleteResponse, takes=EvalDeleteRequest
+)
 async def delete(server: Server, query: Query) -> Any:
     """Delete evaluations. The eval broker must be paused."""
     request = query.read(EvalDeleteRequest)

@@ -35,6 +35,7 @@ from orch.api.encoding.wire import full, shallow
 from orch.api.server import callers
 from orch.api.server.lists import finished
 from orch.api.server.node_proxy import Sender, framed
+from orch.api.server.permissions import EVENTS
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 from orch.model.alloc import Allocation
@@ -353,7 +354,7 @@ def is_wanted(event: Event, subscription: Subscription) -> bool:
     return is_asked and (subscription.acl is MANAGEMENT or hears(subscription.acl, event))
 
 
-@raw("GET", "/v1/event/stream", gives=bytes, params={"index": str, "topic": list[str]})
+@raw("GET", "/v1/event/stream", needs=EVENTS, gives=bytes, params={"index": str, "topic": list[str]})
 async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Events as lines of JSON, one for each command; `{}` is a heartbeat."""
     index = int_param(query, "index")

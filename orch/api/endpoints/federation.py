@@ -11,6 +11,7 @@ from orch.actors.regions.wire import HELLO_PATH
 from orch.actors.server import Server
 from orch.api.encoding.wire import rfc3339
 from orch.api.server.members import full_name, members, remote_members
+from orch.api.server.permissions import AGENT_WRITE, OPERATOR_READ, PUBLIC
 from orch.api.server.query import FALSE, TRUE, Query
 from orch.api.server.routes import call
 from orch.federation import membership
@@ -21,13 +22,13 @@ from orch.model.record import Record
 from orch.state.apply_federation import federation_state
 
 
-@call("/v1/regions", methods=("GET",), gives=list[str])
+@call("/v1/regions", methods=("GET",), needs=PUBLIC, gives=list[str])
 async def regions(server: Server, query: Query) -> Any:
     """Names of all regions."""
     return list(server.regions.names())
 
 
-@call(HELLO_PATH, methods=("GET",))
+@call(HELLO_PATH, methods=("GET",), needs=PUBLIC)
 async def hello(server: Server, query: Query) -> Any:
     """What another region needs to know before it connects."""
     problem = ""
@@ -45,7 +46,7 @@ class JoinRequest(Record):
     peer_token: str = ""
 
 
-@call("/v1/agent/join", gives=dict[str, Any], params={"address": str})
+@call("/v1/agent/join", needs=AGENT_WRITE, gives=dict[str, Any], params={"address": str})
 async def join(server: Server, query: Query) -> Any:
     """Federate with the regions of the servers at these API addresses."""
     if not query.text("address"):
@@ -67,7 +68,7 @@ async def join(server: Server, query: Query) -> Any:
     }
 
 
-@call("/v1/agent/force-leave", gives=None, params={"node": str})
+@call("/v1/agent/force-leave", needs=AGENT_WRITE, gives=None, params={"node": str})
 async def force_leave(server: Server, query: Query) -> None:
     """Remove a failed server, or another region by its name. A live or unknown server is left alone."""
     name = query.text("node")
@@ -104,7 +105,7 @@ async def _remove_remote(server: Server, query: Query, record: Region, name: str
         await server.regions.merge((membership.without_servers(record, named),))
 
 
-@call("/v1/operator/federation", methods=("GET",), gives=dict[str, Any])
+@call("/v1/operator/federation", methods=("GET",), needs=OPERATOR_READ, gives=dict[str, Any])
 async def status(server: Server, query: Query) -> Any:
     """Whether this server reaches each other region, and the state of replication."""
     known = server.regions

@@ -14,6 +14,7 @@ from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.forecast_task import ForecastTask
 from orch.api.server.callers import TooManyRequests
+from orch.api.server.permissions import READ_JOB
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.api.server.worker_process import run_in_worker
@@ -36,7 +37,7 @@ class ForecastRequest(Record):
     quotas: tuple[Any, ...] = ()
 
 
-@call("/v1/queue/forecast", gives=Forecast, takes=ForecastRequest)
+@call("/v1/queue/forecast", needs=READ_JOB, gives=Forecast, takes=ForecastRequest)
 async def forecast_queue(server: Server, query: Query) -> Any:
     """When each waiting job of a namespace is expected to start. Nothing is written."""
     what_if, namespace, acl = _what_if(query), query.namespaces, query.principal.acl

@@ -13,12 +13,13 @@ from orch.acl.hardening import HostFacts, checklist
 from orch.actors import ray_internals
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
+from orch.api.server.permissions import OPERATOR_READ
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.client import objects
 
 
-@call("/v1/operator/hardening", methods=("GET",), gives=list[objects.HardeningCheck])
+@call("/v1/operator/hardening", methods=("GET",), needs=OPERATOR_READ, gives=list[objects.HardeningCheck])
 async def hardening(server: Server, query: Query) -> Any:
     """Which items of the hardening checklist the cluster passes."""
     facts = HostFacts(

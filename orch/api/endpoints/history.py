@@ -13,6 +13,7 @@ from orch.actors.history.pieces import EVICTED, pieces_of
 from orch.actors.history.uploads import archive_failure
 from orch.actors.server import Server
 from orch.api.server.node_proxy import Sender
+from orch.api.server.permissions import READ_HISTORY_HEALTH, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.client.logs import ARCHIVE_UNREADABLE
@@ -41,7 +42,7 @@ class CollectedJob(Record):
     finish_time: int
 
 
-@call("/v1/history/jobs", methods=("GET",), gives=list[CollectedJob], params={"prefix": str})
+@call("/v1/history/jobs", methods=("GET",), needs=spaces("list-jobs"), gives=list[CollectedJob], params={"prefix": str})
 async def collected_jobs(server: Server, query: Query) -> Any:
     """The newest 1,000 batch jobs that were garbage-collected and have a final record. An exact match is first."""
     state, prefix, acl = server.state(), query.text("prefix"), query.principal.acl
@@ -78,7 +79,7 @@ class HistoryHealth(Record):
     loss_count: int
 
 
-@call("/v1/history/health", methods=("GET",), gives=HistoryHealth)
+@call("/v1/history/health", methods=("GET",), needs=READ_HISTORY_HEALTH, gives=HistoryHealth)
 async def history_health(server: Server, query: Query) -> Any:
     """Whether uploads to the archive fail, and the jobs that have lost history in the last day.
 

@@ -20,6 +20,7 @@ from orch.api.endpoints.job_writes import check_document, job_document, off_loop
 from orch.api.endpoints.multiregion import local_copy
 from orch.api.server.dry_views import catch_up, dry_view
 from orch.api.server.light_files import TooHeavy, light_host
+from orch.api.server.permissions import READ_JOB, somewhere, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ApiResponse, call
 from orch.api.server.worker_process import ParseRequest, ValidateRequest, run_in_worker, validation_response
@@ -52,7 +53,12 @@ class JobPlanRequest(Record):
     explain: bool = False
 
 
-@call("/v1/job/{job_id:.*}/plan", gives=objects.JobPlanResponse, takes=JobPlanRequest)
+@call(
+    "/v1/job/{job_id:.*}/plan",
+    needs=somewhere("submit-job", "plan-job"),
+    gives=objects.JobPlanResponse,
+    takes=JobPlanRequest,
+)
 async def plan(server: Server, query: Query) -> Any:
     """Dry-run the registration of a job."""
     request = query.read(JobPlanRequest)
@@ -147,7 +153,7 @@ class JobValidateRequest(Record):
     job: Any = None
 
 
-@call("/v1/validate/job", gives=objects.JobValidateResponse, takes=JobValidateRequest)
+@call("/v1/validate/job", needs=READ_JOB, gives=objects.JobValidateResponse, takes=JobValidateRequest)
 async def validate(server: Server, query: Query) -> Any:
     """Validate a job."""
     job = query.read(JobValidateRequest).job
@@ -180,7 +186,7 @@ class JobsParseRequest(Record):
     canonicalize: bool = False
 
 
-@call("/v1/jobs/parse", gives=objects.Job, takes=JobsParseRequest)
+@call("/v1/jobs/parse", needs=spaces("parse-job", "submit-job"), gives=objects.Job, takes=JobsParseRequest)
 async def parse(server: Server, query: Query) -> Any:
     """Turn a job file into JSON."""
     request = query.read(JobsParseRequest)

@@ -15,6 +15,7 @@ from orch.api.encoding.bodies import Blob, Unsigned
 from orch.api.encoding.wire import full
 from orch.api.endpoints import multiregion
 from orch.api.server.if_match import if_match, if_match_param
+from orch.api.server.permissions import STOP_JOB, somewhere, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ApiResponse, ask, call
 from orch.client import objects
@@ -124,6 +125,7 @@ def check_document(job: Any) -> None:
 @call(
     "/v1/jobs",
     "/v1/job/{job_id:.*}",
+    needs=somewhere("submit-job", "register-job"),
     gives=objects.JobRegisterResponse,
     takes=JobRegisterRequest,
     params={"idempotency_token": str},
@@ -180,6 +182,7 @@ def _caller(query: Query) -> dict[str, Any]:
 @call(
     "/v1/job/{job_id:.*}",
     methods=("DELETE",),
+    needs=STOP_JOB,
     gives=objects.JobDeregisterResponse,
     params={"eval_priority": int, "purge": bool, "no_shutdown_delay": bool, "global": bool, **IF_MATCH},
 )
@@ -215,7 +218,12 @@ class JobEvaluateRequest(Record):
     eval_options: JobEvaluateOptions = JobEvaluateOptions()
 
 
-@call("/v1/job/{job_id:.*}/evaluate", gives=objects.JobRegisterResponse, takes=JobEvaluateRequest)
+@call(
+    "/v1/job/{job_id:.*}/evaluate",
+    needs=spaces("submit-job", "evaluate-job"),
+    gives=objects.JobRegisterResponse,
+    takes=JobEvaluateRequest,
+)
 async def evaluate(server: Server, query: Query) -> Any:
     """Create a new evaluation for a job."""
     request = JobEvaluateRequest(job_id=query.path["job_id"])
@@ -254,6 +262,7 @@ class JobDispatchRequest(Record):
 
 @call(
     "/v1/job/{job_id:.*}/dispatch",
+    needs=spaces("dispatch-job"),
     gives=objects.JobDispatchResponse,
     takes=JobDispatchRequest,
     params={"idempotency_token": str, **IF_MATCH},
@@ -275,6 +284,7 @@ async def dispatch(server: Server, query: Query) -> Any:
 
 @call(
     "/v1/job/{job_id:.*}/dispatch/payload",
+    needs=spaces("dispatch-job"),
     is_json=False,
     gives=objects.JobDispatchResponse,
     params={"idempotency_token": str, **IF_MATCH},
@@ -285,7 +295,12 @@ async def dispatch_payload(server: Server, query: Query) -> Any:
     return await ask(server, "job.dispatch", {**checked_job(query), **arguments})
 
 
-@call("/v1/job/{job_id:.*}/periodic/force", gives=objects.JobRegisterResponse, params=IF_MATCH)
+@call(
+    "/v1/job/{job_id:.*}/periodic/force",
+    needs=spaces("submit-job", "dispatch-job", "force-periodic-job"),
+    gives=objects.JobRegisterResponse,
+    params=IF_MATCH,
+)
 async def force(server: Server, query: Query) -> Any:
     """Launch a periodic job now."""
     return await ask(server, "job.force", checked_job(query))
@@ -299,7 +314,13 @@ class JobRevertRequest(Record):
     enforce_prior_version: Unsigned | None = None
 
 
-@call("/v1/job/{job_id:.*}/revert", gives=objects.JobRegisterResponse, takes=JobRevertRequest, params=IF_MATCH)
+@call(
+    "/v1/job/{job_id:.*}/revert",
+    needs=spaces("submit-job", "revert-job"),
+    gives=objects.JobRegisterResponse,
+    takes=JobRevertRequest,
+    params=IF_MATCH,
+)
 async def revert(server: Server, query: Query) -> Any:
     """Register an older version again."""
     request = query.read(JobRevertRequest)
@@ -325,7 +346,12 @@ class JobStabilityRequest(Record):
     stable: bool = False
 
 
-@call("/v1/job/{job_id:.*}/stable", gives=objects.JobStabilityResponse, takes=JobStabilityRequest)
+@call(
+    "/v1/job/{job_id:.*}/stable",
+    needs=spaces("submit-job", "stable-job"),
+    gives=objects.JobStabilityResponse,
+    takes=JobStabilityRequest,
+)
 async def stable(server: Server, query: Query) -> Any:
     """Mark a job version as stable or unstable."""
     request = query.read(JobStabilityRequest)
@@ -345,6 +371,7 @@ class TagVersionRequest(Record):
 @call(
     "/v1/job/{job_id:.*}/versions/{name}/tag",
     methods=("PUT", "POST", "DELETE"),
+    needs=spaces("submit-job", "tag-job-version"),
     gives=dict[str, Any],
     takes=TagVersionRequest,
 )
@@ -372,7 +399,13 @@ class ScalingRequest(Record):
     job_modify_index: Unsigned = 0
 
 
-@call("/v1/job/{job_id:.*}/scale", gives=objects.JobRegisterResponse, takes=ScalingRequest, params=IF_MATCH)
+@call(
+    "/v1/job/{job_id:.*}/scale",
+    needs=spaces("scale-job", "submit-job"),
+    gives=objects.JobRegisterResponse,
+    takes=ScalingRequest,
+    params=IF_MATCH,
+)
 async def scale(server: Server, query: Query) -> Any:
     """Set the count of a task group."""
     request = query.read(ScalingRequest)

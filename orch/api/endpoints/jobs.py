@@ -19,6 +19,7 @@ from orch.api.encoding.wire import full, full_unless_large
 from orch.api.endpoints.multiregion import with_overflows
 from orch.api.server.lists import finished
 from orch.api.server.pagination import BY_CHANGE, BY_NAME, Page, every, page
+from orch.api.server.permissions import READ_JOB, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, read
 from orch.api.summaries.health import Health, degraded, health_of
@@ -46,7 +47,12 @@ def with_prefix(jobs: Iterable[Job], query: Query) -> Iterator[Job]:
     return (job for job in jobs if job.id.startswith(prefix))
 
 
-@read("/v1/jobs", gives=list[objects.JobListStub], params={"meta": bool, "prefix": str, **PAGED})
+@read(
+    "/v1/jobs",
+    needs=spaces("list-jobs"),
+    gives=list[objects.JobListStub],
+    params={"meta": bool, "prefix": str, **PAGED},
+)
 def list_jobs(state: Snapshot, query: Query) -> Found:
     """The jobs of a namespace.
 
@@ -90,6 +96,7 @@ class JobStatusesRequest(Record):
 @read(
     "/v1/jobs/statuses",
     methods=("GET", "POST"),
+    needs=READ_JOB,
     gives=list[dict[str, Any]],
     params={"include_children": bool, "prefix": str, **PAGED},
 )
@@ -108,7 +115,7 @@ def list_statuses(state: Snapshot, query: Query) -> Found:
     )
 
 
-@read("/v1/job/{job_id:.*}", gives=objects.Job)
+@read("/v1/job/{job_id:.*}", needs=READ_JOB, gives=objects.Job)
 def one_job(state: Snapshot, query: Query) -> Found:
     """One job, as stored."""
 
@@ -141,13 +148,13 @@ def about_job(state: Snapshot, query: Query, look: Callable[[Job], tuple[Any, in
     return Found(body, index)
 
 
-@read("/v1/outcome/job/{job_id:.*}", gives=Outcome)
+@read("/v1/outcome/job/{job_id:.*}", needs=READ_JOB, gives=Outcome)
 def outcome(state: Snapshot, query: Query) -> Found:
     """How the job ended, with the reason, an exit code, and the allocations that did not succeed."""
     return about_job(state, query, lambda job: (lambda: _with_lists(job_outcome(state, job)), _last_change(job, state)))
 
 
-@read("/v1/health/job/{job_id:.*}", gives=Health)
+@read("/v1/health/job/{job_id:.*}", needs=READ_JOB, gives=Health)
 def health(state: Snapshot, query: Query) -> Found:
     """Whether the job is degraded, with its failing checks, crash loops and missing allocations."""
 
@@ -157,7 +164,7 @@ def health(state: Snapshot, query: Query) -> Found:
     return about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
 
 
-@read("/v1/health/jobs", gives=list[Health])
+@read("/v1/health/jobs", needs=READ_JOB, gives=list[Health])
 def degraded_jobs(state: Snapshot, query: Query) -> Found:
     """The health of the namespace's degraded jobs."""
 
@@ -178,7 +185,7 @@ def _last_change(job: Job, state: Snapshot) -> int:
     return max(job.modify_index, state.job_allocs_index(*key), state.job_evals_index(*key))
 
 
-@read("/v1/job/{job_id:.*}/summary", gives=objects.JobSummary)
+@read("/v1/job/{job_id:.*}/summary", needs=READ_JOB, gives=objects.JobSummary)
 def summary(state: Snapshot, query: Query) -> Found:
     """Counts of the job's allocations and child jobs."""
     found = state.job_summary(query.namespace, query.path["job_id"])
@@ -187,7 +194,7 @@ def summary(state: Snapshot, query: Query) -> Found:
     return Found(lambda: summary_json(found), found.modify_index)
 
 
-@read("/v1/job/{job_id:.*}/allocations", gives=list[objects.AllocationListStub], params={"all": bool})
+@read("/v1/job/{job_id:.*}/allocations", needs=READ_JOB, gives=list[objects.AllocationListStub], params={"all": bool})
 def allocations(state: Snapshot, query: Query) -> Found:
     """The job's allocations; `all` includes those of earlier jobs with the same ID."""
     key = (query.namespace, query.path["job_id"])
@@ -198,7 +205,7 @@ def allocations(state: Snapshot, query: Query) -> Found:
     )
 
 
-@read("/v1/job/{job_id:.*}/evaluations", gives=list[objects.Evaluation])
+@read("/v1/job/{job_id:.*}/evaluations", needs=READ_JOB, gives=list[objects.Evaluation])
 def evaluations(state: Snapshot, query: Query) -> Found:
     """The job's evaluations, the newest first."""
     key = (query.namespace, query.path["job_id"])
@@ -208,7 +215,7 @@ def evaluations(state: Snapshot, query: Query) -> Found:
     )
 
 
-@read("/v1/job/{job_id:.*}/deployments", gives=list[objects.Deployment], params={"all": bool})
+@read("/v1/job/{job_id:.*}/deployments", needs=READ_JOB, gives=list[objects.Deployment], params={"all": bool})
 def deployments(state: Snapshot, query: Query) -> Found:
     """The job's deployments; `all` includes those of earlier jobs with the same ID."""
     key = (query.namespace, query.path["job_id"])
@@ -219,14 +226,14 @@ def deployments(state: Snapshot, query: Query) -> Found:
     return Found(lambda: full_unless_large(found), state.job_deployments_index(*key) or state.table_index("deployment"))
 
 
-@read("/v1/job/{job_id:.*}/deployment", gives=objects.Deployment | None)
+@read("/v1/job/{job_id:.*}/deployment", needs=READ_JOB, gives=objects.Deployment | None)
 def deployment(state: Snapshot, query: Query) -> Found:
     """The newest deployment; null if there is none."""
     found = state.latest_deployment(query.namespace, query.path["job_id"])
     return Found(lambda: full_unless_large(found), found.modify_index if found else state.table_index("deployment"))
 
 
-@read("/v1/job/{job_id:.*}/services", gives=list[objects.ServiceRegistration])
+@read("/v1/job/{job_id:.*}/services", needs=READ_JOB, gives=list[objects.ServiceRegistration])
 def services(state: Snapshot, query: Query) -> Found:
     """Running instances of the job's services."""
 
@@ -237,13 +244,13 @@ def services(state: Snapshot, query: Query) -> Found:
     return about_job(state, query, read)
 
 
-@read("/v1/job/{job_id:.*}/scale", gives=objects.JobScaleStatusResponse)
+@read("/v1/job/{job_id:.*}/scale", needs=spaces("read-job", "read-job-scaling"), gives=objects.JobScaleStatusResponse)
 def scale(state: Snapshot, query: Query) -> Found:
     """The allocation counts and scaling events of each group."""
     return about_job(state, query, lambda job: scale_status(job, state))
 
 
-@read("/v1/job/{job_id:.*}/actions", gives=list[objects.Action])
+@read("/v1/job/{job_id:.*}/actions", needs=READ_JOB, gives=list[objects.Action])
 def actions(state: Snapshot, query: Query) -> Found:
     """The job's actions: predefined commands that can be run in its tasks."""
     job = state.job(query.namespace, query.path["job_id"])
@@ -266,6 +273,7 @@ def actions(state: Snapshot, query: Query) -> Found:
 
 @read(
     "/v1/job/{job_id:.*}/versions",
+    needs=READ_JOB,
     gives=objects.JobVersionsResponse,
     params={"diffs": bool, "diff_version": int, "diff_tag": str},
 )
@@ -307,7 +315,7 @@ def _tag(job: Job) -> str:
     return job.version_tag.name if job.version_tag else ""
 
 
-@read("/v1/job/{job_id:.*}/submission", gives=objects.JobSource, params={"version": int})
+@read("/v1/job/{job_id:.*}/submission", needs=READ_JOB, gives=objects.JobSource, params={"version": int})
 def submission(state: Snapshot, query: Query) -> Found:
     """The source text of a job version."""
     text = query.text("version")

@@ -14,6 +14,7 @@ from orch.actors.server import Server
 from orch.api.encoding.bodies import Duration
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
+from orch.api.server.permissions import NODE_WRITE, PUBLIC, special
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
@@ -32,7 +33,7 @@ CONCURRENT_WRITES: Final = 64
 """Variables that a full rotation writes at once, so that they share an fsync."""
 
 
-@read("/v1/operator/keyring/keys", gives=list[objects.RootKeyMeta])
+@read("/v1/operator/keyring/keys", needs=special("keyring-read"), gives=list[objects.RootKeyMeta])
 def keys(state: Snapshot, query: Query) -> Found:
     """The metadata of the root keys, which encrypt variables and sign identities. Never the key material."""
     return Found([_shown_key(key) for key in state.root_keys()], state.table_index("root_keys"))
@@ -42,7 +43,12 @@ def _shown_key(key: RootKey) -> dict[str, Any]:
     return {name: value for name, value in full(key).items() if name != "WrappedKeys"}
 
 
-@call("/v1/operator/keyring/rotate", gives=objects.KeyringRotateResponse, params={"full": bool, "publish_time": int})
+@call(
+    "/v1/operator/keyring/rotate",
+    needs=special("keyring-rotate"),
+    gives=objects.KeyringRotateResponse,
+    params={"full": bool, "publish_time": int},
+)
 async def rotate(server: Server, query: Query) -> Any:
     """Make a new root key active. With `full`, also re-encrypt what older keys encrypted.
 
@@ -84,7 +90,13 @@ async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
             await asyncio.gather(*map(write, stale[start : start + CONCURRENT_WRITES]))
 
 
-@call("/v1/operator/keyring/key/{key_id}", methods=("DELETE",), gives=None, params={"force": bool})
+@call(
+    "/v1/operator/keyring/key/{key_id}",
+    methods=("DELETE",),
+    needs=special("keyring-delete"),
+    gives=None,
+    params={"force": bool},
+)
 async def delete_key(server: Server, query: Query) -> Any:
     """Delete a root key that no longer encrypts anything. With `force`, first re-encrypt its variables."""
     if query.flag("force"):
@@ -94,7 +106,7 @@ async def delete_key(server: Server, query: Query) -> Any:
     return written(await ask(server, "keyring.delete", {"KeyID": query.path["key_id"]}))
 
 
-@call("/v1/operator/keyring/{rest:.*}", methods=ANY_METHOD)
+@call("/v1/operator/keyring/{rest:.*}", methods=ANY_METHOD, needs=special("keyring-read"))
 async def no_such_key_operation(server: Server, query: Query) -> Any:
     """Any other keyring path."""
     return ApiResponse("no route has this method and path", status=405)
@@ -108,7 +120,12 @@ class IntroductionRequest(Record):
     ttl: Duration = msgspec.field(default=0, name="TTL")
 
 
-@call("/v1/acl/identity/client-introduction-token", gives=objects.ClientIntroduction, takes=IntroductionRequest)
+@call(
+    "/v1/acl/identity/client-introduction-token",
+    needs=NODE_WRITE,
+    gives=objects.ClientIntroduction,
+    takes=IntroductionRequest,
+)
 async def introduce_node(server: Server, query: Query) -> Any:
     """Sign a node introduction token. orch's nodes need none; other systems can verify it with the public keys."""
     wanted = query.read(IntroductionRequest)
@@ -122,7 +139,7 @@ async def introduce_node(server: Server, query: Query) -> Any:
     return {"JWT": server.secrets.sign_claims(claims, wanted.ttl or INTRODUCED, server.state())}
 
 
-@read("/.well-known/jwks.json", gives=objects.PublicKeys)
+@read("/.well-known/jwks.json", needs=PUBLIC, gives=objects.PublicKeys)
 def public_keys(state: Snapshot, query: Query) -> Found:
     """The public keys (JWKS) for verifying workload identities."""
     assert query.secrets is not None, "a client's request can decrypt variables"
@@ -130,7 +147,7 @@ def public_keys(state: Snapshot, query: Query) -> Found:
     return Found({"keys": keys}, state.table_index("root_keys"))
 
 
-@call("/.well-known/openid-configuration", methods=("GET",))
+@call("/.well-known/openid-configuration", methods=("GET",), needs=PUBLIC)
 async def discovery(server: Server, query: Query) -> Any:
     """The OIDC discovery document, which is disabled unless an issuer is configured."""
     raise NotFound("OIDC discovery is off, because the servers have no oidc_issuer")

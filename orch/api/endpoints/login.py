@@ -26,6 +26,7 @@ from orch.api.encoding.acl_json import token_json
 from orch.api.endpoints.acl import stored
 from orch.api.filtering.evaluate import compile_filter
 from orch.api.server.idempotency import bind_to, first_reply
+from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.routes import ask, call
 from orch.client import objects
@@ -87,7 +88,7 @@ class LoginRequest(Record):
     login_token: str = ""
 
 
-@call("/v1/acl/login", gives=objects.ACLToken, takes=LoginRequest)
+@call("/v1/acl/login", needs=PUBLIC, gives=objects.ACLToken, takes=LoginRequest)
 async def login(server: Server, query: Query) -> Any:
     """Exchange an identity provider's JWT for an ACL token."""
     request = query.read(LoginRequest)
@@ -169,7 +170,7 @@ class AuthURLRequest(Record):
     client_nonce: str = ""
 
 
-@call("/v1/acl/oidc/auth-url", gives=objects.OIDCAuthURL, takes=AuthURLRequest)
+@call("/v1/acl/oidc/auth-url", needs=PUBLIC, gives=objects.OIDCAuthURL, takes=AuthURLRequest)
 async def auth_url(server: Server, query: Query) -> Any:
     """Return the identity provider's login URL."""
     request = query.read(AuthURLRequest)
@@ -239,7 +240,7 @@ class CompleteRequest(Record):
     redirect_uri: str = ""
 
 
-@call("/v1/acl/oidc/complete-auth", gives=objects.ACLToken, takes=CompleteRequest)
+@call("/v1/acl/oidc/complete-auth", needs=PUBLIC, gives=objects.ACLToken, takes=CompleteRequest)
 async def complete_auth(server: Server, query: Query) -> Any:
     """Complete an OIDC login and return an ACL token."""
     request = query.read(CompleteRequest)

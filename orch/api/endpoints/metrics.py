@@ -30,6 +30,7 @@ from orch.api.server import callers
 from orch.api.server.lists import in_time_slices
 from orch.api.server.node_proxy import HOSTNAME, ask_host
 from orch.api.server.pagination import BATCH
+from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 from orch.client import objects
@@ -46,7 +47,13 @@ NODE_SECONDS: Final = 5.0
 _NO_NAME: Final = re.compile(r"[^a-zA-Z0-9_]")
 
 
-@raw("GET", "/v1/metrics", gives=objects.MetricsSummary, params={"format": str, "node_id": str, "leader": bool})
+@raw(
+    "GET",
+    "/v1/metrics",
+    needs=PUBLIC,
+    gives=objects.MetricsSummary,
+    params={"format": str, "node_id": str, "leader": bool},
+)
 async def metrics(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The metrics of this server and of the node on its host."""
     connections = len(getattr(getattr(request.protocol, "_manager", None), "connections", ()))

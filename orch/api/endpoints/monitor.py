@@ -16,6 +16,7 @@ from orch.actors.server import Server
 from orch.api.encoding.numbers import bool_param
 from orch.api.server.members import full_name, members
 from orch.api.server.node_proxy import Sender
+from orch.api.server.permissions import AGENT_READ
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 from orch.model.codec import pack, unpack
@@ -28,13 +29,13 @@ SHOWN: Final = {logging.WARNING: "WARN", logging.CRITICAL: "ERROR"}
 SPARE_SECONDS: Final = 10.0
 
 
-@raw("GET", "/v1/agent/monitor", gives=bytes, params=PARAMS)
+@raw("GET", "/v1/agent/monitor", needs=AGENT_READ, gives=bytes, params=PARAMS)
 async def monitor(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Stream a server's or node's recent and new log lines, as frames like task logs or as plain text."""
     return await _send(server, query, request, follows=True)
 
 
-@raw("GET", "/v1/agent/monitor/export", gives=bytes, params={**PARAMS, "on_disk": bool})
+@raw("GET", "/v1/agent/monitor/export", needs=AGENT_READ, gives=bytes, params={**PARAMS, "on_disk": bool})
 async def export(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Export the recent log lines, with `on_disk`. There is no journal for a `service_name`."""
     if query.text("service_name"):

@@ -12,6 +12,7 @@ from orch.actors.multiregion import FOR_PEERS, ROUTE
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Blob
 from orch.api.server.idempotency import name_of
+from orch.api.server.permissions import MANAGEMENT, READ_JOB
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call
 from orch.federation.membership import region_names
@@ -39,7 +40,7 @@ class RegionCall(Record):
     message: Blob = b""
 
 
-@call(ROUTE, takes=RegionCall)
+@call(ROUTE, needs=MANAGEMENT, takes=RegionCall)
 async def serve_region(server: Server, query: Query) -> Any:
     """Execute an operation for the servers of another region."""
     query.demand(bool(query.peer_region))
@@ -49,7 +50,7 @@ async def serve_region(server: Server, query: Query) -> Any:
     return {"Report": b64encode(pack(await server.multiregion.serve(request.operation, message))).decode()}
 
 
-@call("/v1/multiregion/job/{job_id:.*}", methods=("GET",), gives=dict[str, Any])
+@call("/v1/multiregion/job/{job_id:.*}", methods=("GET",), needs=READ_JOB, gives=dict[str, Any])
 async def job_regions(server: Server, query: Query) -> Any:
     """A multi-region job's rollout in every region, or the region of an overflow job."""
     await server.replica.read_barrier()

@@ -8,6 +8,7 @@ from typing import Any, Final
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.endpoints.namespaces import upsert_arguments
+from orch.api.server.permissions import MANAGEMENT
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.model.record import Record
@@ -35,7 +36,7 @@ class NamespacePlan(Record):
     rejected: tuple[RejectedJob, ...] | None
 
 
-@call("/v1/namespaces/plan", gives=NamespacePlan, takes=Namespace)
+@call("/v1/namespaces/plan", needs=MANAGEMENT, gives=NamespacePlan, takes=Namespace)
 async def plan_namespace(server: Server, query: Query) -> Any:
     """List the stored jobs that a namespace would reject. The body is that of an update, and nothing is written."""
     arguments = upsert_arguments(query)

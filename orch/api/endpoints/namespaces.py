@@ -10,6 +10,7 @@ from orch.actors.server import Server
 from orch.api.encoding.bodies import read_body
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
+from orch.api.server.permissions import MANAGEMENT, OPEN, READ_NAMESPACE
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, ask, call, read
 from orch.client import objects
@@ -32,7 +33,7 @@ def namespace_json(namespace: Namespace) -> dict[str, object]:
     return shown
 
 
-@read("/v1/namespaces", gives=list[objects.Namespace], params={"prefix": str})
+@read("/v1/namespaces", needs=OPEN, gives=list[objects.Namespace], params={"prefix": str})
 def list_namespaces(state: Snapshot, query: Query) -> Found:
     """List all namespaces. As in Nomad, `filter` is not supported."""
     prefix = query.text("prefix")
@@ -40,7 +41,7 @@ def list_namespaces(state: Snapshot, query: Query) -> Found:
     return Found([namespace_json(one) for one in found], state.table_index("namespaces"))
 
 
-@read("/v1/namespace/{name}", gives=objects.Namespace)
+@read("/v1/namespace/{name}", needs=READ_NAMESPACE, gives=objects.Namespace)
 def one_namespace(state: Snapshot, query: Query) -> Found:
     """One namespace."""
     if not query.path["name"]:
@@ -51,7 +52,7 @@ def one_namespace(state: Snapshot, query: Query) -> Found:
     return Found(lambda: namespace_json(found), found.modify_index)
 
 
-@call("/v1/namespace", "/v1/namespace/{name}", gives=None, takes=Namespace)
+@call("/v1/namespace", "/v1/namespace/{name}", needs=MANAGEMENT, gives=None, takes=Namespace)
 async def upsert(server: Server, query: Query) -> Any:
     """Create or update a namespace. `FairShareWeight` and `Policy` stay if omitted, as by Nomad's clients."""
     return written(await ask(server, "namespace.upsert", upsert_arguments(query)))
@@ -73,7 +74,7 @@ def upsert_arguments(query: Query) -> dict[str, Any]:
     return {"Namespace": to_json(wanted), "SetsWeight": "fairshareweight" in given, "SetsPolicy": "policy" in given}
 
 
-@call("/v1/namespace/{name}", methods=("DELETE",), gives=None)
+@call("/v1/namespace/{name}", methods=("DELETE",), needs=MANAGEMENT, gives=None)
 async def delete(server: Server, query: Query) -> Any:
     """Delete a namespace."""
     return written(await ask(server, "namespace.delete", {"Names": [query.path["name"]]}))

@@ -21,6 +21,7 @@ from orch.api.endpoints.allocs import check_id
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.members import members
 from orch.api.server.pagination import BY_ID, BY_NAME, Order, every, page
+from orch.api.server.permissions import NODE_READ, NODE_WRITE, OPEN, SOME_POOL, on_pool
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
@@ -40,7 +41,12 @@ _encoded: Final = JSONCache(8 << 20)
 _stubs: Final = JSONCache(32 << 20)
 
 
-@read("/v1/nodes", gives=list[objects.NodeListStub], params={"prefix": str, "resources": bool, "os": bool, **PAGED})
+@read(
+    "/v1/nodes",
+    needs=NODE_READ,
+    gives=list[objects.NodeListStub],
+    params={"prefix": str, "resources": bool, "os": bool, **PAGED},
+)
 def list_nodes(state: Snapshot, query: Query) -> Found:
     """All nodes, or the nodes whose ID starts with `prefix`."""
     prefix = query.text("prefix")
@@ -57,7 +63,7 @@ def list_nodes(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_ID, show), state.table_index("nodes"))
 
 
-@read("/v1/node/{node_id}", gives=objects.Node)
+@read("/v1/node/{node_id}", needs=NODE_READ, gives=objects.Node)
 def one_node(state: Snapshot, query: Query) -> Found:
     """One node; its secret is never shown."""
     check_id(query.path["node_id"], "node")
@@ -73,7 +79,7 @@ def node_json(node: Node) -> dict[str, Any]:
     return {**shown, "SecretID": "", "Drain": node.drain_strategy is not None, "GCVolumesOnNodeGC": False}
 
 
-@read("/v1/node/{node_id}/allocations", gives=list[objects.Allocation])
+@read("/v1/node/{node_id}/allocations", needs=NODE_READ, gives=list[objects.Allocation])
 def node_allocations(state: Snapshot, query: Query) -> Found:
     """Allocations of a node, in full."""
     found = state.allocs_by_node(query.path["node_id"])
@@ -105,7 +111,11 @@ class EligibilityRequest(Record):
 
 
 @call(
-    "/v1/node/{node_id}/drain", gives=objects.NodeDrainUpdateResponse, takes=DrainRequest, params=if_match_param(NODE)
+    "/v1/node/{node_id}/drain",
+    needs=NODE_WRITE,
+    gives=objects.NodeDrainUpdateResponse,
+    takes=DrainRequest,
+    params=if_match_param(NODE),
 )
 async def drain(server: Server, query: Query) -> Any:
     """Drain a node, or cancel its drain."""
@@ -122,6 +132,7 @@ async def drain(server: Server, query: Query) -> Any:
 
 @call(
     "/v1/node/{node_id}/eligibility",
+    needs=NODE_WRITE,
     gives=objects.NodeEligibilityUpdateResponse,
     takes=EligibilityRequest,
     params=if_match_param(NODE),
@@ -133,7 +144,7 @@ async def eligibility(server: Server, query: Query) -> Any:
     return await ask(server, "node.eligibility", arguments)
 
 
-@call("/v1/node/{node_id}/evaluate", gives=dict[str, Any])
+@call("/v1/node/{node_id}/evaluate", needs=NODE_WRITE, gives=dict[str, Any])
 async def evaluate(server: Server, query: Query) -> Any:
     """Re-evaluate all jobs that concern the node. The response has the fields of Nomad's node update."""
     reply = await ask(server, "node.evaluate", {"NodeID": query.path["node_id"]})
@@ -149,14 +160,14 @@ async def evaluate(server: Server, query: Query) -> Any:
     }
 
 
-@call("/v1/node/{node_id}/{other:.*}", methods=("GET",))
+@call("/v1/node/{node_id}/{other:.*}", methods=("GET",), needs=NODE_READ)
 async def nothing(server: Server, query: Query) -> Any:
     """Any other path under a node. The whole path is treated as its ID."""
     check_id(f"{query.path['node_id']}/{query.path['other']}", "node")
     raise NotFound("node not found: see `orch node status`")
 
 
-@call("/v1/node/{node_id}/purge", gives=objects.NodePurgeResponse)
+@call("/v1/node/{node_id}/purge", needs=NODE_WRITE, gives=objects.NodePurgeResponse)
 async def purge(server: Server, query: Query) -> Any:
     """Remove a node from the state."""
     return await ask(server, "node.purge", {"NodeID": query.path["node_id"]})
@@ -182,7 +193,7 @@ class PoolRequest(Record):
     scheduler_configuration: PoolSchedulerConfig | None = None
 
 
-@read("/v1/node/pools", gives=list[objects.NodePool], params={"prefix": str, **PAGED})
+@read("/v1/node/pools", needs=OPEN, gives=list[objects.NodePool], params={"prefix": str, **PAGED})
 def list_pools(state: Snapshot, query: Query) -> Found:
     """All node pools."""
     prefix = query.text("prefix")
@@ -197,7 +208,7 @@ def pool_json(pool: NodePool) -> dict[str, Any]:
     return {**full(pool), "Hash": mark}
 
 
-@read("/v1/node/pool/{name:.*}", gives=objects.NodePool)
+@read("/v1/node/pool/{name:.*}", needs=on_pool("read"), gives=objects.NodePool)
 def one_pool(state: Snapshot, query: Query) -> Found:
     """One node pool."""
     pool = state.node_pool(query.path["name"])
@@ -206,7 +217,12 @@ def one_pool(state: Snapshot, query: Query) -> Found:
     return Found(lambda: pool_json(pool), pool.modify_index)
 
 
-@read("/v1/node/pool/{name}/nodes", gives=list[objects.NodeListStub], params={**PAGED})
+@read(
+    "/v1/node/pool/{name}/nodes",
+    needs=on_pool("read", and_nodes="read"),
+    gives=list[objects.NodeListStub],
+    params={**PAGED},
+)
 def pool_nodes(state: Snapshot, query: Query) -> Found:
     """The nodes of a pool. An unknown pool gives an empty list, so a blocking query can wait for its first node."""
     name = _pool_without_prefix(query)
@@ -220,7 +236,7 @@ def _pool_without_prefix(query: Query) -> str:
     return query.path["name"]
 
 
-@read("/v1/node/pool/{name}/jobs", gives=list[objects.JobListStub], params={**PAGED})
+@read("/v1/node/pool/{name}/jobs", needs=on_pool("read"), gives=list[objects.JobListStub], params={**PAGED})
 def pool_jobs(state: Snapshot, query: Query) -> Found:
     """The jobs in a node pool."""
     name = _pool_without_prefix(query)
@@ -232,7 +248,8 @@ def pool_jobs(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_NAME, show), state.table_index("jobs"))
 
 
-@call("/v1/node/pools", "/v1/node/pool/{name:.*}", gives=None, takes=PoolRequest)
+@call("/v1/node/pool/{name:.*}", needs=on_pool("write"), gives=None, takes=PoolRequest)
+@call("/v1/node/pools", needs=SOME_POOL, gives=None, takes=PoolRequest)
 async def upsert_pool(server: Server, query: Query) -> Any:
     """Create or update a node pool."""
     sent, name = query.read(PoolRequest), query.path.get("name")
@@ -243,7 +260,7 @@ async def upsert_pool(server: Server, query: Query) -> Any:
     return written(await ask(server, "node_pool.upsert", {"NodePools": [to_json(pool)]}))
 
 
-@call("/v1/node/pool/{name:.*}", methods=("DELETE",), gives=None)
+@call("/v1/node/pool/{name:.*}", methods=("DELETE",), needs=on_pool("delete"), gives=None)
 async def delete_pool(server: Server, query: Query) -> Any:
     """Delete a node pool."""
     return written(await ask(server, "node_pool.delete", {"Names": [query.path["name"]]}))

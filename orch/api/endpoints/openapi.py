@@ -11,6 +11,7 @@ import msgspec
 
 from orch.actors.consensus.server_status import BUILD
 from orch.actors.server import Server
+from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.routes import ROUTES, Route, Undocumented, call
 from orch.client import objects
@@ -41,7 +42,7 @@ _SPEC: Final = "JobSpec"
 """The prefix of schemas that describe a job as users write it, not as the API returns it."""
 
 
-@call("/v1/openapi.json", methods=("GET",))
+@call("/v1/openapi.json", methods=("GET",), needs=PUBLIC)
 async def openapi(server: Server, query: Query) -> Any:
     """This OpenAPI document."""
     return document()

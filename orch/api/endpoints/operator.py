@@ -15,6 +15,7 @@ from orch.api.backup import pack_snapshot
 from orch.api.encoding.wire import full
 from orch.api.endpoints.raft import cas
 from orch.api.server.members import call_leader
+from orch.api.server.permissions import MANAGEMENT, OPERATOR_READ, OPERATOR_WRITE, special
 from orch.api.server.query import Query
 from orch.api.server.request_body import chunks
 from orch.api.server.routes import ApiResponse, Found, ask, call, raw, read
@@ -30,7 +31,7 @@ from orch.state.snapshot import Snapshot
 # --- schedulers ------------------------------------------------------------------------------------------------------
 
 
-@read("/v1/operator/scheduler/configuration", gives=objects.SchedulerConfigurationResponse)
+@read("/v1/operator/scheduler/configuration", needs=OPERATOR_READ, gives=objects.SchedulerConfigurationResponse)
 def scheduler_configuration(state: Snapshot, query: Query) -> Found:
     """The scheduler configuration."""
     config = state.scheduler_config() or SchedulerConfig()
@@ -40,6 +41,7 @@ def scheduler_configuration(state: Snapshot, query: Query) -> Found:
 
 @call(
     "/v1/operator/scheduler/configuration",
+    needs=OPERATOR_WRITE,
     gives=objects.SchedulerSetConfigurationResponse,
     takes=SchedulerConfig,
     params={"cas": int},
@@ -59,7 +61,7 @@ RESTORE_PART: Final = 1 << 20
 """Bytes of a snapshot in one Raft log entry."""
 
 
-@raw("GET", "/v1/operator/snapshot", gives=bytes)
+@raw("GET", "/v1/operator/snapshot", needs=special("snapshot-save"), gives=bytes)
 async def save_snapshot(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Download a snapshot of the cluster's state."""
     if not query.is_stale_allowed:
@@ -77,7 +79,7 @@ async def save_snapshot(server: Server, query: Query, request: web.Request) -> w
         return response
 
 
-@raw("PUT", "/v1/operator/snapshot", gives=None)
+@raw("PUT", "/v1/operator/snapshot", needs=MANAGEMENT, gives=None)
 async def restore_snapshot(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Restore a snapshot. The file is read in full first, so a corrupt file changes nothing.
 
@@ -101,7 +103,7 @@ async def restore_snapshot(server: Server, query: Query, request: web.Request) -
     return web.Response()
 
 
-@call("/v1/system/gc", methods=("PUT",), gives=None)
+@call("/v1/system/gc", methods=("PUT",), needs=MANAGEMENT, gives=None)
 async def collect_garbage(server: Server, query: Query) -> None:
     """Run garbage collection now, once history has the jobs that have just finished."""
     with suppress(OrchError):
@@ -109,13 +111,13 @@ async def collect_garbage(server: Server, query: Query) -> None:
     await call_leader(server, "gc")
 
 
-@call("/v1/system/reconcile/summaries", methods=("PUT",), gives=None)
+@call("/v1/system/reconcile/summaries", methods=("PUT",), needs=MANAGEMENT, gives=None)
 async def reconcile(server: Server, query: Query) -> None:
     """Recompute all job summaries."""
     await ask(server, "system.reconcile_summaries", {})
 
 
-@read("/v1/operator/upgrade-check/{check}", gives=dict[str, Any])
+@read("/v1/operator/upgrade-check/{check}", needs=OPERATOR_READ, gives=dict[str, Any])
 def upgrade_check(state: Snapshot, query: Query) -> Found:
     """Upgrade blockers. There are none, since orch never supported Vault's legacy tokens."""
     if query.path["check"] != "vault-workload-identity":
@@ -125,19 +127,19 @@ def upgrade_check(state: Snapshot, query: Query) -> Found:
     return Found({**body, "Index": index, **ASKED, "KnownLeader": True}, index)
 
 
-@raw("GET", "/v1/operator/license")
+@raw("GET", "/v1/operator/license", needs=special("license-read"))
 async def license_file(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Returns no content: orch needs no license."""
     return web.Response(status=204)
 
 
-@call("/v1/operator/license")
+@call("/v1/operator/license", needs=OPERATOR_WRITE)
 async def put_license(server: Server, query: Query) -> Any:
     """Not supported: orch needs no license."""
     return ApiResponse("orch does not support licenses and does not need one", status=501)
 
 
-@call("/v1/operator/utilization", methods=("POST",))
+@call("/v1/operator/utilization", methods=("POST",), needs=OPERATOR_READ)
 async def utilization(server: Server, query: Query) -> Any:
     """Not supported: orch has no license utilization reports."""
     return ApiResponse("orch does not support license utilization reports", status=501)

@@ -16,6 +16,7 @@ from aiohttp import WSCloseCode, WSMsgType, web
 from orch.actors.server import Server
 from orch.actors.tasks import end_tasks
 from orch.api.server.node_proxy import READ_WAIT, ask_host, node_of_alloc
+from orch.api.server.permissions import of_alloc
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import raw
 from orch.model.alloc import Allocation
@@ -28,7 +29,7 @@ MAX_REASON: Final = 123
 Ask = Callable[..., Awaitable[Any]]
 
 
-@raw("GET", "/v1/client/allocation/{alloc_id}/port-forward")
+@raw("GET", "/v1/client/allocation/{alloc_id}/port-forward", needs=of_alloc("alloc-port-forward"))
 async def forward_port(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Connect to the port with the label `port`."""
     alloc_id, label = query.path["alloc_id"], query.text("port")

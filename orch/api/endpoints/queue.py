@@ -9,6 +9,7 @@ import msgspec
 
 from orch.api.encoding.wire import full
 from orch.api.server.pagination import Order, Page, page
+from orch.api.server.permissions import READ_JOB
 from orch.api.server.query import Query
 from orch.api.server.routes import PAGED, Found, read
 from orch.broker.demand import demand_of
@@ -47,7 +48,7 @@ class QueueEntry(Record, kw_only=True):
     eval_id: str
 
 
-@read("/v1/queue", gives=list[objects.QueuedJob], params={"job": str, **PAGED})
+@read("/v1/queue", needs=READ_JOB, gives=list[objects.QueuedJob], params={"job": str, **PAGED})
 def list_waiting(state: Snapshot, query: Query) -> Found:
     """The waiting jobs of a namespace in queue order. `Position` counts the jobs of all namespaces."""
     job_id, namespace, token = query.text("job"), query.namespaces, query.text("next_token")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from orch.actors.server import Server
 from orch.api.encoding.write_response import written
+from orch.api.server.permissions import READ_QUOTA, READ_SOME_QUOTA, level
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, ask, call, read
 from orch.client import objects
@@ -112,13 +113,13 @@ def _name(query: Query) -> str:
     return query.path["name"]
 
 
-@read("/v1/quotas", gives=list[objects.QuotaSpec], params={"prefix": str})
+@read("/v1/quotas", needs=READ_SOME_QUOTA, gives=list[objects.QuotaSpec], params={"prefix": str})
 def list_quotas(state: Snapshot, query: Query) -> Found:
     """The quotas. Without `quota:read`, only the quotas of the token's namespaces."""
     return Found(lambda: [quota_json(one) for one in _matching(state, query)], state.table_index("quota_specs"))
 
 
-@read("/v1/quota/{name}", gives=objects.QuotaSpec)
+@read("/v1/quota/{name}", needs=READ_QUOTA, gives=objects.QuotaSpec)
 def one_quota(state: Snapshot, query: Query) -> Found:
     """One quota specification."""
     quota = state.quota(_name(query))
@@ -127,13 +128,13 @@ def one_quota(state: Snapshot, query: Query) -> Found:
     return Found(lambda: quota_json(quota), quota.modify_index)
 
 
-@read("/v1/quota-usages", gives=list[objects.QuotaUsage], params={"prefix": str})
+@read("/v1/quota-usages", needs=READ_SOME_QUOTA, gives=list[objects.QuotaUsage], params={"prefix": str})
 def list_usages(state: Snapshot, query: Query) -> Found:
     """Each quota's usage in this region."""
     return Found(lambda: [_usage_json(one, state, query) for one in _matching(state, query)], _usage_index(state))
 
 
-@read("/v1/quota/usage/{name}", gives=objects.QuotaUsage)
+@read("/v1/quota/usage/{name}", needs=READ_QUOTA, gives=objects.QuotaUsage)
 def one_usage(state: Snapshot, query: Query) -> Found:
     """One quota's usage in this region."""
     quota = state.quota(_name(query))
@@ -142,7 +143,7 @@ def one_usage(state: Snapshot, query: Query) -> Found:
     return Found(lambda: _usage_json(quota, state, query), _usage_index(state))
 
 
-@call("/v1/quota", "/v1/quota/{name}", gives=None, takes=QuotaSpec)
+@call("/v1/quota", "/v1/quota/{name}", needs=level("quota", "write"), gives=None, takes=QuotaSpec)
 async def upsert(server: Server, query: Query) -> Any:
     """Create or update a quota. Lowering a limit stops no allocation."""
     quota, name = query.noted(read_quota(query.body)), query.path.get("name")
@@ -151,7 +152,7 @@ async def upsert(server: Server, query: Query) -> Any:
     return written(await ask(server, "quota.upsert", {"Quota": to_json(quota)}))
 
 
-@call("/v1/quota/{name}", methods=("DELETE",), gives=None)
+@call("/v1/quota/{name}", methods=("DELETE",), needs=level("quota", "write"), gives=None)
 async def delete(server: Server, query: Query) -> Any:
     """Delete a quota that no namespace uses."""
     return written(await ask(server, "quota.delete", {"Names": [_name(query)]}))

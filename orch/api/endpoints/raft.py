@@ -11,6 +11,7 @@ from orch.api.encoding.bodies import Duration, Unsigned
 from orch.api.encoding.numbers import int_param
 from orch.api.encoding.wire import full, rfc3339
 from orch.api.server.members import full_name, members
+from orch.api.server.permissions import MANAGEMENT, OPERATOR_READ, OPERATOR_WRITE
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, ask, call
 from orch.client import objects
@@ -24,7 +25,7 @@ SEE_PEERS: Final = "see `orch operator raft list-peers`"
 # --- raft ------------------------------------------------------------------------------------------------------------
 
 
-@call("/v1/operator/raft/configuration", methods=("GET",), gives=objects.RaftConfiguration)
+@call("/v1/operator/raft/configuration", methods=("GET",), needs=MANAGEMENT, gives=objects.RaftConfiguration)
 async def raft_configuration(server: Server, query: Query) -> Any:
     """The Raft peer set."""
     found = [
@@ -41,7 +42,7 @@ async def raft_configuration(server: Server, query: Query) -> Any:
     return ApiResponse({"Servers": found, "Index": 0}, indexed=False)
 
 
-@call("/v1/operator/raft/peer", gives=dict[str, Any], params={"host": str, "non_voting": bool})
+@call("/v1/operator/raft/peer", needs=MANAGEMENT, gives=dict[str, Any], params={"host": str, "non_voting": bool})
 async def add_peer(server: Server, query: Query) -> Any:
     """Start a server on a Ray host. It becomes a voter once it is stable, unless `non_voting` is set."""
     host = query.text("host")
@@ -51,7 +52,7 @@ async def add_peer(server: Server, query: Query) -> Any:
     return {"ID": str(await server.change_group(request)), "Host": host}
 
 
-@call("/v1/operator/raft/peer", methods=("DELETE",), gives=None, params={"id": str})
+@call("/v1/operator/raft/peer", methods=("DELETE",), needs=MANAGEMENT, gives=None, params={"id": str})
 async def remove_peer(server: Server, query: Query) -> None:
     """Permanently remove a server from the Raft peer set."""
     if query.text("address"):
@@ -61,7 +62,7 @@ async def remove_peer(server: Server, query: Query) -> None:
     await server.change_group(MembershipChange(what="remove", server=_known_server(server, query)))
 
 
-@call("/v1/operator/raft/promote", gives=None, params={"id": str})
+@call("/v1/operator/raft/promote", needs=MANAGEMENT, gives=None, params={"id": str})
 async def promote_peer(server: Server, query: Query) -> None:
     """Promote a server to voter immediately."""
     if not query.text("id"):
@@ -84,6 +85,7 @@ def _server_id(server: Server, text: str) -> int:
 
 @call(
     "/v1/operator/raft/transfer-leadership",
+    needs=MANAGEMENT,
     gives=objects.LeadershipTransferResponse,
     params={"id": str, "address": str},
 )
@@ -105,13 +107,14 @@ async def transfer(server: Server, query: Query) -> Any:
     return {"From": str(before), "To": str(target), "Noop": before == target}
 
 
-@call("/v1/operator/raft/{rest:.*}", "/v1/operator/autopilot/{rest:.*}", methods=ANY_METHOD)
+@call("/v1/operator/autopilot/{rest:.*}", methods=ANY_METHOD, needs=OPERATOR_READ)
+@call("/v1/operator/raft/{rest:.*}", methods=ANY_METHOD, needs=MANAGEMENT)
 async def nothing_there(server: Server, query: Query) -> Any:
     """Any other Raft path."""
     raise NotFound("no route has this method and path")
 
 
-@call("/v1/operator/raft/peer", methods=("GET",))
+@call("/v1/operator/raft/peer", methods=("GET",), needs=MANAGEMENT)
 async def reject_peer_read(server: Server, query: Query) -> Any:
     """This path only adds and removes servers; `configuration` lists them."""
     raise NotFound("no route has this method and path")
@@ -135,14 +138,22 @@ class AutopilotConfiguration(Record):
     enable_custom_upgrades: bool = False
 
 
-@call("/v1/operator/autopilot/configuration", methods=("GET",), gives=objects.AutopilotConfiguration)
+@call(
+    "/v1/operator/autopilot/configuration", methods=("GET",), needs=OPERATOR_READ, gives=objects.AutopilotConfiguration
+)
 async def autopilot(server: Server, query: Query) -> Any:
     """The autopilot configuration."""
     config = full(server.state().autopilot_config() or AutopilotConfig())
     return {**config, **{name: format_duration(config[name]) for name in TIMES}}
 
 
-@call("/v1/operator/autopilot/configuration", gives=bool, takes=AutopilotConfiguration, params={"cas": int})
+@call(
+    "/v1/operator/autopilot/configuration",
+    needs=OPERATOR_WRITE,
+    gives=bool,
+    takes=AutopilotConfiguration,
+    params={"cas": int},
+)
 async def change_autopilot(server: Server, query: Query) -> Any:
     """Update the autopilot configuration. The response is whether the update was applied."""
     try:
@@ -161,7 +172,7 @@ def cas(query: Query) -> int | None:
     return int_param(query, "cas", signed=False) if text else None
 
 
-@call("/v1/operator/autopilot/health", methods=("GET",), gives=objects.OperatorHealthReply)
+@call("/v1/operator/autopilot/health", methods=("GET",), needs=OPERATOR_READ, gives=objects.OperatorHealthReply)
 async def autopilot_health(server: Server, query: Query) -> Any:
     """The health of each server and the failure tolerance, according to the leader."""
     shown = health_json(await server.group_health())
@@ -196,7 +207,7 @@ def health_json(group: GroupHealth) -> dict[str, Any]:
     }
 
 
-@call("/v1/operator/autopilot/health", methods=("PUT", "POST", "DELETE"))
+@call("/v1/operator/autopilot/health", methods=("PUT", "POST", "DELETE"), needs=OPERATOR_READ)
 async def health_is_read(server: Server, query: Query) -> Any:
     """The health path is read-only."""
     raise NotFound("no route has this method and path")

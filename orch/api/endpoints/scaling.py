@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from orch.api.server.permissions import READ_SCALING_POLICY, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, read
 from orch.client import objects
@@ -9,7 +10,12 @@ from orch.model.job import ScalingPolicy
 from orch.state.snapshot import Snapshot
 
 
-@read("/v1/scaling/policies", gives=list[objects.ScalingPolicyListStub], params={"job": str, "type": str})
+@read(
+    "/v1/scaling/policies",
+    needs=spaces("list-scaling-policies"),
+    gives=list[objects.ScalingPolicyListStub],
+    params={"job": str, "type": str},
+)
 def policies(state: Snapshot, query: Query) -> Found:
     """List the scaling policies of a namespace."""
     job_id, kind, namespace = query.text("job"), query.text("type"), query.namespaces
@@ -31,7 +37,7 @@ def policies(state: Snapshot, query: Query) -> Found:
     )
 
 
-@read("/v1/scaling/policy/{policy_id}", gives=objects.ScalingPolicy)
+@read("/v1/scaling/policy/{policy_id}", needs=READ_SCALING_POLICY, gives=objects.ScalingPolicy)
 def policy(state: Snapshot, query: Query) -> Found:
     """One scaling policy."""
     found = next((one for one in state.scaling_policies() if one.id == query.path["policy_id"]), None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from orch.api.server.permissions import SEARCH
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import Found, read
 from orch.client import objects
@@ -36,7 +37,7 @@ class SearchRequest(Record):
     context: str = ""
 
 
-@read("/v1/search", methods=("PUT", "POST"), gives=objects.SearchResponse, takes=SearchRequest)
+@read("/v1/search", methods=("PUT", "POST"), needs=SEARCH, gives=objects.SearchResponse, takes=SearchRequest)
 def search(state: Snapshot, query: Query) -> Found:
     """Search for objects by ID prefix."""
     request = query.read(SearchRequest)
@@ -56,7 +57,7 @@ def search(state: Snapshot, query: Query) -> Found:
     return Found(respond, index)
 
 
-@read("/v1/search/fuzzy", methods=("PUT", "POST"), gives=objects.FuzzySearchResponse, takes=SearchRequest)
+@read("/v1/search/fuzzy", methods=("PUT", "POST"), needs=SEARCH, gives=objects.FuzzySearchResponse, takes=SearchRequest)
 def fuzzy(state: Snapshot, query: Query) -> Found:
     """Fuzzy search: the objects whose name contains the text, with their scope."""
     request = query.read(SearchRequest)

@@ -10,6 +10,7 @@ from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
 from orch.api.server.pagination import Order, Page, page
+from orch.api.server.permissions import READ_SERVICES, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
@@ -23,7 +24,7 @@ BY_ID: Final = Order(
 )
 
 
-@read("/v1/services", gives=list[objects.ServiceRegistrationListStub], params={"prefix": str})
+@read("/v1/services", needs=READ_SERVICES, gives=list[objects.ServiceRegistrationListStub], params={"prefix": str})
 def list_services(state: Snapshot, query: Query) -> Found:
     """Names and tags of all services, by namespace."""
     prefix = query.text("prefix")
@@ -45,7 +46,10 @@ def list_services(state: Snapshot, query: Query) -> Found:
 
 
 @read(
-    "/v1/service/{name:.+}", gives=list[objects.ServiceRegistration], params={"choose": str, "passing": bool, **PAGED}
+    "/v1/service/{name:.+}",
+    needs=READ_SERVICES,
+    gives=list[objects.ServiceRegistration],
+    params={"choose": str, "passing": bool, **PAGED},
 )
 def one_service(state: Snapshot, query: Query) -> Found:
     """A service's instances. `choose=N|KEY` selects N of them, stable for a key while those instances exist.
@@ -84,7 +88,12 @@ def choose(found: Iterable[ServiceRegistration], selector: str) -> list[ServiceR
     return ranked[: int(count)]
 
 
-@call("/v1/service/{name}/{service_id}", methods=("DELETE",), gives=None)
+@call(
+    "/v1/service/{name}/{service_id}",
+    methods=("DELETE",),
+    needs=spaces("submit-job", "delete-service-registration"),
+    gives=None,
+)
 async def delete_instance(server: Server, query: Query) -> Any:
     """Delete a service registration, such as one whose node is permanently down."""
     return written(await ask(server, "service.delete", {"Namespace": query.namespace, "ID": query.path["service_id"]}))

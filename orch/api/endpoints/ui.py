@@ -14,6 +14,7 @@ from orch.api.encoding.responses import make_response
 from orch.api.endpoints import ui_data as ui_data  # these register the routes that the pages read
 from orch.api.endpoints import ui_gang_log as ui_gang_log
 from orch.api.endpoints import ui_live as ui_live
+from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 
@@ -64,13 +65,13 @@ FILES: Final = {
 SHELL: Final = "index.html"
 
 
-@raw("GET", "/ui/{page:.*}")
+@raw("GET", "/ui/{page:.*}", needs=PUBLIC)
 async def page(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """The shell, for any page, so that deep links and reloads work."""
     return _send(request, FILES[SHELL], TERMINAL_GUARDS if query.path["page"].startswith("exec/") else GUARDS)
 
 
-@raw("GET", "/ui/files/{name:.*}")
+@raw("GET", "/ui/files/{name:.*}", needs=PUBLIC)
 async def file(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """A script, style sheet, icon or licence."""
     found = FILES.get(query.path["name"])

@@ -17,7 +17,7 @@ from orch.api.encoding.wire import full
 from orch.api.endpoints.job_checks import LARGE_FILE
 from orch.api.server.callers import on_thread
 from orch.api.server.light_files import TooHeavy, light_host
-from orch.api.server.permissions import ALLOC, need_of
+from orch.api.server.permissions import EXEC, NODE_READ, OPEN, READ_JOB, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, call, read
 from orch.api.server.worker_process import ParseRequest, run_in_worker
@@ -40,7 +40,7 @@ LEVELS: Final = (
 _POSITION: Final = re.compile(rf"{re.escape(FILE_NAME)}:(\d{{1,9}}),(\d{{1,9}}+)[\d,-]*+: (.*)")
 
 
-@read("/v1/ui/session")
+@read("/v1/ui/session", needs=OPEN)
 def session(state: Snapshot, query: Query) -> Found:
     """The caller's token and capabilities. As a blocking query it returns after any change of the state."""
 
@@ -62,7 +62,7 @@ def session(state: Snapshot, query: Query) -> Found:
     return Found(body, state.index)
 
 
-@read("/v1/ui/variable-capabilities")
+@read("/v1/ui/variable-capabilities", needs=OPEN)
 def variable_capabilities(state: Snapshot, query: Query) -> Found:
     """What the caller may do with the variable at `path`."""
     allows, path = query.principal.acl.allows_variable, query.text("path")
@@ -70,7 +70,7 @@ def variable_capabilities(state: Snapshot, query: Query) -> Found:
     return Found(found, state.index)
 
 
-@read("/v1/ui/overview")
+@read("/v1/ui/overview", needs=OPEN)
 def overview(state: Snapshot, query: Query) -> Found:
     """Counts and problems of the jobs and nodes that the caller may read."""
 
@@ -80,13 +80,13 @@ def overview(state: Snapshot, query: Query) -> Found:
     return Found(body, state.index)
 
 
-@read("/v1/ui/jobs")
+@read("/v1/ui/jobs", needs=READ_JOB)
 def job_list(state: Snapshot, query: Query) -> Found:
     """A page of jobs with their health."""
     return Found(lambda: jobs.job_page(state, query, time.time_ns()), state.index)
 
 
-@read("/v1/ui/job")
+@read("/v1/ui/job", needs=READ_JOB)
 def job_detail(state: Snapshot, query: Query) -> Found:
     """The health of the `job`; with `dependencies`, its dependency graph; with `holders`, who has its GPUs."""
     job = state.job(query.namespace, name := query.text("job"))
@@ -99,7 +99,7 @@ def job_detail(state: Snapshot, query: Query) -> Found:
     return Found(lambda: jobs.job_detail(state, query, job, time.time_ns()), state.index)
 
 
-@read("/v1/ui/source")
+@read("/v1/ui/source", needs=READ_JOB)
 def job_source(state: Snapshot, query: Query) -> Found:
     """The file that the `job` was submitted as, or else a file generated from its definition."""
     job = state.job(query.namespace, query.text("job"))
@@ -117,13 +117,13 @@ def job_source(state: Snapshot, query: Query) -> Found:
     return Found(body, job.modify_index)
 
 
-@read("/v1/ui/allocations")
+@read("/v1/ui/allocations", needs=READ_JOB)
 def alloc_list(state: Snapshot, query: Query) -> Found:
     """A page of allocations with their health."""
     return Found(lambda: allocs.alloc_page(state, query, time.time_ns()), state.index)
 
 
-@read("/v1/ui/allocation/{alloc_id}")
+@read("/v1/ui/allocation/{alloc_id}", needs=OPEN)
 def alloc_detail(state: Snapshot, query: Query) -> Found:
     """An allocation's health, and the tasks in which the caller may run commands."""
     alloc = state.alloc(query.path["alloc_id"])
@@ -131,20 +131,18 @@ def alloc_detail(state: Snapshot, query: Query) -> Found:
         return Found(
             missing="allocation not found: check the ID; finished allocations are garbage-collected", index=state.index
         )
-    need = need_of("GET", f"{ALLOC}/exec")
-    assert need is not None, "every route has a permission"
     acl = query.principal.acl
-    tasks = [task for task in alloc.task_states if need.check(acl, state, replace(query, values={"task": task}))]
+    tasks = [task for task in alloc.task_states if EXEC.check(acl, state, replace(query, values={"task": task}))]
     return Found({**allocs.alloc_row(alloc, time.time_ns()), "ExecTasks": tasks}, state.index)
 
 
-@read("/v1/ui/nodes")
+@read("/v1/ui/nodes", needs=NODE_READ)
 def node_list(state: Snapshot, query: Query) -> Found:
     """A page of nodes with their reservations."""
     return Found(lambda: nodes.node_page(state, query), state.index)
 
 
-@read("/v1/ui/node/{node_id}")
+@read("/v1/ui/node/{node_id}", needs=NODE_READ)
 def node_detail(state: Snapshot, query: Query) -> Found:
     """A node's reservations and GPUs."""
     node = state.node(query.path["node_id"])
@@ -153,13 +151,13 @@ def node_detail(state: Snapshot, query: Query) -> Found:
     return Found(lambda: nodes.node_detail(state, node), state.index)
 
 
-@read("/v1/ui/capacity")
+@read("/v1/ui/capacity", needs=NODE_READ)
 def capacity(state: Snapshot, query: Query) -> Found:
     """The data of the capacity map."""
     return Found(lambda: nodes.capacity(state, query), state.index)
 
 
-@read("/v1/ui/gpus")
+@read("/v1/ui/gpus", needs=NODE_READ)
 def gpus(state: Snapshot, query: Query) -> Found:
     """A page of GPU nodes with the holder of each card."""
     return Found(lambda: nodes.gpu_page(state, query), state.index)
@@ -172,7 +170,7 @@ class EditorRequest(Record):
     variables: str = ""
 
 
-@call("/v1/ui/parse", takes=EditorRequest)
+@call("/v1/ui/parse", needs=spaces("parse-job", "submit-job"), takes=EditorRequest)
 async def parse(server: Server, query: Query) -> Any:
     """The job of a file, or all its syntax and validation errors with their lines."""
     request = query.read(EditorRequest)

@@ -12,6 +12,7 @@ from aiohttp import web
 
 from orch.actors.server import Server
 from orch.api.server.node_proxy import Sender, opened, parts_of
+from orch.api.server.permissions import spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import raw
 from orch.api.summaries.workload import log_task
@@ -24,7 +25,7 @@ KEEP_ALIVE_SECONDS: Final = 5.0
 """An empty line is sent at this interval, which detects a client that has gone."""
 
 
-@raw("GET", "/v1/ui/gang-log")
+@raw("GET", "/v1/ui/gang-log", needs=spaces("read-logs", "read-fs"))
 async def gang_log(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Follow the stream `type` of the `allocs`, which are separated by commas, from `tail` bytes before its end.
 

@@ -13,6 +13,7 @@ from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.server.lists import in_time_slices
 from orch.api.server.node_proxy import ask_alloc, ask_host, chosen_node
+from orch.api.server.permissions import NODE_READ, of_alloc
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.api.summaries.gpus import gpu_totals
@@ -31,19 +32,19 @@ IdleCards = dict[str, list[str] | None]
 _idle_rounds: Final[WeakKeyDictionary[Server, tuple[float, IdleCards]]] = WeakKeyDictionary()
 
 
-@call("/v1/ui/usage/allocation/{alloc_id}", methods=("GET",))
+@call("/v1/ui/usage/allocation/{alloc_id}", methods=("GET",), needs=of_alloc("read-job"))
 async def alloc_usage(server: Server, query: Query) -> Any:
     """The recent resource usage of an allocation."""
     return await ask_alloc(server, query.path["alloc_id"], "host.alloc_history")
 
 
-@call("/v1/ui/usage/node", methods=("GET",))
+@call("/v1/ui/usage/node", methods=("GET",), needs=NODE_READ)
 async def node_usage(server: Server, query: Query) -> Any:
     """The recent resource usage of the host with the `node_id`."""
     return await ask_host(server, chosen_node(server, query, unknown=NotFound), "host.history")
 
 
-@call("/v1/ui/gpu-totals", methods=("GET",))
+@call("/v1/ui/gpu-totals", methods=("GET",), needs=NODE_READ)
 async def totals(server: Server, query: Query) -> Any:
     """Free, held, idle and queued GPUs by model and by namespace."""
     asked = await _idle_cards(server)
@@ -70,13 +71,13 @@ async def _idle_cards(server: Server) -> IdleCards:
     return cached[1]
 
 
-@call("/v1/ui/ray/holders", methods=("GET",))
+@call("/v1/ui/ray/holders", methods=("GET",), needs=NODE_READ)
 async def ray_holders(server: Server, query: Query) -> Any:
     """Ray's actors and tasks on the GPUs of the node with the `node_id`."""
     return await ask_host(server, chosen_node(server, query, unknown=NotFound), "node.ray_holders")
 
 
-@call("/v1/ui/ray", methods=("GET",))
+@call("/v1/ui/ray", methods=("GET",), needs=NODE_READ)
 async def ray(server: Server, query: Query) -> Any:
     """The `Report` of this server's Ray cluster, or the `Problem` that prevents a report."""
     try:

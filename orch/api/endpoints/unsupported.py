@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from orch.actors.server import Server
 from orch.api.encoding.wire import ZERO_TIME
+from orch.api.server.permissions import MANAGEMENT, PUBLIC, SELF
 from orch.api.server.query import Query
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Call, Found, call, read
 from orch.model.errors import BadRequest
@@ -32,16 +33,16 @@ def _nameless(status: int, text: str) -> Call:
 
 
 for _path, _answer in NAMELESS.items():
-    call(_path, methods=("GET",))(_nameless(*_answer))
+    call(_path, methods=("GET",), needs=PUBLIC)(_nameless(*_answer))
 
 
-@call("/v1/acl/{rest:.*}", methods=ANY_METHOD)
+@call("/v1/acl/{rest:.*}", methods=ANY_METHOD, needs=MANAGEMENT)
 async def acl(server: Server, query: Query) -> Any:
     """ACL paths that do not exist; `server/auth.py` responds for those that do."""
     raise BadRequest("ACL support disabled")
 
 
-@read("/v1/acl/token/self")
+@read("/v1/acl/token/self", needs=SELF)
 def own_token(state: Snapshot, query: Query) -> Found:
     """With ACLs disabled, every caller has this placeholder token."""
     token = {
@@ -66,6 +67,7 @@ def own_token(state: Snapshot, query: Query) -> Found:
     "/v1/sentinel/{rest:.*}",
     *("/v1/recommendations", "/v1/recommendation", "/v1/recommendations/{rest:.*}", "/v1/recommendation/{rest:.*}"),
     methods=ANY_METHOD,
+    needs=PUBLIC,
 )
 async def not_supported(server: Server, query: Query) -> Any:
     """Sentinel policies and sizing recommendations."""

@@ -7,6 +7,7 @@ import time
 from datetime import date, timedelta
 from typing import Any, Final
 
+from orch.api.server.permissions import READ_SOME_QUOTA
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, read
 from orch.client import objects
@@ -22,7 +23,7 @@ HOUR: Final = 3600
 AGO: Final = re.compile(r"([0-9]{1,6})([dh])")
 
 
-@read("/v1/usage", gives=objects.UsageReport, params={"since": str})
+@read("/v1/usage", needs=READ_SOME_QUOTA, gives=objects.UsageReport, params={"since": str})
 def usage(state: Snapshot, query: Query) -> Found:
     """CPU, GPU and memory hours of the namespaces that the token may read, or of the one in `namespace`.
 

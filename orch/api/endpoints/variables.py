@@ -17,6 +17,7 @@ from orch.api.encoding.responses import GUESSED
 from orch.api.encoding.wire import full
 from orch.api.server.idempotency import name_of, result_in
 from orch.api.server.pagination import Order, page
+from orch.api.server.permissions import OPEN, PUBLIC, on_variable
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, call, read
 from orch.client import objects
@@ -66,7 +67,7 @@ def _about(variable: StoredVariable, query: Query, lock_id: str = "") -> dict[st
     return shown
 
 
-@read("/v1/vars", gives=list[objects.VariableMetadata], params={"prefix": str, **PAGED})
+@read("/v1/vars", needs=OPEN, gives=list[objects.VariableMetadata], params={"prefix": str, **PAGED})
 def list_variables(state: Snapshot, query: Query) -> Found:
     """List the metadata of variables, without their items."""
     prefix = query.text("prefix")
@@ -74,7 +75,7 @@ def list_variables(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_PATH, lambda one: _about(one, query)), state.table_index("variables"))
 
 
-@read("/v1/var/{path:.*}", gives=objects.Variable)
+@read("/v1/var/{path:.*}", needs=on_variable("read"), gives=objects.Variable)
 def one_variable(state: Snapshot, query: Query) -> Found:
     """One variable with its items."""
     path = _path(query)
@@ -86,7 +87,7 @@ def one_variable(state: Snapshot, query: Query) -> Found:
     return Found(lambda: {**_about(found, query), "Items": secrets.items(found, state)}, found.modify_index)
 
 
-@call("/v1/var/{path:.*}", gives=objects.Variable, takes=VariableRequest, params={"cas": int})
+@call("/v1/var/{path:.*}", needs=OPEN, gives=objects.Variable, takes=VariableRequest, params={"cas": int})
 async def write(server: Server, query: Query) -> Any:
     """Create or update a variable, or acquire, renew or release its lock."""
     path, cas = _path(query), _cas(query)
@@ -121,7 +122,7 @@ async def write(server: Server, query: Query) -> Any:
     return await _apply(server, query, "set" if cas is None else "cas", encrypted)
 
 
-@call("/v1/var/{path:.*}", methods=("DELETE",), gives=None, params={"cas": int})
+@call("/v1/var/{path:.*}", methods=("DELETE",), needs=on_variable("destroy"), gives=None, params={"cas": int})
 async def delete(server: Server, query: Query) -> Any:
     """Delete a variable. Succeeds if the variable does not exist."""
     path, cas = _path(query), _cas(query)
@@ -129,7 +130,7 @@ async def delete(server: Server, query: Query) -> Any:
     return await _apply(server, query, "delete" if cas is None else "delete-cas", wanted)
 
 
-@call("/v1/var/{path:.*}", methods=("PATCH", "HEAD"))
+@call("/v1/var/{path:.*}", methods=("PATCH", "HEAD"), needs=PUBLIC)
 async def other_method(server: Server, query: Query) -> Any:
     """Reject other methods with 400, which clients expect here instead of the usual status."""
     raise BadRequest("a variable takes GET, PUT, POST or DELETE")

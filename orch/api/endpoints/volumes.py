@@ -16,6 +16,7 @@ from orch.api.server.idempotency import first_reply, result_in
 from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import Order, page
+from orch.api.server.permissions import LIST_VOLUMES, of_claim, of_host_volume, somewhere, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
@@ -46,6 +47,7 @@ def volume_json(volume: HostVolume) -> dict[str, Any]:
 
 @read(
     "/v1/volumes",
+    needs=LIST_VOLUMES,
     gives=list[objects.HostVolumeStub],
     params={"type": str, "plugin_id": str, "node_id": str, "node_pool": str, **PAGED},
 )
@@ -74,7 +76,7 @@ def list_volumes(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_ID, show), max(state.table_index("host_volumes"), 1))
 
 
-@read("/v1/volume/host/{volume_id}", gives=objects.HostVolume)
+@read("/v1/volume/host/{volume_id}", needs=spaces("host-volume-read"), gives=objects.HostVolume)
 def one_volume(state: Snapshot, query: Query) -> Found:
     """One volume, with the allocations that use it."""
     volume = _find(state, query)
@@ -126,7 +128,12 @@ def _kept(reply: Mapping[str, Any]) -> Any:
     return {"Volume": volume_json(volume), "Warnings": "", "Index": reply["Index"]}
 
 
-@call("/v1/volume/host/create", gives=objects.HostVolumeCreateResponse, takes=VolumeRequest)
+@call(
+    "/v1/volume/host/create",
+    needs=somewhere("host-volume-create"),
+    gives=objects.HostVolumeCreateResponse,
+    takes=VolumeRequest,
+)
 async def create(server: Server, query: Query) -> Any:
     """Create a volume on a host."""
     if reply := await first_reply(server, "volume.register"):
@@ -153,7 +160,12 @@ async def create(server: Server, query: Query) -> Any:
     return await _keep(server, replace(volume, node_id=node.id, node_pool=node.node_pool, host_path=path))
 
 
-@call("/v1/volume/host/register", gives=objects.HostVolumeRegisterResponse, takes=VolumeRequest)
+@call(
+    "/v1/volume/host/register",
+    needs=somewhere("host-volume-register"),
+    gives=objects.HostVolumeRegisterResponse,
+    takes=VolumeRequest,
+)
 async def register(server: Server, query: Query) -> Any:
     """Register an existing directory of a host as a volume."""
     if reply := await first_reply(server, "volume.register"):
@@ -173,6 +185,7 @@ async def register(server: Server, query: Query) -> Any:
     "/v1/volume/host/{volume_id}",
     "/v1/volume/host/{volume_id}/delete",
     methods=("DELETE",),
+    needs=of_host_volume("host-volume-delete"),
     gives=dict[str, Any],
     params={"force": bool, **if_match_param(HOST_VOLUME)},
 )
@@ -201,6 +214,7 @@ async def delete(server: Server, query: Query) -> Any:
 @read(
     "/v1/volumes/claims",
     methods=("GET", "PUT", "POST"),
+    needs=spaces("host-volume-read"),
     gives=list[objects.TaskGroupHostVolumeClaim],
     params={"job_id": str, "task_group": str, "volume_name": str, **PAGED},
 )
@@ -217,7 +231,7 @@ def claims(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_ID, full), state.table_index("task_volume"))
 
 
-@call("/v1/volumes/claim/{claim_id}", methods=("DELETE",), gives=dict[str, Any])
+@call("/v1/volumes/claim/{claim_id}", methods=("DELETE",), needs=of_claim("host-volume-delete"), gives=dict[str, Any])
 async def delete_claim(server: Server, query: Query) -> Any:
     """Delete a volume claim, so that the group's next allocation can use another volume."""
     return await ask(server, "volume.delete_claim", {"ID": query.path["claim_id"]})

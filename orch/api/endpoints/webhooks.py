@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from orch.actors.server import Server
+from orch.api.server.permissions import LIST_WEBHOOKS, OPERATOR_WRITE
 from orch.api.server.query import Query
 from orch.api.server.routes import ask, call
 from orch.model.record import Record
@@ -40,7 +41,7 @@ class WebhookStatus(Record):
     last_error: str
 
 
-@call("/v1/webhooks", methods=("GET",), gives=list[WebhookStatus])
+@call("/v1/webhooks", methods=("GET",), needs=LIST_WEBHOOKS, gives=list[WebhookStatus])
 async def list_webhooks(server: Server, query: Query) -> Any:
     """The webhooks that the jobs of a namespace may name."""
     await server.replica.read_barrier()
@@ -64,7 +65,7 @@ async def list_webhooks(server: Server, query: Query) -> Any:
     return msgspec.to_builtins(found)
 
 
-@call("/v1/webhook/{name}", gives=dict[str, Any], takes=WebhookRequest)
+@call("/v1/webhook/{name}", needs=OPERATOR_WRITE, gives=dict[str, Any], takes=WebhookRequest)
 async def apply_webhook(server: Server, query: Query) -> Any:
     """Create or change a webhook. The response has `Secret` if the server generated the secret."""
     wanted = query.read(WebhookRequest)
@@ -73,7 +74,7 @@ async def apply_webhook(server: Server, query: Query) -> Any:
     return await ask(server, "webhook.upsert", {"Namespace": query.namespace, "Name": query.path["name"], **settings})
 
 
-@call("/v1/webhook/{name}", methods=("DELETE",), gives=dict[str, Any])
+@call("/v1/webhook/{name}", methods=("DELETE",), needs=OPERATOR_WRITE, gives=dict[str, Any])
 async def delete_webhook(server: Server, query: Query) -> Any:
     """Delete a webhook, with the notifications that wait for it."""
     return await ask(server, "webhook.delete", {"Namespace": query.namespace, "Name": query.path["name"]})

@@ -23,7 +23,6 @@ from orch.acl.redaction import REDACTED
 from orch.actors.server import Server
 from orch.api.server import callers
 from orch.api.server.connection_limits import origin_of
-from orch.api.server.permissions import ALLOC, JOB
 from orch.api.server.query import Query
 from orch.api.server.routes import Route
 from orch.model.errors import BadRequest
@@ -32,6 +31,8 @@ from orch.storage.audit_log import outcome_of
 
 REQUEST_ID: Final = "X-Request-Id"
 WRITE, EXEC, SECRET_READ, DENIAL = "write", "exec", "secret-read", "denial"
+JOB: Final = "/v1/job/{job_id:.*}"
+ALLOC: Final = "/v1/client/allocation/{alloc_id}"
 KINDS: Final[Mapping[str, str]] = {
     **dict.fromkeys((f"GET {ALLOC}/exec", f"GET {JOB}/action"), EXEC),
     f"GET {ALLOC}/port-forward": "port-forward",

@@ -20,7 +20,7 @@ from orch.acl.visible import VisibleState
 from orch.actors.server import Server
 from orch.actors.stalls import metered
 from orch.api.server import audit, callers
-from orch.api.server.permissions import PUBLIC, SELF, Need, need_of
+from orch.api.server.permissions import PUBLIC, SELF, Need
 from orch.api.server.query import Query
 from orch.api.server.routes import Call, Found, Raw, Route
 from orch.model.errors import BadRequest, Forbidden, Unauthorized, UserError
@@ -98,23 +98,19 @@ class Authorizer:
 
     async def screen(self, route: Route, query: Query) -> None:
         """Check what can be checked before the request's body is read. Raises: Forbidden."""
+        if route.needs is PUBLIC:
+            return
         try:
-            need = need_of(query.method, route.path)
-            if need is None:
-                raise Forbidden(DENIED)
-            if need is not PUBLIC:
-                await self._check(need, query)
+            await self._check(route.needs, query)
         except Forbidden:
-            if need is None or route.kind != "read" or self._server.replica.is_leader:
+            if route.kind != "read" or self._server.replica.is_leader:
                 raise
             await self._server.replica.read_barrier()  # like any read, it sees a token that was just created
-            await self._check(need, query)
+            await self._check(route.needs, query)
 
     async def admit(self, route: Route, query: Query) -> tuple[Route, Query]:
         """The route and query to continue with. Raises: Forbidden."""
-        need = need_of(query.method, route.path)
-        if need is None:
-            raise Forbidden(DENIED)
+        need = route.needs
         if need is PUBLIC:
             return route, replace(query, principal=NOBODY)
         if route.kind == "read":

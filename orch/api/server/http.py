@@ -46,7 +46,7 @@ from orch.api.server.idempotency import KEY_HEADER, Names, names
 from orch.api.server.listener import open_port
 from orch.api.server.lists import in_time_slices, list_response
 from orch.api.server.pagination import Page
-from orch.api.server.permissions import PUBLIC, need_of
+from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import SECOND, Query
 from orch.api.server.request_body import LONG, MAX_BODY, MAX_PUBLIC_BODY, HalfRead, decoded, read_bytes, read_short
 from orch.api.server.router import Place, Router
@@ -262,7 +262,7 @@ async def _screened_body(
         return b""
     if authorizer is not None and not forwarding.may_leave(server, route.path):
         await authorizer.screen(route, query)
-    is_public = authorizer is not None and need_of(query.method, route.path) is PUBLIC
+    is_public = authorizer is not None and route.needs is PUBLIC
     return await read_bytes(request, MAX_PUBLIC_BODY if is_public else MAX_BODY)
 
 

@@ -1,14 +1,15 @@
 """How handlers declare their routes.
 
-    @read("/v1/jobs")
+    @read("/v1/jobs", needs=spaces("list-jobs"))
     def list_jobs(state: Snapshot, query: Query) -> Found: ...          # pure; repeated by a blocking query
 
-    @call("/v1/jobs")                                                   # PUT and POST, unless `methods` is given
+    @call("/v1/jobs", needs=somewhere("submit-job"))                    # PUT and POST, unless `methods` is given
     async def register(server: Server, query: Query) -> Any: ...        # plain data is the JSON body; None: no body
 
-    @raw("GET", "/v1/event/stream")
+    @raw("GET", "/v1/event/stream", needs=EVENTS)
     async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse: ...
 
+Every route `needs` a permission (`permissions.py`).
 A public handler also declares what it `gives` (its response type; None: no body), what it `takes` (its body's record)
 and its `params`. The OpenAPI document is generated from these, and omits handlers without `gives`.
 
@@ -28,6 +29,7 @@ from aiohttp import web
 
 from orch.actors.server import Server
 from orch.api.server.idempotency import name_of
+from orch.api.server.permissions import Need
 from orch.api.server.query import Query, Rejected
 from orch.model.errors import BadRequest, Forbidden, PreconditionFailed, UserError
 from orch.model.record import Record
@@ -106,6 +108,7 @@ class Route:
     methods: tuple[str, ...]
     path: str
     handler: Any
+    needs: Need
     is_json: bool = True
     gives: Any = Undocumented
     takes: type[Record] | None = None
@@ -118,6 +121,7 @@ ROUTES: Final[list[Route]] = []
 def read(
     *paths: str,
     methods: tuple[str, ...] = ("GET",),
+    needs: Need,
     gives: Any = Undocumented,
     takes: type[Record] | None = None,
     params: Params = MappingProxyType({}),
@@ -125,7 +129,7 @@ def read(
     """Declare a read of the state on these paths."""
 
     def register(function: Read) -> Read:
-        ROUTES.extend(Route("read", methods, path, function, True, gives, takes, params) for path in paths)
+        ROUTES.extend(Route("read", methods, path, function, needs, True, gives, takes, params) for path in paths)
         return function
 
     return register
@@ -134,6 +138,7 @@ def read(
 def call(
     *paths: str,
     methods: tuple[str, ...] = ("PUT", "POST"),
+    needs: Need,
     is_json: bool = True,
     gives: Any = Undocumented,
     takes: type[Record] | None = None,
@@ -145,19 +150,19 @@ def call(
     """
 
     def register(function: Call) -> Call:
-        ROUTES.extend(Route("call", methods, path, function, is_json, gives, takes, params) for path in paths)
+        ROUTES.extend(Route("call", methods, path, function, needs, is_json, gives, takes, params) for path in paths)
         return function
 
     return register
 
 
 def raw(
-    method: str, *paths: str, gives: Any = Undocumented, params: Params = MappingProxyType({})
+    method: str, *paths: str, needs: Need, gives: Any = Undocumented, params: Params = MappingProxyType({})
 ) -> Callable[[Raw], Raw]:
     """Declare a stream, a file or a WebSocket. The body is not read: `query.body` is None."""
 
     def register(function: Raw) -> Raw:
-        ROUTES.extend(Route("raw", (method,), path, function, False, gives, None, params) for path in paths)
+        ROUTES.extend(Route("raw", (method,), path, function, needs, False, gives, None, params) for path in paths)
         return function
 
     return register

@@ -1,29 +1,31 @@
-"""The route permission table lists every route, and nothing else."""
+"""Every route declares its permission."""
 
 from __future__ import annotations
 
+from functools import partial
 from importlib import import_module
 
+import pytest
+
 from orch.api.server.http import ROUTE_MODULES
-from orch.api.server.permissions import NEEDS, need_of
-from orch.api.server.routes import ANY_METHOD, ROUTES
+from orch.api.server.permissions import PUBLIC
+from orch.api.server.routes import ROUTES, Undocumented, call, raw, read
 
 
-def _offered() -> set[tuple[str, str]]:
+@pytest.mark.parametrize("declare", [read, call, partial(raw, "GET")])
+def test_a_route_without_a_permission_cannot_be_declared(declare) -> None:
+    with pytest.raises(TypeError, match="needs"):
+        declare("/v1/new")
+
+
+def test_the_only_public_writes_are_the_ways_to_get_a_token() -> None:
     for module in ROUTE_MODULES:
         import_module(f"orch.api.endpoints.{module}")
-    every = {(method, route.path) for route in ROUTES for method in route.methods}
-    return every - {(method, "/v1/acl/{rest:.*}") for method in ANY_METHOD}
-
-
-def test_every_route_has_a_permission_entry() -> None:
-    """A route without an entry is denied to all tokens, so a new route must declare its permission."""
-    assert sorted(f"{method} {path}" for method, path in _offered() if need_of(method, path) is None) == []
-
-
-def test_every_permission_entry_matches_a_route() -> None:
-    """An entry that matches no route is a typo, and so a security hole."""
-    used = {id(need_of(method, path)) for method, path in _offered()}
-    paths = {path for _, path in _offered()}
-    assert [row for row in NEEDS if row.partition(" ")[2] not in paths] == []
-    assert used
+    writes = (route for route in ROUTES if route.methods != ("GET",) and route.gives is not Undocumented)
+    assert {route.path for route in writes if route.needs is PUBLIC} == {
+        "/v1/acl/bootstrap",
+        "/v1/acl/login",
+        "/v1/acl/oidc/auth-url",
+        "/v1/acl/oidc/complete-auth",
+        "/v1/acl/token/onetime/exchange",
+    }

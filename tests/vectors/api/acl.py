@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 
 from orch.api.server.http import ROUTE_MODULES
-from orch.api.server.permissions import OPEN, PUBLIC, SELF, need_of
+from orch.api.server.permissions import OPEN, PUBLIC, SELF, Need
 from orch.api.server.routes import ROUTES
 from orch.client.sync_client import Client
 from tests.vectors.api.playing import Differs, load_player, plain_cluster
@@ -102,11 +102,11 @@ def test_a_token_without_rights_reaches_nothing(cluster: tuple[str, str]) -> Non
     before = owner.get("/v1/job/hidden").data
     wrong = []
     for secret in (poor, ""):
-        for method, path in _routes():
-            need, target = need_of(method, path), _filled(path, ids)
+        for method, path, need in _routes():
+            target = _filled(path, ids)
             status, text = _ask(address, method, target, secret)
             is_closed = need not in (OPEN, PUBLIC, SELF) and path not in FILTERED
-            is_refused = status in (403, 404) or (status >= 400 and (need is None or need.finds or path in CHECKED))
+            is_refused = status in (403, 404) or (status >= 400 and (need.finds or path in CHECKED))
             if SECRET in text or (is_closed and not is_refused):
                 wrong.append(f"{method} {target} with {secret[:8] or 'no token'}: {status} {text[:150]}")
     assert not wrong, "\n".join(wrong)
@@ -131,12 +131,14 @@ def _something_to_find(owner: Client) -> Mapping[str, str]:
     }  # fmt: skip
 
 
-def _routes() -> Iterator[tuple[str, str]]:
+def _routes() -> Iterator[tuple[str, str, Need]]:
     for module in ROUTE_MODULES:
         import_module(f"orch.api.endpoints.{module}")
     for route in ROUTES:
         if route.path != "/v1/acl/{rest:.*}":
-            yield from ((method, route.path) for method in route.methods if method not in ("HEAD", "OPTIONS"))
+            yield from (
+                (method, route.path, route.needs) for method in route.methods if method not in ("HEAD", "OPTIONS")
+            )
 
 
 def _filled(path: str, ids: Mapping[str, str]) -> str:
