@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from orch.agent.host.reconnect import stalled_inodes
-from tests.support.network import network
+from orch.platform.stalled import stalled_in
+from tests.support.network import network, run
 from tests.support.wait import wait_until
 
 HEADER = "sl local_address rem_address st tx_queue rx_queue tr tm->when retrnsmt uid timeout inode\n"
@@ -30,10 +30,34 @@ print(idle.send(b"x"), flush=True)
 """
 RESET = """
 import sys, time
-from orch.agent.host.reconnect import reset_stalled
+from orch.platform.stalled import reset_stalled
 while not (count := reset_stalled([int(sys.argv[1])], {sys.argv[2]})):
     time.sleep(0.1)
 print(count)
+"""
+WATCHER = """
+import asyncio, sys
+from orch.actors.rpc import reconnect
+
+async def main():
+    (stalled, writer), (_, idle) = [await asyncio.open_connection(sys.argv[1], 7000) for _ in range(2)]
+    print(flush=True)
+    input()
+    writer.write(b"lost")
+    probe = reconnect._reset_if_back
+
+    async def report(ip, port, *, into):
+        await probe(ip, port, into=into)
+        print(sorted(into), flush=True)
+
+    reconnect._reset_if_back = report
+    reconnector, end = reconnect.Reconnector(), asyncio.create_task(stalled.read())
+    while not end.done():
+        reconnector.watch()
+        await asyncio.wait([end], timeout=0.1)
+    print(end.result(), idle.is_closing())
+
+asyncio.run(main())
 """
 
 
@@ -42,7 +66,7 @@ def row(remote: str, state: str, retransmissions: int, inode: int) -> str:
 
 
 @pytest.mark.skipif(sys.byteorder != "little", reason="the table is that of a little-endian machine")
-def test_only_established_stalled_connections_to_the_peers_are_chosen() -> None:
+def test_only_established_stalled_connections_are_chosen() -> None:
     rows = [
         row("0200000A", "01", 10, 1),
         row("0000000000000000FFFF00000200000A", "01", 3, 2),
@@ -51,26 +75,43 @@ def test_only_established_stalled_connections_to_the_peers_are_chosen() -> None:
         row("0300000A", "01", 10, 5),
         row("0200000A", "02", 10, 6),
     ]
-    assert stalled_inodes(HEADER + "".join(rows), {"10.0.0.2", "fd00::2"}) == {1, 2, 3}
+    peers = {1: "10.0.0.2", 2: "10.0.0.2", 3: "fd00::2", 5: "10.0.0.3"}
+    assert stalled_in(HEADER + "".join(rows)) == [(inode, ip, 6379, True) for inode, ip in peers.items()]
+    listener = row("00000000", "0A", 0, 7)
+    assert [one.is_outgoing for one in stalled_in(HEADER + rows[0] + listener)] == [False]
+
+
+def start(net, host, *arguments):
+    command = [*net.inside(host), sys.executable, "-c", *arguments]
+    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    process.stdout.readline()
+    return process
 
 
 @pytest.mark.slow
 def test_the_owner_of_a_stalled_connection_sees_it_end() -> None:
-    with network("a", "b") as net:
+    with network("a", "b") as net, start(net, "b", SERVER), start(net, "a", CLIENT, net.address("b")) as client:
+        try:
+            net.isolate("b")
+            print(file=client.stdin, flush=True)
+            command = [*net.inside("a"), sys.executable, "-c", RESET, str(client.pid), net.address("b")]
+            assert subprocess.check_output(command, timeout=60) == b"1\n"
+            wait_until(lambda: client.poll() is not None, "the client to see the end of the connection")
+            assert client.stdout.read() == "b''\n1\n"
+        finally:
+            client.kill()
 
-        def start(host: str, *arguments: str) -> subprocess.Popen[str]:
-            command = [*net.inside(host), sys.executable, "-c", *arguments]
-            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-            process.stdout.readline()
-            return process
 
-        with start("b", SERVER), start("a", CLIENT, net.address("b")) as client:
-            try:
-                net.isolate("b")
-                print(file=client.stdin, flush=True)
-                command = [*net.inside("a"), sys.executable, "-c", RESET, str(client.pid), net.address("b")]
-                assert subprocess.check_output(command, timeout=60) == b"1\n"
-                wait_until(lambda: client.poll() is not None, "the client to see the end of the connection")
-                assert client.stdout.read() == "b''\n1\n"
-            finally:
-                client.kill()
+@pytest.mark.slow
+def test_an_actor_resets_its_stalled_connection_once_the_peer_accepts_connections_again() -> None:
+    with network("a", "b") as net, start(net, "b", SERVER), start(net, "a", WATCHER, net.address("b")) as client:
+        try:
+            net.isolate("b")
+            print(file=client.stdin, flush=True)
+            assert client.stdout.readline() == f"{[net.address('b')]}\n"
+            # New connections pass, while the old connection stays stalled as it would in a long backoff.
+            run(*net.inside("b"), "iptables", "-I", "INPUT", "-p", "tcp", "--syn", "-j", "ACCEPT")
+            run(*net.inside("a"), "iptables", "-F", "INPUT")
+            assert "b'' False" in client.communicate(timeout=60)[0].splitlines()
+        finally:
+            client.kill()

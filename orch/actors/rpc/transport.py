@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol
 
 from orch.actors import ray_internals
 from orch.actors.rpc.batching import Link
+from orch.actors.rpc.reconnect import Reconnector
 from orch.model.codec import pack, unpack
 from orch.model.errors import JobFileError, NotFound, OrchError, Problem, Timeout, error_named
 
@@ -151,6 +152,7 @@ class RayPeers:
         self._head = ThreadPoolExecutor(HEAD_THREADS, "ray-head")
         self._links: dict[str, Link] = {}
         self._exit_check: asyncio.TimerHandle | None = None
+        self._reconnector = Reconnector()
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
         deadline = asyncio.get_running_loop().time() + min(timeout, MAX_CALL_SECONDS)
@@ -162,6 +164,7 @@ class RayPeers:
             else:
                 response = await self._link(target, handle).call(method, payload, deadline=deadline)
         except TimeoutError as error:
+            self._reconnector.watch()
             raise Timeout(f"{target} did not respond to {method} within {timeout:g} s") from error
         except Exception as error:
             from ray.exceptions import ActorDiedError, RayError

@@ -13,7 +13,6 @@ all agents move to the higher-ranked head as soon as they see both.
 - `discovery.py`    the authenticated status exchange between agents
 - `ray_process.py`  starting, watching and stopping this agent's own Ray
 - `ray_main.py`     the parent process of Ray's daemons
-- `reconnect.py`    resetting the connections that a partition has stalled
 - `daemon.py`       the main loop
 - `bring_up.py`     the child process that runs `orch up`
 - `local_ray.py`    how other commands find the Ray of the agent

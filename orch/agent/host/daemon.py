@@ -19,12 +19,12 @@ from orch.agent.host.discovery import TIMEOUT, Discovery, Status, versions
 from orch.agent.host.election import Election, Head
 from orch.agent.host.local_ray import ENVIRONMENT_FILE
 from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environment, kill_own_ray
-from orch.agent.host.reconnect import reset_stalled
 from orch.agent.host.settings import FLAGS_FILE, AgentSettings
 from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
 from orch.agent.ray_settings import LONG_MS
 from orch.model.errors import UserError
 from orch.platform import LINUX
+from orch.platform.stalled import reset_stalled
 from orch.storage.data_dir import LOCK_FILE, lock_directory, own_directory, write_file
 
 log: Final = logging.getLogger("orch.agent")
@@ -276,6 +276,8 @@ class Agent:
         is_ready = any(one.vote.host == head.host and one.vote.head == head and one.ray_run for one in statuses)
         if self._ray is None and (is_own or (is_ready and time.monotonic() >= self._retry_at)):
             self._start_ray(head)
+        elif self._ray is not None and not (self._settings.data_dir / ENVIRONMENT_FILE).exists():
+            self._publish(head)  # in an upgrade, the previous release's agent removes the file when it stops
 
     def _start_ray(self, head: Head) -> None:
         settings = self._settings
