@@ -1,9 +1,10 @@
 """The API pause of an upgrade from release 0.2.0: three hosts with a server each, under running tasks and writes.
 
     python -m benchmarks.upgrade            on a Ray that keeps running: `orch down`, then `orch up`
-    python -m benchmarks.upgrade --agent    under `orch agent`, which restarts Ray; needs root on Linux
+    python -m benchmarks.upgrade --agent    under `orch agent`: new agents start beside the old agents; needs root
 
-The pause is the longest time between two acknowledged writes. The package install is a rename, so it adds no time.
+The pause is the longest time between two acknowledged writes. The package install adds no time: it is a rename, or a
+second installation for the new agents.
 The exit code is 1 if a task restarted or a write was lost.
 """
 
@@ -34,6 +35,14 @@ RELEASE: Final = "7f2d968e"
 HOSTS: Final = ("a", "b", "c")
 TASKS: Final = 9
 WRITE_SECONDS: Final = 0.1
+NEXT_CONFIG: Final = """
+ports {{ serf = 4649 }}
+ray {{
+  port     = 6380
+  temp_dir = "{directory}/ray-next"
+}}
+"""
+READY: Final = "is in use by process"
 
 Started = tuple[Sequence[str], Callable[[], None]]
 """The API addresses of a cluster that runs the release, and the function that upgrades the cluster."""
@@ -77,12 +86,17 @@ def under_agents(home: Path) -> Iterator[Started]:
     net = Network(HOSTS)
 
     def upgrade() -> None:
-        for agent in agents.running.values():
+        old = list(agents.running.values())
+        del agents.environment["PYTHONPATH"]
+        for host in HOSTS:
+            (home / f"{host}-next.hcl").write_text(NEXT_CONFIG.format(directory=home / host))
+            agents.start(host, flags=("-config", f"{home}/{host}-next.hcl"))
+        poll(lambda: any(READY in (home / f"{host}.log").read_text() for host in HOSTS), "the new actors")
+        for agent in old:
             agent.terminate()
-        for agent in agents.running.values():
+        for agent in old:
             agent.wait()
-        install(home / "site")
-        agents.start(*HOSTS)
+        poll(lambda: agents.orch(HOSTS[0], "up").returncode == 0, "`orch up` to find the new Ray")
 
     with contextlib.closing(net):
         net.start()

@@ -13,7 +13,7 @@ import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
 from itertools import count, cycle
@@ -63,10 +63,10 @@ class Agents:
                 CONFIG.format(is_server=is_server, servers=len(net.hosts[:3]), grace=grace, **values)
             )
 
-    def start(self, *names: str) -> None:
+    def start(self, *names: str, flags: Sequence[str] = ()) -> None:
         for name in names:
             with (self.home / f"{name}.log").open("ab") as log:
-                command = [*self.net.inside(name), ORCH, "agent", "-config", str(self.home / f"{name}.hcl")]
+                command = [*self.net.inside(name), ORCH, "agent", "-config", str(self.home / f"{name}.hcl"), *flags]
                 self.running[name] = subprocess.Popen(
                     command, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
                 )
