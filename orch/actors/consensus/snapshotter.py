@@ -34,6 +34,10 @@ PAUSE: Final = 4
 
 Otherwise a large state would be snapshotted constantly.
 """
+EARLY_ENTRIES: Final = 2_000
+EARLY_PAUSE: Final = 100
+"""While snapshots take under 1 % of the time, they are taken after fewer entries: replaying the log is most of the
+API's pause when all servers restart, as they do when Ray's head moves."""
 
 
 @final
@@ -58,7 +62,7 @@ class Snapshotter:
         self._thread = ThreadPoolExecutor(1, "snapshots")
         self._last = core.status().applied
         self._bytes = 0
-        self._rests_until = 0.0
+        self._ended_at = self._duration = 0.0
         self._waiting: list[asyncio.Future[None]] = []
         self._is_wanted = self._is_over = False
         self._work: asyncio.Task[None] | None = None
@@ -103,8 +107,12 @@ class Snapshotter:
     def _is_due(self) -> bool:
         if self._is_wanted:
             return True
-        is_long = self._core.status().applied - self._last >= ENTRIES_PER_SNAPSHOT or self._bytes >= BYTES_PER_SNAPSHOT
-        return is_long and asyncio.get_running_loop().time() >= self._rests_until
+        entries = self._core.status().applied - self._last
+        is_long = entries >= ENTRIES_PER_SNAPSHOT or self._bytes >= BYTES_PER_SNAPSHOT
+        if not is_long and entries < EARLY_ENTRIES:
+            return False
+        pause = self._duration * (PAUSE if is_long else EARLY_PAUSE)
+        return asyncio.get_running_loop().time() >= self._ended_at + pause
 
     async def _take(
         self, meta: SnapshotMeta, parts: Callable[[], Iterator[bytes]], waiting: Iterable[asyncio.Future[None]]
@@ -120,7 +128,7 @@ class Snapshotter:
         except StorageError as error:
             if not self._is_over:
                 self._on_fatal(str(error))
-        self._rests_until = clock() + PAUSE * (clock() - began)
+        self._ended_at, self._duration = clock(), clock() - began
         for waiter in waiting:
             if not waiter.done():
                 waiter.set_result(None)

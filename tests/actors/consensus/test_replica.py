@@ -147,3 +147,20 @@ async def test_the_log_is_compacted_by_size_as_well_as_by_entry_count(
         await until(lambda: log.base > 0)
         kept = log.take(log.base + 1, log.offered.meta.index, 1 << 30)
         assert sum(len(entry.data) for entry in kept) <= 5_000
+
+
+@pytest.mark.parametrize(("pause", "snapshots"), [(0, 2), (10**9, 1)])
+async def test_snapshots_come_early_only_while_they_are_cheap(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pause: int, snapshots: int
+) -> None:
+    monkeypatch.setattr(snapshotter, "EARLY_ENTRIES", 10)
+    monkeypatch.setattr(snapshotter, "EARLY_PAUSE", pause)
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        log, seen = cluster.server.replica.core.member.log, set()
+        first = log.offered.meta.index
+        for number in range(2000):
+            await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}")})
+            seen |= {log.offered.meta.index} - {first}
+            if len(seen) == 2 or (pause and seen and number > 60):
+                break
+        assert len(seen) == snapshots
