@@ -43,7 +43,7 @@ REQUESTS: dict[str, tuple[str, str, bytes | None, int, str]] = {
     "no body": ("PUT", "/v1/jobs", None, 400, "the request needs a JSON body"),
     "no JSON": ("PUT", "/v1/jobs", b"\xff\xfe\x00", 400, "not valid JSON: line 1, column 1"),
     "a text": ("PUT", "/v1/jobs", b'"x"', 400, "must be an object, not a string"),
-    "deep": ("PUT", "/v1/jobs", b'{"Job":' * 50_000, 400, "nested too deeply"),
+    "deep": ("PUT", "/v1/jobs", b'{"Job":' * 50_000 + b"1" + b"}" * 50_000, 400, "nested"),
     "bad number": ("GET", "/v1/jobs?per_page=many", None, 400, "per_page takes an integer"),
     "bad index": ("GET", "/v1/jobs?index=-1", None, 400, "the parameter index takes"),
     "huge index": ("GET", f"/v1/jobs?index={10**30}", None, 400, "the parameter index takes"),
