@@ -92,7 +92,7 @@ def _alloc_runner(_: Any) -> dict[str, Any]:
         self.context.shared.changed(self.alloc.id)
 
     def disk_mb(self: Any) -> Any:
-        from orch.model.job import EphemeralDisk
+        from orch.model.job_policies import EphemeralDisk
 
         return (self.context.group.ephemeral_disk or EphemeralDisk()).size_mb
 

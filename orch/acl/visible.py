@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from orch.acl.acl import ACL
 from orch.model.command import Event
-from orch.model.job import ScalingPolicy
+from orch.model.job_policies import ScalingPolicy
 from orch.model.node import Node, NodePool
 from orch.model.quota import QuotaSpec
 from orch.model.security import Namespace, StoredVariable

@@ -13,7 +13,9 @@ import msgspec
 
 from orch.model.exit_rules import rule_for
 from orch.model.gang import UNRECOVERABLE as UNRECOVERABLE
-from orch.model.job import BATCH, SYSBATCH, JobOptions, Lifecycle, RestartPolicy
+from orch.model.job import BATCH, SYSBATCH, JobOptions
+from orch.model.job_policies import RestartPolicy
+from orch.model.job_task import Lifecycle
 from orch.spec.durations import format_duration
 
 NO_RESTARTS: Final = "Policy allows no restarts"

@@ -18,7 +18,8 @@ from orch.lifecycle import events
 from orch.lifecycle.effects import Abort, Deregister, Effect, Start, Stop
 from orch.lifecycle.restart import ExitResult, RestartTracker, restarts_on_success
 from orch.model.alloc import TASK_DEAD, TASK_PENDING, TASK_RUNNING, TaskEvent, TaskState
-from orch.model.job import JobOptions, RestartPolicy, Task
+from orch.model.job import JobOptions, Task
+from orch.model.job_policies import RestartPolicy
 from orch.model.values import SECOND
 
 Phase = Literal["waiting", "starting", "running", "delayed", "dead"]

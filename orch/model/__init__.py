@@ -2,7 +2,7 @@
 
 Every type is immutable. There are two kinds:
 
-- *Documents* are written by users: the job tree (`job.py`, `service.py`, `volume.py`). They are pydantic models with
+- *Documents* are written by users: the job tree (`job.py`; `job_fields.py` explains it). They are pydantic models with
   Nomad's JSON field names as aliases, so `Job.model_validate(document)` reads the HTTP API's format and
   `job.to_json()` writes it.
 - *Records* are written by orch: allocations, evaluations, plans, deployments, nodes and commands. They are

@@ -40,7 +40,7 @@ class Document(BaseModel):
     )
 
     OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset()
-    """JSON names that are left out when they are null or empty (Go's `omitempty`)."""
+    """JSON names that are left out when they are null or empty (Go's `omitempty`); `JobBlock` derives them."""
 
     def __eq__(self, other: object) -> bool:
         """Compare by fields. pydantic's version also compares unused attributes, and is three times slower."""
@@ -150,6 +150,12 @@ def _fields(kind: type[Document]) -> tuple[_Field, ...]:
 def _bare(kind: Any) -> Any:
     """A type without its annotations and without `| None`."""
     return _bare(get_args(kind)[0]) if get_origin(kind) in (Annotated, Union, UnionType) else kind
+
+
+def item_type(kind: type[Document], attribute: str) -> object:
+    """The type of a field, or of the items of a list."""
+    found = _bare(kind.model_fields[attribute].annotation)
+    return _bare(get_args(found)[0]) if get_origin(found) is tuple else found
 
 
 def _is_document(kind: Any) -> bool:

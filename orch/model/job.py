@@ -1,22 +1,30 @@
-"""The job tree: Job, TaskGroup, Task and their policies, as users write them and as the API shows them.
+"""The job tree, as users write it and as the API shows it: jobs and groups.
 
-Defaults here are the zero values of Nomad's server structs; what a user leaves out is filled in by
-`spec.canonicalize` before a job enters the cluster.
+`job_task.py` and `job_policies.py` have the inner blocks, and `job_fields.py` explains how a field is declared.
 """
 
-from typing import ClassVar, Final
-
-from pydantic import Field
+from typing import Final
 
 from orch.model.constraint import Affinity, Constraint, Spread
-from orch.model.document import Document, FreeMap, Items, Present, StrMap
+from orch.model.document import Items, StrMap
+from orch.model.job_fields import Base64, Duration, JobBlock, UInt, about
 from orch.model.job_options import GroupOptions
 from orch.model.job_options import JobOptions as JobOptions
 from orch.model.job_options import TaskOptions as TaskOptions
-from orch.model.resources import NetworkResource, Resources
-from orch.model.service import Identity, LogConfig, Service
-from orch.model.values import NIL, NIL_MAP
-from orch.model.volume import VolumeMount, VolumeRequest
+from orch.model.job_policies import (
+    DisconnectStrategy,
+    EphemeralDisk,
+    MigrateStrategy,
+    ReschedulePolicy,
+    RestartPolicy,
+    ScalingPolicy,
+    UpdateStrategy,
+)
+from orch.model.job_task import ConsulConfig
+from orch.model.job_task import Task as Task
+from orch.model.resources import NetworkResource
+from orch.model.service import Service
+from orch.model.volume import VolumeRequest
 
 SERVICE: Final = "service"
 BATCH: Final = "batch"
@@ -29,399 +37,176 @@ RUNNING: Final = "running"
 DEAD: Final = "dead"
 
 
-class UpdateStrategy(Document):
-    """The rolling update strategy. `max_parallel` 0 updates all at once, without a deployment. Times are in ns."""
-
-    stagger: int = 0
-    max_parallel: int = 0
-    health_check: str = ""
-    min_healthy_time: int = 0
-    healthy_deadline: int = 0
-    progress_deadline: int = 0
-    auto_revert: bool = False
-    auto_promote: bool = False
-    canary: int = 0
-
-    @property
-    def is_empty(self) -> bool:
-        """Whether the job updates without deployments (R-116: max_parallel 0)."""
-        return self.max_parallel == 0
-
-
-class MigrateStrategy(Document):
-    """How allocations migrate off a draining node."""
-
-    max_parallel: int = 0
-    health_check: str = ""
-    min_healthy_time: int = 0
-    healthy_deadline: int = 0
-
-
-class ReschedulePolicy(Document):
-    """When a failed allocation is replaced, possibly on another node. Delays are constant, exponential or fibonacci."""
-
-    attempts: int = 0
-    interval: int = 0
-    delay: int = 0
-    delay_function: str = ""
-    max_delay: int = 0
-    unlimited: bool = False
-
-    @property
-    def is_enabled(self) -> bool:
-        """Whether failed allocations are replaced at all (R-118)."""
-        return self.attempts > 0 or self.unlimited
-
-
-class RestartPolicy(Document):
-    """When a task that exited restarts on its node. Mode after too many attempts: `fail` or `delay`."""
-
-    attempts: int = 0
-    interval: int = 0
-    delay: int = 0
-    mode: str = ""
-    render_templates: bool = False
-
-
-class DisconnectStrategy(Document):
-    """What happens to the allocations of a node that misses its heartbeats (R-120)."""
-
-    lost_after: int = 0
-    stop_on_client_after: int | None = None
-    replace: bool | None = None
-    reconcile: str = ""
-
-
-class EphemeralDisk(Document):
-    """The allocation's shared directory. sticky: keep its node and data; migrate: copy the data to a new node."""
-
-    sticky: bool = False
-    size_mb: int = 0
-    migrate: bool = False
-
-
-class ConsulConfig(Document):
-    """The Consul cluster, namespace and partition that a group or task uses."""
-
-    namespace: str = ""
-    cluster: str = ""
-    partition: str = ""
-
-
-class VaultConfig(Document):
-    """How a task obtains and receives its Vault token."""
-
-    role: str = ""
-    namespace: str = ""
-    cluster: str = ""
-    env: bool = False
-    disable_file: bool = False
-    change_mode: str = ""
-    change_signal: str = ""
-    allow_token_expiration: bool = False
-
-
-class Artifact(Document):
-    """A file, archive or repository fetched before a task starts."""
-
-    getter_source: str = ""
-    getter_options: StrMap[str] = NIL_MAP
-    getter_headers: StrMap[str] = NIL_MAP
-    getter_mode: str = ""
-    getter_insecure: bool = False
-    relative_dest: str = ""
-    chown: bool = False
-
-
-class WaitConfig(Document):
-    """How long a template waits for its data to settle."""
-
-    min: int | None = None
-    max: int | None = None
-
-
-class ChangeScript(Document):
-    """A command that runs in the task when a rendered template changes."""
-
-    command: str = ""
-    args: Items[str] = NIL
-    timeout: int = 0
-    fail_on_error: bool = False
-    run_on_first_render: bool = False
-
-
-class Template(Document):
-    """A file rendered from a template, and what happens when its data changes."""
-
-    source_path: str = ""
-    dest_path: str = ""
-    embedded_tmpl: str = ""
-    change_mode: str = ""
-    change_signal: str = ""
-    change_script: ChangeScript | None = None
-    splay: int = 0
-    once: bool = False
-    perms: str = ""
-    uid: int | None = None
-    gid: int | None = None
-    left_delim: str = ""
-    right_delim: str = ""
-    envvars: bool = False
-    vault_grace: int = 0
-    wait: WaitConfig | None = None
-    err_missing_key: bool = False
-
-
-class Lifecycle(Document):
-    """When a task runs relative to the main tasks: prestart, poststart or poststop. A sidecar keeps running."""
-
-    hook: str = ""
-    sidecar: bool = False
-
-
-class DispatchPayload(Document):
-    """Where a dispatched job's payload is written."""
-
-    file: str = ""
-
-
-class Secret(Document):
-    """A secret that is fetched from a provider for the task's templates and environment."""
-
-    name: str = ""
-    provider: str = ""
-    path: str = ""
-    config: FreeMap = NIL_MAP
-    env: StrMap[str] = NIL_MAP
-
-
-class Action(Document):
-    """A named command that an operator may run inside a task."""
-
-    name: str = ""
-    command: str = ""
-    args: Items[str] = NIL
-
-
-class ScheduleCron(Document):
-    """Start and end of a task's daily window."""
-
-    start: str = ""
-    end: str = ""
-    timezone: str = ""
-
-
-class Schedule(Document):
-    """When a task may run."""
-
-    cron: ScheduleCron | None = None
-
-
-class CSIPluginConfig(Document):
-    """Marks a task as a CSI plugin."""
-
-    id: str = ""
-    type: str = ""
-    mount_dir: str = ""
-    stage_publish_base_dir: str = ""
-    health_timeout: int = 0
-
-
-class ScalingPolicy(Document):
-    """Bounds and rules for an autoscaler. The policy document is interpreted only by the autoscaler."""
-
-    id: str = ""
-    type: str = ""
-    target: StrMap[str] = NIL_MAP
-    policy: Present[FreeMap] = None
-    min: int = 0
-    max: int = 0
-    enabled: bool = False
-    create_index: int = 0
-    modify_index: int = 0
-
-
-class Task(Document):
-    """One process, container or virtual machine, started by a task driver."""
-
-    OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset({"Orch"})
-
-    name: str = ""
-    driver: str = ""
-    user: str = ""
-    config: FreeMap = NIL_MAP
-    env: StrMap[str] = NIL_MAP
-    services: Items[Service] = NIL
-    vault: VaultConfig | None = None
-    consul: ConsulConfig | None = None
-    templates: Items[Template] = NIL
-    constraints: Items[Constraint] = NIL
-    affinities: Items[Affinity] = NIL
-    resources: Resources | None = None
-    restart_policy: RestartPolicy | None = None
-    dispatch_payload: DispatchPayload | None = None
-    lifecycle: Lifecycle | None = None
-    meta: StrMap[str] = NIL_MAP
-    kill_timeout: int = 0
-    log_config: LogConfig | None = None
-    artifacts: Items[Artifact] = NIL
-    leader: bool = False
-    shutdown_delay: int = 0
-    volume_mounts: Items[VolumeMount] = NIL
-    scaling_policies: Items[ScalingPolicy] = NIL
-    kill_signal: str = ""
-    kind: str = ""
-    csi_plugin_config: CSIPluginConfig | None = None
-    identity: Identity | None = None
-    identities: Items[Identity] = NIL
-    actions: Items[Action] = NIL
-    schedule: Schedule | None = None
-    secrets: Items[Secret] = NIL
-    orch: TaskOptions | None = None
-
-
-class TaskGroup(Document):
+class TaskGroup(JobBlock):
     """Tasks that are placed together on one node, as `count` allocations."""
 
-    OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset({"Orch"})
+    INPUT_ORDER = """
+        name count constraints affinities tasks spreads volumes restart_policy disconnect reschedule_policy
+        ephemeral_disk update migrate networks meta services shutdown_delay max_run_duration
+        stop_after_client_disconnect max_client_disconnect
+    """
 
-    name: str = ""
-    count: int = 0
-    update: UpdateStrategy | None = None
-    migrate: MigrateStrategy | None = None
-    constraints: Items[Constraint] = NIL
-    scaling: ScalingPolicy | None = None
-    restart_policy: RestartPolicy | None = None
-    disconnect: DisconnectStrategy | None = None
-    tasks: Items[Task] = NIL
-    ephemeral_disk: EphemeralDisk | None = None
-    meta: StrMap[str] = NIL_MAP
-    reschedule_policy: ReschedulePolicy | None = None
-    affinities: Items[Affinity] = NIL
-    spreads: Items[Spread] = NIL
-    networks: Items[NetworkResource] = NIL
+    name: str = about(is_nullable=True, is_label=True)
+    count: int = about("Number of allocations.", is_nullable=True)
+    update: UpdateStrategy | None = about("Rolling update strategy.")
+    migrate: MigrateStrategy | None = about("Strategy for moving allocations off draining nodes.")
+    constraints: Items[Constraint] = about("Conditions that a node must meet.", hcl="constraint")
+    scaling: ScalingPolicy | None = about("Limits on the count, and the policy for an autoscaler.")
+    restart_policy: RestartPolicy | None = about("Default policy for restarting a task on its node.", hcl="restart")
+    disconnect: DisconnectStrategy | None = about("Behaviour when the node misses its heartbeats.")
+    tasks: Items[Task] = about("Tasks of each allocation.", hcl="task")
+    ephemeral_disk: EphemeralDisk | None = about(
+        "Size and lifetime of the allocation directory.", default={}, replaces_tasks=True
+    )
+    meta: StrMap[str] = about("Metadata, passed to tasks as NOMAD_META_ variables.", form="either")
+    reschedule_policy: ReschedulePolicy | None = about("Policy for replacing a failed allocation.", hcl="reschedule")
+    affinities: Items[Affinity] = about("Preferences for or against nodes.", hcl="affinity")
+    spreads: Items[Spread] = about("Node attributes to spread allocations across.", hcl="spread")
+    networks: Items[NetworkResource] = about("Network mode and ports.", hcl="network")
     consul: ConsulConfig | None = None
-    services: Items[Service] = NIL
-    volumes: StrMap[VolumeRequest] = NIL_MAP
-    shutdown_delay: int | None = None
-    stop_after_client_disconnect: int | None = None
-    max_client_disconnect: int | None = None
-    prevent_reschedule_on_lost: bool = False
-    max_run_duration: int | None = None
-    orch: GroupOptions | None = None
+    services: Items[Service] = about("Services to register for discovery.", hcl="service")
+    volumes: StrMap[VolumeRequest] = about(
+        "Host and CSI volumes that the tasks may mount.", hcl="volume", replaces_tasks=True
+    )
+    shutdown_delay: Duration | None = about("Delay between deregistering the group's services and stopping its tasks.")
+    stop_after_client_disconnect: Duration | None = about(
+        unsupported="Use `disconnect { stop_on_client_after = ... }`."
+    )
+    max_client_disconnect: Duration | None = about(unsupported="Use `disconnect { lost_after = ... }`.")
+    prevent_reschedule_on_lost: bool = about(is_nullable=True, unsupported="Use `disconnect { replace = false }`.")
+    max_run_duration: Duration | None = about("Time limit of each allocation of a batch job.")
+    orch: GroupOptions | None = about("Settings that only orch has.")
 
     def task(self, name: str) -> Task | None:
         """The task of that name."""
         return next((task for task in self.tasks if task.name == name), None)
 
 
-class PeriodicConfig(Document):
+class PeriodicConfig(JobBlock):
     """The schedule of a periodic job: cron expressions in a time zone."""
 
-    enabled: bool = False
-    spec: str = ""
-    specs: Items[str] = NIL
-    spec_type: str = ""
-    prohibit_overlap: bool = False
-    time_zone: str = ""
+    enabled: bool = about("Whether launches happen.", default=True)
+    spec: str = about("Deprecated: use `crons`.", hcl="cron", default="")
+    specs: Items[str] = about('Cron expressions, such as "0 3 * * *" or "@daily".', hcl="crons", default=[])
+    spec_type: str = about(hcl="", default="cron")
+    prohibit_overlap: bool = about("Skip a launch while an earlier one still runs.", default=False)
+    time_zone: str = about('Time zone, such as "Europe/Berlin". Default: UTC.', is_nullable=True)
 
 
-class ParameterizedJobConfig(Document):
+class ParameterizedJobConfig(JobBlock):
     """A job that runs only when dispatched, with a payload and metadata."""
 
-    payload: str = ""
-    meta_required: Items[str] = NIL
-    meta_optional: Items[str] = NIL
+    payload: str = about("Whether a dispatch carries a payload.", choices=("optional", "required", "forbidden"))
+    meta_required: Items[str] = about("Metadata keys that a dispatch must set.")
+    meta_optional: Items[str] = about("Metadata keys that a dispatch may set.")
 
 
-class MultiregionStrategy(Document):
+class MultiregionStrategy(JobBlock):
     """How a deployment rolls out across regions."""
 
-    max_parallel: int = 0
-    on_failure: str = ""
+    max_parallel: int = about(default=0)
+    on_failure: str = about(default="")
 
 
-class MultiregionRegion(Document):
+class MultiregionRegion(JobBlock):
     """One region's overrides of the job."""
 
-    name: str = ""
-    count: int = 0
-    datacenters: Items[str] = NIL
+    name: str = about(hcl="", is_label=True)
+    count: int = about(default=1)
+    datacenters: Items[str] = about(default=[])
     node_pool: str = ""
-    meta: StrMap[str] = NIL_MAP
+    meta: StrMap[str] = about(default={})
 
 
-class Multiregion(Document):
+class Multiregion(JobBlock):
     """The regions that a job is deployed to, and the rollout strategy."""
 
-    strategy: MultiregionStrategy | None = None
-    regions: Items[MultiregionRegion] = NIL
+    strategy: MultiregionStrategy | None = about(default={})
+    regions: Items[MultiregionRegion] = about(hcl="region", default=[])
 
 
-class JobUILink(Document):
+class JobUILink(JobBlock):
     """A link on the job's page in the web UI."""
 
     label: str = ""
-    url: str = Field(default="", alias="Url")
+    url: str = about(json="Url")
+
+    class Input:
+        url: str = about()
 
 
-class JobUI(Document):
+class JobUI(JobBlock):
     """The description and links on the job's page in the web UI."""
 
     description: str = ""
-    links: Items[JobUILink] = NIL
+    links: Items[JobUILink] = about(hcl="link", drops_empty=True)
 
 
-class JobVersionTag(Document):
+class JobVersionTag(JobBlock):
     """A name for one version of a job. A tagged version is not garbage-collected."""
 
-    name: str = ""
-    description: str = ""
-    tagged_time: int = 0
+    name: str = about(hcl="")
+    description: str = about(hcl="")
+    tagged_time: int = about(hcl="")
 
 
-class Job(Document):
+class Job(JobBlock):
     """A job specification. (namespace, id) is its identity; `version` grows with each change."""
 
-    OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset({"Orch"})
+    INPUT_ORDER = """
+        region namespace id name type priority all_at_once datacenters node_pool constraints affinities task_groups
+        update multiregion spreads periodic parameterized_job reschedule migrate meta ui orch
+    """
 
-    stop: bool = False
-    region: str = ""
-    namespace: str = ""
-    id: str = ""
-    parent_id: str = ""
-    name: str = ""
-    type: str = ""
-    priority: int = 0
-    all_at_once: bool = False
-    datacenters: Items[str] = NIL
-    node_pool: str = ""
-    constraints: Items[Constraint] = NIL
-    affinities: Items[Affinity] = NIL
-    spreads: Items[Spread] = NIL
-    task_groups: Items[TaskGroup] = NIL
-    update: UpdateStrategy = UpdateStrategy.model_construct()
+    stop: bool = about(hcl="", default=False)
+    region: str = about("Region that runs the job.", default="global")
+    namespace: str = about("Namespace of the job; job IDs are unique within a namespace.", default="default")
+    id: str = about("Identifier used by commands and the API. Default: the block's label.", default="")
+    parent_id: str = about(hcl="", default="")
+    name: str = about("Display name. Default: the ID.", is_nullable=True)
+    type: str = about(
+        "Scheduler type: long-running or run-to-completion, by count or on every node.",
+        default="service",
+        choices=(SERVICE, BATCH, SYSTEM, SYSBATCH),
+    )
+    priority: int = about(
+        "1 to 100; higher priorities are scheduled first and may preempt lower ones.", is_nullable=True
+    )
+    all_at_once: bool = about("Commit a plan only if all of its allocations fit.", default=False)
+    datacenters: Items[str] = about("Datacenters that may run the job; `*` is a wildcard.")
+    node_pool: str = about("Node pool that may run the job.", default="")
+    constraints: Items[Constraint] = about("Conditions that a node must meet.", hcl="constraint")
+    affinities: Items[Affinity] = about("Preferences for or against nodes.", hcl="affinity")
+    spreads: Items[Spread] = about("Node attributes to spread allocations across.", hcl="spread")
+    task_groups: Items[TaskGroup] = about("Sets of tasks that are placed together on one node.", hcl="group")
+    update: UpdateStrategy = about("Default rolling update strategy of the groups.")
     multiregion: Multiregion | None = None
-    periodic: PeriodicConfig | None = None
-    parameterized_job: ParameterizedJobConfig | None = None
-    dispatched: bool = False
-    dispatch_idempotency_token: str = ""
-    payload: str | None = None
-    meta: StrMap[str] = NIL_MAP
-    consul_namespace: str = ""
-    vault_namespace: str = ""
-    nomad_token_id: str = ""
-    status: str = ""
-    status_description: str = ""
-    stable: bool = False
-    version: int = 0
-    submit_time: int = 0
-    create_index: int = 0
-    modify_index: int = 0
-    job_modify_index: int = 0
-    ui: JobUI | None = Field(default=None, alias="UI")
-    version_tag: JobVersionTag | None = None
-    orch: JobOptions | None = None
+    periodic: PeriodicConfig | None = about("Launches the job on a cron schedule.")
+    parameterized_job: ParameterizedJobConfig | None = about(
+        "Makes the job a template that `job dispatch` launches with input.", hcl="parameterized"
+    )
+    dispatched: bool = about(hcl="")
+    dispatch_idempotency_token: str = about(hcl="", is_nullable=True)
+    payload: Base64 | None = about(hcl="")
+    meta: StrMap[str] = about("Metadata, passed to tasks as NOMAD_META_ variables.", form="either")
+    consul_namespace: str = about(hcl="", default="")
+    vault_namespace: str = about(hcl="", default="")
+    nomad_token_id: str = about(hcl="", default="", is_bookkeeping=True)
+    status: str = about(hcl="", default="", is_bookkeeping=True)
+    status_description: str = about(hcl="", default="", is_bookkeeping=True)
+    stable: bool = about(hcl="", default=False, is_bookkeeping=True)
+    version: UInt = about(hcl="", default=0, is_bookkeeping=True)
+    submit_time: int = about(hcl="", is_nullable=True, is_bookkeeping=True)
+    create_index: UInt = about(hcl="", default=0, is_bookkeeping=True)
+    modify_index: UInt = about(hcl="", default=0, is_bookkeeping=True)
+    job_modify_index: UInt = about(hcl="", default=0, is_bookkeeping=True)
+    ui: JobUI | None = about("Description and links, returned by the API for user interfaces.")
+    version_tag: JobVersionTag | None = about(hcl="", is_bookkeeping=True)
+    orch: JobOptions | None = about("Settings that only orch has.")
+
+    class Input:
+        reschedule: ReschedulePolicy | None = about("Default policy for replacing failed allocations.")
+        migrate: MigrateStrategy | None = about("Default strategy for moving allocations off draining nodes.")
 
     @property
     def is_gang(self) -> bool:
@@ -437,10 +222,7 @@ class Job(Document):
 
     def asks_same(self, other: "Job") -> bool:
         """Whether both jobs are equal, apart from server-managed fields (R-106: then there is no new version)."""
-        noted = (
-            "status", "status_description", "stable", "version", "create_index", "modify_index", "job_modify_index",
-            "submit_time", "nomad_token_id", "version_tag",
-        )  # fmt: skip
+        noted = (name for name, one in self.ABOUT.items() if one.is_bookkeeping)
         return self == other.changed(**{name: getattr(self, name) for name in noted})
 
     @property

@@ -1,32 +1,31 @@
 """The resources that a task requests (documents), and those allocated to it on a node (records)."""
 
 from collections.abc import Mapping
-from typing import ClassVar
 
 import msgspec
-from pydantic import Field
 
 from orch.model.constraint import Affinity, Constraint
-from orch.model.document import Document, Items, StrMap
+from orch.model.document import Items, StrMap
+from orch.model.job_fields import JobBlock, UInt, about
 from orch.model.record import Record
-from orch.model.values import NIL, NIL_MAP
+from orch.model.values import NIL
 
 # --- requested --------------------------------------------------------------------------------------------------------
 
 
-class Port(Document):
+class Port(JobBlock):
     """A requested port: a static `value`, or 0 for a port from the node's dynamic range."""
 
-    OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset({"Label", "Value", "To", "IgnoreCollision"})
+    OMITS_EMPTY = True
 
-    label: str = ""
-    value: int = 0
-    to: int = 0
-    host_network: str = ""
+    label: str = about(hcl="", is_label=True, replaces_tasks=True)
+    value: int = about("Static port number on the node.", hcl="static", replaces_tasks=True)
+    to: int = about("Port that the task listens on.", replaces_tasks=True)
+    host_network: str = about("Host network that provides the address.", replaces_tasks=True, is_always_shown=True)
     ignore_collision: bool = False
 
 
-class DNSConfig(Document):
+class DNSConfig(JobBlock):
     """The DNS servers, search domains and resolver options of a group's network."""
 
     servers: Items[str] = NIL
@@ -34,60 +33,72 @@ class DNSConfig(Document):
     options: Items[str] = NIL
 
 
-class CNIConfig(Document):
+class CNIConfig(JobBlock):
     """Arguments for the CNI plugin of a `cni/<name>` network."""
 
-    args: StrMap[str] = NIL_MAP
+    args: StrMap[str] = about(form="attribute")
 
 
-class NetworkResource(Document):
+class NetworkResource(JobBlock):
     """The network that a group (in old files, a task) requests. `mbits` is obsolete and kept for clients."""
 
-    OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset(
-        {"Mode", "Device", "CIDR", "IP", "Hostname", "MBits", "DNS", "CNI", "ReservedPorts", "DynamicPorts"}
+    OMITS_EMPTY = True
+    INPUT_ORDER = "mode device cidr ip dns reserved_ports dynamic_ports"
+
+    mode: str = about(
+        "Network mode: host, bridge, none, or cni/NAME.", examples=("host", "bridge", "none"), replaces_tasks=True
     )
-
-    mode: str = ""
-    device: str = ""
-    cidr: str = ""
-    ip: str = ""
-    hostname: str = ""
-    mbits: int = 0
-    dns: DNSConfig | None = None
-    reserved_ports: Items[Port] = NIL
-    dynamic_ports: Items[Port] = NIL
-    cni: CNIConfig | None = None
+    device: str = about(unsupported="Choose the interface with a port's `host_network`.")
+    cidr: str = about(unsupported="Choose the network with a port's `host_network`.")
+    ip: str = about(unsupported="Choose the address with a port's `host_network`.")
+    hostname: str = about("Hostname inside the network namespace.", replaces_tasks=True)
+    mbits: int = about(is_nullable=True, replaces_tasks=True)
+    dns: DNSConfig | None = about("Name servers, search domains and resolver options.", replaces_tasks=True)
+    reserved_ports: Items[Port] = about("Static ports.")
+    dynamic_ports: Items[Port] = about("Ports; the scheduler assigns a number unless `static` is set.", hcl="port")
+    cni: CNIConfig | None = about(replaces_tasks=True)
 
 
-class RequestedDevice(Document):
+class RequestedDevice(JobBlock):
     """A device request, named `type`, `vendor/type` or `vendor/type/name`."""
 
-    name: str = ""
-    count: int = 0
-    constraints: Items[Constraint] = NIL
-    affinities: Items[Affinity] = NIL
+    name: str = about(hcl="", is_label=True)
+    count: UInt = about("Number of devices.", default=1)
+    constraints: Items[Constraint] = about(hcl="constraint")
+    affinities: Items[Affinity] = about(hcl="affinity")
 
 
-class NUMA(Document):
+class NUMA(JobBlock):
     """Whether cores (and listed devices) must be on one NUMA node: `none`, `prefer` or `require`."""
 
-    affinity: str = ""
+    affinity: str = about(
+        "Whether cores and devices must be on one NUMA node.", if_empty="none", choices=("none", "prefer", "require")
+    )
     devices: Items[str] = NIL
 
 
-class Resources(Document):
+class Resources(JobBlock):
     """One task's request: CPU in MHz or whole `cores`; memory and disk in MiB. `memory_max_mb` -1 means no limit."""
 
-    cpu: int = 0
-    cores: int = 0
-    memory_mb: int = 0
-    memory_max_mb: int = 0
-    disk_mb: int = 0
-    iops: int = 0
-    networks: Items[NetworkResource] = NIL
-    devices: Items[RequestedDevice] = NIL
-    numa: NUMA | None = Field(default=None, alias="NUMA")
-    secrets_mb: int = 0
+    INPUT_ORDER = "cpu cores memory_mb memory_max_mb disk_mb networks devices numa secrets_mb"
+
+    cpu: int = about("MHz; 100 if absent.", is_nullable=True, replaces_tasks=True)
+    cores: int = about("Number of cores reserved for the task alone, instead of `cpu`.", default=0, replaces_tasks=True)
+    memory_mb: int = about("Memory in MiB.", hcl="memory", default=300, replaces_tasks=True)
+    memory_max_mb: int = about(
+        "Memory limit in MiB with oversubscription; -1 for no limit.",
+        hcl="memory_max",
+        is_nullable=True,
+        replaces_tasks=True,
+    )
+    disk_mb: int = about(hcl="disk", is_nullable=True, unsupported="Use the group's `ephemeral_disk { size = ... }`.")
+    iops: int = about(is_nullable=True)
+    networks: Items[NetworkResource] = about("Deprecated: use the group's `network`.", hcl="network")
+    devices: Items[RequestedDevice] = about("Devices, such as GPUs.", hcl="device", replaces_tasks=True)
+    numa: NUMA | None = about("NUMA placement of cores and devices.", replaces_tasks=True)
+    secrets_mb: int = about(
+        "Size of the secrets directory in MiB.", hcl="secrets", is_nullable=True, replaces_tasks=True
+    )
 
 
 # --- allocated ---------------------------------------------------------------------------------------------

@@ -1,47 +1,47 @@
 """Volumes: the requests in job files, and the stored host and CSI volumes."""
 
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any
 
 import msgspec
-from pydantic import Field
 
-from orch.model.document import Document, Items
+from orch.model.document import Items
+from orch.model.job_fields import JobBlock, about
 from orch.model.record import Record
 from orch.model.values import NIL
 
 
-class MountOptions(Document):
+class MountOptions(JobBlock):
     """How a CSI volume is mounted."""
 
-    OMIT_EMPTY: ClassVar[frozenset[str]] = frozenset()
-
-    fs_type: str = Field(default="", alias="FSType")
+    fs_type: str = about(json="FSType")
     mount_flags: Items[str] = NIL
 
 
-class VolumeRequest(Document):
+class VolumeRequest(JobBlock):
     """A volume that a group needs on its node: type `host` or `csi`."""
 
-    name: str = ""
-    type: str = ""
-    source: str = ""
-    read_only: bool = False
-    sticky: bool = False
+    name: str = about(is_label=True)
+    type: str = about("Host volume or CSI volume.", choices=("host", "csi"))
+    source: str = about("Name of the host volume, or ID of the CSI volume.")
+    read_only: bool = about("Mount the volume read-only.")
+    sticky: bool = about("Give a replacement allocation the same host volume.")
     access_mode: str = ""
     attachment_mode: str = ""
     mount_options: MountOptions | None = None
-    per_alloc: bool = False
+    per_alloc: bool = about("Give each allocation its own volume: name[0], name[1], ...")
 
 
-class VolumeMount(Document):
+class VolumeMount(JobBlock):
     """Mounts one of the group's volumes in a task."""
 
-    volume: str = ""
-    destination: str = ""
-    read_only: bool = False
-    propagation_mode: str = ""
-    selinux_label: str = Field(default="", alias="SELinuxLabel")
+    volume: str = about("Label of one of the group's volumes.", is_nullable=True)
+    destination: str = about("Mount point in the task.", is_nullable=True)
+    read_only: bool = about(default=False)
+    propagation_mode: str = about(
+        "Mount propagation.", default="private", choices=("private", "host-to-task", "bidirectional")
+    )
+    selinux_label: str = about(json="SELinuxLabel", default="")
 
 
 class VolumeCapability(Record, gc=False):

@@ -24,7 +24,8 @@ from orch.model.gang import (
     reported_break,
     stop_description,
 )
-from orch.model.job import Job, RestartPolicy
+from orch.model.job import Job
+from orch.model.job_policies import RestartPolicy
 from orch.model.node import is_unreachable
 from orch.model.record import Record
 from orch.reconcile import descriptions

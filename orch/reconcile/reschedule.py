@@ -18,7 +18,7 @@ from orch.model.alloc import (
     RescheduleTracker,
 )
 from orch.model.exit_rules import REQUEUE, requeue_time, rule_of
-from orch.model.job import ReschedulePolicy
+from orch.model.job_policies import ReschedulePolicy
 from orch.model.record import Record
 from orch.model.values import SECOND
 from orch.reconcile.allocs import NOTHING, AllocSet

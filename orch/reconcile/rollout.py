@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from orch.model import deployment as status
 from orch.model.deployment import Deployment, DeploymentStatusUpdate, GroupDeployment
-from orch.model.job import Job, TaskGroup, UpdateStrategy, is_stopped
+from orch.model.job import Job, TaskGroup, is_stopped
+from orch.model.job_policies import UpdateStrategy
 from orch.model.record import Record
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import AllocSet

@@ -1,81 +1,24 @@
 """Decides whether a new job version updates an allocation in place or replaces it.
 
-A change that needs a task restart is destructive (R-247). The tables below and the declarations of the `orch` blocks
-list all such changes; everything else (constraints, count, services, policies, kill timeouts, ...) is updated in place.
-`difference` names the first change in the order of the tables.
+A change that needs a task restart is destructive (R-247). The fields that are declared with `replaces_tasks`, and the
+rules below for Connect, Consul, metadata and checks, are all such changes; everything else (constraints, count,
+services, policies, kill timeouts, ...) is updated in place.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
 from typing import Any, Final
 
-from orch.model.job import ConsulConfig, Job, RestartPolicy, Task, TaskGroup
-from orch.model.job_options import OrchBlock
-from orch.model.resources import NetworkResource, Resources
-from orch.model.service import Service
+from orch.model.document import item_type
+from orch.model.job import Job, Task, TaskGroup
+from orch.model.job_fields import JobBlock
+from orch.model.job_task import ConsulConfig
+from orch.model.service import Connect, Service
 
-_NO_RESOURCES: Final = Resources()
-
-
-def _renders_templates_again(policy: RestartPolicy | None) -> bool:
-    return policy is not None and policy.render_templates
-
-
-def _networks(networks: Iterable[NetworkResource]) -> tuple[Any, ...]:
-    """The network fields to compare: all except addresses, devices and dynamic port numbers."""
-    return tuple(
-        (
-            network.mode,
-            network.mbits,
-            network.hostname,
-            network.dns,
-            network.cni,
-            [(port.label, port.to, port.host_network, port.value) for port in network.reserved_ports],
-            [(port.label, port.to, port.host_network) for port in network.dynamic_ports],
-        )
-        for network in networks
-    )
-
-
-GROUP_CHANGES: Final[Mapping[str, Callable[[TaskGroup], Any]]] = {
-    "number of tasks": lambda group: len(group.tasks),
-    "ephemeral disk": lambda group: group.ephemeral_disk,
-    "networks": lambda group: _networks(group.networks),
-    "volumes": lambda group: group.volumes,
-    "restart: render_templates": lambda group: _renders_templates_again(group.restart_policy),
-}
-"""The parts of a group that must be equal."""
-
-TASK_CHANGES: Final[Mapping[str, Callable[[Task], Any]]] = {
-    "driver": lambda task: task.driver,
-    "user": lambda task: task.user,
-    "config": lambda task: task.config,
-    "env": lambda task: task.env,
-    "artifacts": lambda task: task.artifacts,
-    "vault": lambda task: task.vault,
-    "secrets": lambda task: task.secrets,
-    "templates": lambda task: task.templates,
-    "lifecycle": lambda task: task.lifecycle,
-    "csi_plugin": lambda task: task.csi_plugin_config,
-    "volume_mounts": lambda task: task.volume_mounts,
-    "identity": lambda task: (task.identity, task.identities),
-    "logs: disabled": lambda task: task.log_config is not None and task.log_config.disabled,
-    "restart: render_templates": lambda task: _renders_templates_again(task.restart_policy),
-}
-"""The parts of a task that must be equal; `RESOURCE_CHANGES` adds its resources."""
-
-RESOURCE_CHANGES: Final[Mapping[str, Callable[[Resources], Any]]] = {
-    "cpu": lambda resources: resources.cpu,
-    "cores": lambda resources: resources.cores,
-    "memory": lambda resources: resources.memory_mb,
-    "memory_max": lambda resources: resources.memory_max_mb,
-    "secrets memory": lambda resources: resources.secrets_mb,
-    "devices": lambda resources: resources.devices,
-    "numa": lambda resources: resources.numa,
-    "networks": lambda resources: _networks(resources.networks),
-}
-"""The parts of a task's resources that must be equal."""
+_WITH_OWN_RULES: Final = (TaskGroup, Task, Connect)
+"""Blocks that are matched by name, and are not compared as a part of the block around them."""
 
 CONNECT_CHANGES: Final[Mapping[str, Callable[[Service], Any]]] = {
     "connect: native": lambda service: service.connect is not None and service.connect.native,
@@ -101,9 +44,9 @@ def difference(new_job: Job, old_job: Job, group: str) -> str | None:
     if new is None or old is None:
         return "the group itself"
     return (
-        _orch(new_job.orch, old_job.orch)
-        or _orch(new.orch, old.orch)
-        or _first(GROUP_CHANGES, new, old)
+        _declared(new_job, old_job)
+        or ("number of tasks" if len(new.tasks) != len(old.tasks) else None)
+        or _declared(new, old)
         or _consul(new.consul, old.consul)
         or _connect(new.services, old.services)
         or _listing(new, old)
@@ -111,8 +54,40 @@ def difference(new_job: Job, old_job: Job, group: str) -> str | None:
     )
 
 
-def _first(table: Mapping[str, Callable[[Any], Any]], new: Any, old: Any) -> str | None:
-    return next((label for label, part in table.items() if part(new) != part(old)), None)
+@cache
+def _replacing(kind: type[JobBlock]) -> tuple[tuple[str, type[JobBlock] | None], ...]:
+    """The fields whose change replaces tasks; and the fields that lead to more of them, with their block type."""
+    found: list[tuple[str, type[JobBlock] | None]] = []
+    for name, about in kind.ABOUT.items():
+        inner = item_type(kind, name)
+        if about.replaces_tasks:
+            found.append((name, None))
+        elif isinstance(inner, type) and issubclass(inner, JobBlock) and inner not in _WITH_OWN_RULES:
+            found += [(name, inner)] if _replacing(inner) else []
+    return tuple(found)
+
+
+def _declared(new: JobBlock, old: JobBlock) -> str | None:
+    """The first changed field that is declared to replace tasks, at any depth. An absent block is an empty block."""
+    for name, inner in _replacing(type(new)):
+        after, before = getattr(new, name), getattr(old, name)
+        if after == before:
+            continue
+        if inner is None:
+            return name
+        afters, befores = _blocks(name, after, inner), _blocks(name, before, inner)
+        if len(afters) != len(befores):
+            return name
+        if change := next(filter(None, map(_declared, afters, befores)), None):
+            return f"{name}: {change}"
+    return None
+
+
+def _blocks(name: str, value: Any, kind: type[JobBlock]) -> tuple[JobBlock, ...]:
+    """The blocks in a field, without the numbers of dynamic ports, which the scheduler assigns."""
+    if name == "dynamic_ports":
+        return tuple(port.changed(value=0) for port in value)
+    return value if isinstance(value, tuple) else (value or kind.trusted({}),)
 
 
 def _task(new_job: Job, new_group: TaskGroup, new: Task, old_job: Job, old_group: TaskGroup) -> str | None:
@@ -120,11 +95,9 @@ def _task(new_job: Job, new_group: TaskGroup, new: Task, old_job: Job, old_group
     if old is None:
         return f"task {new.name}"
     change = (
-        _first(TASK_CHANGES, new, old)
-        or (_orch(new.orch, old.orch) and "orch")
+        _declared(new, old)
         or _consul(new.consul, old.consul)
         or ("meta" if _meta(new_job, new_group, new) != _meta(old_job, old_group, old) else None)
-        or _first(RESOURCE_CHANGES, new.resources or _NO_RESOURCES, old.resources or _NO_RESOURCES)
     )
     return f"task {new.name}: {change}" if change else None
 
@@ -150,8 +123,9 @@ def _connect(new: Iterable[Service], old: Iterable[Service]) -> str | None:
             continue
         if earlier.connect is None:
             return f"service {service.name}: connect"
-        if change := _first(CONNECT_CHANGES, service, earlier):
-            return f"service {service.name}: {change}"
+        for label, part in CONNECT_CHANGES.items():
+            if part(service) != part(earlier):
+                return f"service {service.name}: {label}"
     return None
 
 
@@ -165,15 +139,3 @@ def _listing(new: TaskGroup, old: TaskGroup) -> str | None:
 def _checked(group: TaskGroup) -> list[tuple[Any, ...]]:
     services = (*group.services, *(service for task in group.tasks for service in task.services))
     return [(one.name, one.port_label, one.address, one.address_mode, one.checks) for one in services if one.checks]
-
-
-def _orch(new: OrchBlock | None, old: OrchBlock | None) -> str | None:
-    """The first changed field of an `orch` block whose declaration says that a change replaces tasks."""
-    block = new or old
-    if block is None:
-        return None
-    for name, about in block.about().items():
-        default = type(block).model_fields[name].default
-        if about.replaces_tasks and getattr(new, name, default) != getattr(old, name, default):
-            return name
-    return None

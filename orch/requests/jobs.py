@@ -17,7 +17,8 @@ from orch.model.command import AllocUpdateDesiredTransition, EvalUpdate, JobDere
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, UserError
 from orch.model.holds import dependencies_of
-from orch.model.job import SERVICE, Job, ScalingPolicy, Task, TaskGroup
+from orch.model.job import SERVICE, Job, Task, TaskGroup
+from orch.model.job_policies import ScalingPolicy
 from orch.model.service import Identity
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
 from orch.options.server import (

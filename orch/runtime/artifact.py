@@ -18,7 +18,7 @@ from urllib.parse import quote, quote_plus
 
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
-from orch.model.job import Artifact
+from orch.model.job_task import Artifact
 from orch.options.node import (
     ARTIFACT_KNOWN_HOSTS,
     ARTIFACT_MAX_FILES,

@@ -10,7 +10,8 @@ from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.backoff import Backoff
 from orch.model.errors import NotFound, OrchError
-from orch.model.job import Secret, Task
+from orch.model.job import Task
+from orch.model.job_task import Secret
 
 PROVIDERS: Final = ("nomad", "vault")
 ATTRIBUTES: Final = {f"plugins.secrets.{name}.version": "1.0.0" for name in PROVIDERS}

@@ -4,7 +4,7 @@
           (hcl/)      ("parsed")                        ("canonical")               ("server")
 
 A job without defaults is plain JSON data in the form of Nomad's API: every field is there, absent ones as null.
-`schema.py` (its table is in `blocks.py`) defines which blocks and attributes exist; reading HCL, reading JSON and
+`schema.py` (generated from the model) defines which blocks and attributes exist; reading HCL, reading JSON and
 writing HCL follow it. Nothing stops at the first error: faults are collected with the path of their field, and with
 file, line and column when they came from a file.
 

@@ -7,13 +7,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from orch.model.job import Task
 from orch.spec.diff_tree import ADDED, DELETED, NONE, FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
 
 CREATE: Final = "forces create"
 DESTROY: Final = "forces destroy"
 IN_PLACE: Final = "forces in-place update"
 DESTRUCTIVE: Final = "forces create/destroy update"
-_HARMLESS_FIELDS: Final = frozenset({"KillTimeout"})
+_HARMLESS_FIELDS: Final = frozenset(
+    Task.model_fields[name].alias for name, about in Task.ABOUT.items() if not about.replaces_tasks
+) - {"Leader", "ShutdownDelay", "KillSignal", "Kind"}  # in-place updates that Nomad's plan calls destructive
 _HARMLESS_OBJECTS: Final = frozenset({"Service", "Constraint", "Affinity", "Spread", "ScalingPolicies"})
 
 

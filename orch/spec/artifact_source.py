@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from orch.spec import urls
 
 if TYPE_CHECKING:  # the artifact fetcher must start quickly
-    from orch.model.job import Artifact
+    from orch.model.job_task import Artifact
     from orch.spec.task_env import TaskEnvironment
 
 _FORCED: Final = re.compile(r"([A-Za-z0-9]+)::(.+)", re.DOTALL)

@@ -1,4 +1,4 @@
-"""Builds a job's complete JSON from the syntax tree of a job file, following the table of blocks.
+"""Builds a job's complete JSON from the syntax tree of a job file, following the schema.
 
 Alternative spellings are normalized here: a task directly in a job becomes its own group, the `vault` and `secret`
 blocks of a job or group move to its tasks, and `version = "..."` in a constraint becomes an operator and a value.
@@ -16,13 +16,11 @@ from orch.lang.hcl.schema import BodySchema, Content
 from orch.lang.hcl.scope import Scope
 from orch.lang.hcl.suggest import near_miss
 from orch.lang.hcl.tree import Block
-from orch.model.values import SECOND
 from orch.spec.build_rules import read_rule
 from orch.spec.free_maps import read_free, read_strings
 from orch.spec.places import Placed
 from orch.spec.read_value import read_value
 from orch.spec.schema import SCHEMA, BlockType, Field
-from orch.spec.words import USUAL
 
 Json = dict[str, Any]
 
@@ -30,14 +28,6 @@ _MIN_TYPO_LENGTH: Final = 5
 """The minimum length of a word for typo detection. Too many shorter words resemble each other."""
 _EFFORT: Final = 500
 """The budget that one block costs, since loops can generate millions."""
-_TEMPLATE: Final = {"ChangeMode": "restart", "Splay": 5 * SECOND, "Perms": "0644", "ErrMissingKey": False}
-_SCRIPT: Final = {"Args": [], "Timeout": 5 * SECOND, "FailOnError": False, "RunOnFirstRender": False}
-_VAULT: Final = {"Env": True, "DisableFile": False, "ChangeMode": "restart"}
-_PARSED_DEFAULTS: Final[Mapping[str, Json]] = {
-    "Template": _TEMPLATE,
-    "ChangeScript": _SCRIPT,
-    "VaultConfig": _VAULT,
-}
 _EXTRA_BLOCKS: Final[Mapping[str, Mapping[str, tuple[str, ...]]]] = {
     "Job": {"vault": (), "secret": ("name",), "task": ("name",)},
     "TaskGroup": {"vault": (), "secret": ("name",)},
@@ -86,7 +76,7 @@ def _build(kind: str, block: Block, scope: Scope, *, into: Diagnostics) -> Place
 
 def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, into: Diagnostics) -> Placed:
     """Decode the fields that the schema lists for this block type."""
-    values: Json = {**kind.absent, **_PARSED_DEFAULTS.get(kind.name, {})}
+    values: Json = {**kind.parsed}
     places: dict[str, Range] = {}
     if kind.label is not None and block.labels:
         values[kind.label.json], places[kind.label.json] = block.labels[0], block.label_ranges[0]
@@ -94,7 +84,7 @@ def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, 
         field = kind.by_hcl[name]
         values[field.json] = read_value(field, attribute.expression, scope, into=into)
         places[field.json] = attribute.expression.range
-        _doubt(f"{kind.name}.{field.json}", values[field.json], attribute.expression.range, into=into)
+        _doubt(field.examples, values[field.json], attribute.expression.range, into=into)
     for name, field in kind.by_hcl.items():
         blocks = content.blocks_of(name) if field.is_body else ()
         if blocks and name in content.attributes:
@@ -107,9 +97,8 @@ def _by_table(kind: BlockType, content: Content, block: Block, scope: Scope, *, 
     return Placed(values, block.range, places)
 
 
-def _doubt(field: str, value: Any, where: Range, *, into: Diagnostics) -> None:
+def _doubt(usual: Sequence[str], value: Any, where: Range, *, into: Diagnostics) -> None:
     """Warn about a value that is allowed, but resembles a typo of a known value."""
-    usual = USUAL.get(field, ())
     if not usual or not isinstance(value, str) or value in usual or len(value) < _MIN_TYPO_LENGTH:
         return
     if near := near_miss(value, usual):

@@ -2,31 +2,25 @@
 
 The input is complete JSON: every field is present, and unset fields are null (`read_json.read_job`,
 `build.build_job`). Groups inherit `update`, `reschedule` and `migrate` from the job, and tasks inherit `restart` from
-their group; the inner block wins field by field. `server.py` is the next step.
+their group; the inner block wins field by field. The schema has the defaults that depend on nothing
+else, and `_RULES` has the others. `server.py` is the next step.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import cache
 from posixpath import normpath
 from typing import Any, Final
 
 from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM
 from orch.model.values import DAY, HOUR, MINUTE, SECOND
 from orch.options.server import JOB_DEFAULT_PRIORITY
-from orch.spec.canonicalize_service import (
-    DEFAULT_CLUSTER,
-    canonicalize_resources,
-    canonicalize_service,
-    defaulted,
-    each,
-    each_defaulted,
-    filled,
-    without_empty,
-)
-from orch.spec.schema import SCHEMA
+from orch.spec.schema import SCHEMA, Field
 
 Json = dict[str, Any]
+Outer = tuple[Json, ...]
+"""The blocks around a block, from the job inwards, with their defaults."""
 
 DEFAULT_PRIORITY: Final = JOB_DEFAULT_PRIORITY.default
 
@@ -59,153 +53,151 @@ _RESTART_SERVICE: Final = {
     "RenderTemplates": False,
 }
 _RESTART_BATCH: Final = {**_RESTART_SERVICE, "Attempts": 3, "Interval": DAY}
-
-
-def merged(outer: Mapping[str, Any] | None, inner: Mapping[str, Any] | None) -> Json | None:
-    """The inner block, with the outer block's values for its unset fields."""
-    if outer is None or inner is None:
-        block = inner if outer is None else outer
-        return None if block is None else dict(block)
-    return filled(inner, outer)
+_AS_WRITTEN: Final = {"Job.Migrate", "Service.CheckRestart", "Task.ScalingPolicies", "SidecarTask.VolumeMounts"}
+"""Blocks to which Nomad's client library applies no defaults."""
 
 
 def canonicalize(job: Json, *, priority: int = DEFAULT_PRIORITY) -> Json:
     """The job as Nomad's client library would send it: defaults filled in, outer blocks merged into inner ones."""
-    job = filled(defaulted("Job", job), {"Name": job["ID"] or "", "Priority": priority})
-    job["Periodic"] = _periodic(job["Periodic"])
-    if job["Update"] is not None or job["Type"] in (SERVICE, SYSTEM):
-        job["Update"] = defaulted("UpdateStrategy", job["Update"])
-    job["Multiregion"] = _multiregion(job["Multiregion"])
-    job["TaskGroups"] = each(job["TaskGroups"], lambda group: _group(group, job))
-    job["Spreads"] = each_defaulted("Spread", job["Spreads"])
-    job["Affinities"] = each_defaulted("Affinity", job["Affinities"])
-    job["UI"] = job["UI"] and without_empty(job["UI"], ("Links",))
-    return job
+    return _block("Job", _filled(job, {"Priority": priority}), ())
 
 
-def _periodic(periodic: Json | None) -> Json | None:
-    if periodic is None:
-        return None
-    return {**defaulted("PeriodicConfig", periodic), "TimeZone": periodic["TimeZone"] or "UTC"}
+def _block(kind: str, written: Json, outer: Outer) -> Json:
+    """Apply the rule of a block's type, then the defaults of its fields, and then do the same for its inner blocks."""
+    block = {**(written or SCHEMA[kind].absent)}
+    if rule := _RULES.get(kind):
+        block |= rule(block, outer)
+    defaults, if_empty, inner = _plan(kind)
+    for name, default in defaults:
+        if block[name] is None:
+            block[name] = default
+    for name, default in if_empty:
+        if not block[name]:
+            block[name] = default
+    around = (*outer, block)
+    for field in inner:
+        value = block.get(field.json)
+        if value is None:
+            continue
+        if field.shape == "one":
+            block[field.json] = _block(field.item, value, around)
+        elif field.shape == "list":
+            block[field.json] = [_block(field.item, one, around) for one in value]
+        else:
+            block[field.json] = {name: _block(field.item, one, around) for name, one in value.items()}
+    return block
 
 
-def _multiregion(multiregion: Json | None) -> Json | None:
-    if multiregion is None:
-        return None
-    return {
-        "Strategy": defaulted("MultiregionStrategy", multiregion["Strategy"]),
-        "Regions": each_defaulted("MultiregionRegion", multiregion["Regions"] or []),
-    }
-
-
-def _group(group: Json, job: Json) -> Json:
-    """Canonicalize one task group, including the blocks that it inherits from the job."""
-    scaling, disk = group["Scaling"], group["EphemeralDisk"]
-    least = scaling["Min"] if scaling is not None and scaling["Min"] is not None else 1
-    group = filled(group, {"Name": "", "Count": least})
-    is_batch = job["Type"] not in (SERVICE, SYSTEM)
-    restart = filled(
-        group["RestartPolicy"] or SCHEMA["RestartPolicy"].absent,
-        _RESTART_BATCH if is_batch else _RESTART_SERVICE,
+@cache
+def _plan(kind: str) -> tuple[list[tuple[str, object]], list[tuple[str, object]], list[Field]]:
+    """What replaces a null, what replaces an empty value, and the inner blocks of a block type."""
+    fields = SCHEMA[kind].fields
+    defaulted = [one for one in fields if one.default is not None or one.drops_empty]
+    return (
+        [(one.json, one.default) for one in defaulted if one.absent is None and not one.drops_empty],
+        [(one.json, one.default) for one in defaulted if one.absent is not None or one.drops_empty],
+        [one for one in fields if one.is_block and f"{kind}.{one.json}" not in _AS_WRITTEN],
     )
-    group |= {
-        "Scaling": scaling and _scaling(scaling, group["Count"]),
-        "EphemeralDisk": defaulted("EphemeralDisk", disk),
+
+
+def _filled(block: Mapping[str, object], defaults: Mapping[str, object]) -> Json:
+    """The block with each null replaced by its default."""
+    return {**block, **{name: value for name, value in defaults.items() if block[name] is None}}
+
+
+def _merged(outer: Json | None, inner: Json | None) -> Json | None:
+    """The inner block, with the outer block's values for its unset fields."""
+    return (inner or outer) if outer is None or inner is None else _filled(inner, outer)
+
+
+# --- defaults that depend on other fields: each rule returns the fields that it changes ---------------------------
+
+
+def _job(job: Json, _: Outer) -> Json:
+    update = job["Update"]
+    if update is not None or job["Type"] in (None, SERVICE, SYSTEM):
+        update = _block("UpdateStrategy", update or {}, ())
+    return {"Name": (job["ID"] or "") if job["Name"] is None else job["Name"], "Update": update}
+
+
+def _group(group: Json, outer: Outer) -> Json:
+    """A group's count, and the blocks that it inherits from the job."""
+    job, scaling = outer[-1], group["Scaling"]
+    least = scaling["Min"] if scaling is not None and scaling["Min"] is not None else 1
+    restart = _RESTART_SERVICE if job["Type"] in (SERVICE, SYSTEM) else _RESTART_BATCH
+    migrate = _merged(job["Migrate"], group["Migrate"])
+    return {
+        "Name": group["Name"] or "",
+        "Count": least if group["Count"] is None else group["Count"],
         "Update": _update(group, job),
         "ReschedulePolicy": _reschedule(group, job),
-        "Migrate": _migrate(group, job),
-        "RestartPolicy": restart,
-        "Spreads": each_defaulted("Spread", group["Spreads"]),
-        "Affinities": each_defaulted("Affinity", group["Affinities"]),
-        "Consul": _consul(group["Consul"]),
-        "Disconnect": group["Disconnect"] and defaulted("DisconnectStrategy", group["Disconnect"]),
+        "Migrate": migrate or ({} if job["Type"] == SERVICE else None),  # R-117: service jobs always have the block
+        "RestartPolicy": _filled(group["RestartPolicy"] or SCHEMA["RestartPolicy"].absent, restart),
     }
-    if group["Update"] is not None:
-        group["Update"] = defaulted("UpdateStrategy", group["Update"])
-    group["Tasks"] = each(group["Tasks"], lambda task: _task(task, group, job))
-    group["Services"] = each(
-        group["Services"], lambda service: canonicalize_service(service, f"{job['Name']}-{group['Name']}")
-    )
-    return group
-
-
-def _scaling(scaling: Mapping[str, Any], count: int) -> Json:
-    return {**filled(defaulted("ScalingPolicy", scaling), {"Min": count}), "Type": scaling["Type"] or "horizontal"}
 
 
 def _update(group: Json, job: Json) -> Json | None:
     """A group inherits the job's `update` block, unless the block is all zero, as servers return it for batch jobs."""
     if group["Update"] is None and not any((job["Update"] or {}).values()):
         return None
-    return merged(job["Update"], group["Update"])
+    return _merged(job["Update"], group["Update"])
 
 
 def _reschedule(group: Json, job: Json) -> Json | None:
     """R-118: batch and service jobs always have a policy; system jobs only if the file has one."""
-    policy = merged(job["Reschedule"], group["ReschedulePolicy"])
+    policy = _merged(job["Reschedule"], group["ReschedulePolicy"])
     if policy is None and job["Type"] in (SYSTEM, SYSBATCH):
         return None
-    return filled(policy or SCHEMA["ReschedulePolicy"].absent, _RESCHEDULE.get(job["Type"], _NO_RESCHEDULE))
+    return _filled(policy or SCHEMA["ReschedulePolicy"].absent, _RESCHEDULE.get(job["Type"], _NO_RESCHEDULE))
 
 
-def _migrate(group: Json, job: Json) -> Json | None:
-    """R-117: service jobs always have a migrate block."""
-    migrate = merged(job["Migrate"], group["Migrate"])
-    if migrate is None and job["Type"] != SERVICE:
-        return None
-    return defaulted("MigrateStrategy", migrate)
+def _resources(resources: Json, _: Outer) -> Json:
+    """CPU defaults to 100 MHz only if `cores` is unset."""
+    return {"CPU": 100 if resources["Cores"] is None else 0} if resources["CPU"] is None else {}
 
 
-def _task(task: Json, group: Json, job: Json) -> Json:
-    name = f"{job['Name']}-{group['Name']}-{task['Name']}"
-    task = {
-        **defaulted("Task", task),
-        "Resources": canonicalize_resources(task["Resources"]),
-        "LogConfig": defaulted("LogConfig", task["LogConfig"]),
-        "RestartPolicy": merged(group["RestartPolicy"], task["RestartPolicy"]),
-        "Affinities": each_defaulted("Affinity", task["Affinities"]),
-        "Artifacts": each(task["Artifacts"], _artifact),
-        "Templates": each(task["Templates"], _template),
-        "Secrets": each(task["Secrets"], lambda secret: without_empty(secret, ("Config", "Env"))),
-        "VolumeMounts": each_defaulted("VolumeMount", task["VolumeMounts"]),
-        "Vault": task["Vault"] and _vault(task["Vault"]),
-        "Consul": _consul(task["Consul"]),
-        "CSIPluginConfig": _csi_plugin(task.get("CSIPluginConfig")),
-        "Services": each(task["Services"], lambda service: canonicalize_service(service, name)),
-    }
-    if task["CSIPluginConfig"] is None:
-        del task["CSIPluginConfig"]  # Nomad's client library omits the field
-    return task
+def _artifact(artifact: Json, _: Outer) -> Json:
+    if artifact["RelativeDest"] is not None:
+        return {}
+    file = (artifact["GetterSource"] or "").rstrip("/").rpartition("/")[2]
+    return {"RelativeDest": normpath(f"local/{file}") if artifact["GetterMode"] == "file" else "local/"}
 
 
-def _vault(vault: Json) -> Json:
-    return {**defaulted("VaultConfig", vault), "Cluster": vault["Cluster"] or DEFAULT_CLUSTER}
-
-
-def _consul(consul: Json | None) -> Json | None:
-    return consul and {**consul, "Cluster": consul["Cluster"] or DEFAULT_CLUSTER}
-
-
-def _csi_plugin(plugin: Json | None) -> Json | None:
-    return plugin and {
-        key: value or SCHEMA["CSIPluginConfig"].defaults.get(key, value) for key, value in plugin.items()
-    }
-
-
-def _artifact(artifact: Json) -> Json:
-    artifact = defaulted("Artifact", artifact)
-    if artifact["RelativeDest"] is None:
-        file = artifact["GetterSource"].rstrip("/").rpartition("/")[2]
-        artifact["RelativeDest"] = normpath(f"local/{file}") if artifact["GetterMode"] == "file" else "local/"
-    return without_empty(artifact, ("GetterOptions", "GetterHeaders"))
-
-
-def _template(template: Json) -> Json:
-    template = defaulted("Template", template)
+def _template(template: Json, _: Outer) -> Json:
     signal = template["ChangeSignal"]
     if signal is None:
         signal = "SIGHUP" if template["ChangeMode"] == "signal" else ""
-    template["ChangeSignal"] = signal.upper()
-    if template["ChangeScript"] is not None:
-        template["ChangeScript"] = defaulted("ChangeScript", template["ChangeScript"])
-    return template
+    return {"ChangeSignal": signal.upper()}
+
+
+def _check(check: Json, outer: Outer) -> Json:
+    """A check's `check_restart` overrides the service's field by field."""
+    service = outer[-1]
+    restart, inherited = check["CheckRestart"], service["CheckRestart"]
+    if inherited is not None and restart is not None:
+        restart = {
+            "Limit": restart["Limit"] if restart["Limit"] > 0 else inherited["Limit"],
+            "Grace": inherited["Grace"] if restart["Grace"] is None else restart["Grace"],
+            "IgnoreWarnings": restart["IgnoreWarnings"] or inherited["IgnoreWarnings"],
+        }
+    counts = ("SuccessBeforePassing", "FailuresBeforeCritical", "FailuresBeforeWarning")
+    return {
+        "OnUpdate": check["OnUpdate"] or service["OnUpdate"],
+        "CheckRestart": restart or inherited,
+        **{name: max(check[name], 0) for name in counts},
+    }
+
+
+_RULES: Final[Mapping[str, Callable[[Json, Outer], Json]]] = {
+    "Job": _job,
+    "PeriodicConfig": lambda periodic, _: {"TimeZone": periodic["TimeZone"] or "UTC"},
+    "TaskGroup": _group,
+    "ScalingPolicy": lambda scaling, outer: {"Min": outer[-1]["Count"]} if scaling["Min"] is None else {},
+    "Task": lambda task, outer: {"RestartPolicy": _merged(outer[-1]["RestartPolicy"], task["RestartPolicy"])},
+    "Resources": _resources,
+    "Artifact": _artifact,
+    "Template": _template,
+    "Service": lambda service, outer: {"Name": service["Name"] or "-".join(block["Name"] for block in outer)},
+    "ServiceCheck": _check,
+    "Weights": lambda weights, _: {name: max(weight, 1) for name, weight in weights.items()},
+}

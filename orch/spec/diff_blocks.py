@@ -1,4 +1,8 @@
-"""The table of diff rules for each block type, and the functions that apply the rules."""
+"""How the diff of each block type is laid out, and the functions that compare blocks.
+
+Every declared field is compared. `RULES` has only what Nomad's plan adds: the order and names of nested parts, how
+lists are matched, and the fields that the plan leaves out. A new field needs no entry.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +12,8 @@ from functools import cache
 from types import UnionType
 from typing import Any, Final, Union, get_args, get_origin
 
-from orch.model import gateway, job, resources, service, volume
-from orch.model.document import Document
+from orch.model import gateway, job, job_policies, job_task, resources, service, volume
+from orch.model.document import Document, item_type
 from orch.model.values import FrozenMap, json_name
 from orch.spec.diff_tree import (
     EDITED,
@@ -127,9 +131,8 @@ RULES: Final[Mapping[type[Document], Rule]] = {
             Part("ui"),
             Part("orch"),
         ),
-        _ignoring("id", "parent_id", "status", "status_description", "version", "stable", "create_index")
-        | _ignoring("modify_index", "job_modify_index", "submit_time", "nomad_token_id", "dispatch_idempotency_token")
-        | _ignoring("task_groups", "update", "payload", "version_tag"),
+        _ignoring("id", "parent_id", "dispatch_idempotency_token", "task_groups", "update", "payload")
+        | {name for name, about in job.Job.ABOUT.items() if about.is_bookkeeping},
     ),
     job.JobOptions: Rule((Part("after", shows_equal=False),), joined=True),
     job.TaskOptions: Rule((Part("idle_gpu", "IdleGPU"),)),
@@ -156,9 +159,9 @@ RULES: Final[Mapping[type[Document], Rule]] = {
         ),
         _ignoring("name", "tasks", "shutdown_delay"),
     ),
-    job.UpdateStrategy: Rule(ignored=_ignoring("stagger")),
-    job.DisconnectStrategy: Rule(optional=frozenset({"stop_on_client_after", "replace"}), shows_nil=True),
-    job.ScalingPolicy: Rule(
+    job_policies.UpdateStrategy: Rule(ignored=_ignoring("stagger")),
+    job_policies.DisconnectStrategy: Rule(optional=frozenset({"stop_on_client_after", "replace"}), shows_nil=True),
+    job_policies.ScalingPolicy: Rule(
         (Part("policy"),),
         _ignoring("id", "type", "target", "create_index", "modify_index"),
         shows_equal=False,
@@ -185,11 +188,11 @@ RULES: Final[Mapping[type[Document], Rule]] = {
         ),
         _ignoring("name"),
     ),
-    job.Secret: Rule((Part("config"),)),
-    job.Action: Rule((Part("args"),)),
-    job.Template: Rule((Part("change_script"), Part("wait", "Template"))),
-    job.WaitConfig: Rule(optional=frozenset({"min", "max"}), shows_nil=True),
-    job.ChangeScript: Rule((Part("args"),)),
+    job_task.Secret: Rule((Part("config"),)),
+    job_task.Action: Rule((Part("args"),)),
+    job_task.Template: Rule((Part("change_script"), Part("wait", "Template"))),
+    job_task.WaitConfig: Rule(optional=frozenset({"min", "max"}), shows_nil=True),
+    job_task.ChangeScript: Rule((Part("args"),)),
     volume.VolumeRequest: Rule((Part("mount_options"),)),
     volume.MountOptions: Rule((Part("mount_flags"),)),
     resources.Resources: Rule(
@@ -263,7 +266,7 @@ def _plain_fields(kind: type[Document]) -> tuple[tuple[str, str], ...]:
         annotation = info.annotation
         is_optional = get_origin(annotation) in (Union, UnionType)
         if is_optional and name in rule.optional:
-            annotation = next(one for one in get_args(annotation) if one is not type(None))
+            annotation = item_type(kind, name)
         is_map = get_origin(annotation) is FrozenMap and get_args(annotation)[1] is str
         is_joined = rule.joined and get_origin(annotation) is tuple
         if name not in taken and (is_map or is_joined or annotation in (str, int, float, bool)):

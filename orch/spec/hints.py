@@ -9,9 +9,8 @@ from typing import Final
 from orch.lang.hcl.diagnostics import Diagnostic
 from orch.lang.hcl.suggest import did_you_mean, near_miss
 from orch.lang.hcl.tree import Body
-from orch.spec.schema import SCHEMA
+from orch.spec.schema import SCHEMA, WORDS
 from orch.spec.typos import typo_hint
-from orch.spec.words import WORDS
 
 HINTS: Final[Mapping[str, str]] = {
     "replicas": "The number of allocations of a group is `count`.",

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from orch.model import constraint, gateway, job, resources, service, volume
 from orch.spec.schema import INTEGERS, SCHEMA, BlockType, Field
-from orch.spec.words import USUAL, WORDS
 
 Json = dict[str, Any]
 
-_DOCUMENTS: Final = (job, service, gateway, constraint, volume, resources)
 _DURATION: Final = {
     "description": 'Nanoseconds, or a string such as "1h30m".',
     "type": ["integer", "string", "null"],
@@ -41,30 +38,22 @@ def json_schema() -> Json:
 
 
 def _block(kind: BlockType) -> Json:
-    fields = {field.json: _explained(kind, field) for field in kind.fields}
-    schema: Json = {"type": ["object", "null"], "properties": fields}
-    if description := _description(kind.name):
-        schema["description"] = description
+    fields = {field.json: _explained(field) for field in kind.fields}
+    schema: Json = {"type": ["object", "null"], "properties": fields, "description": kind.description}
     if kind.is_own:
         schema["additionalProperties"] = False
     return schema
 
 
-def _description(name: str) -> str:
-    """The description from the block's model."""
-    found = next((getattr(module, name) for module in _DOCUMENTS if hasattr(module, name)), None)
-    return (found.__doc__ or "") if found else ""
-
-
-def _explained(kind: BlockType, field: Field) -> Json:
+def _explained(field: Field) -> Json:
     """A field's schema with its description and its allowed or example values."""
-    schema, name = dict(_field(field)), f"{kind.name}.{field.json}"
+    schema = dict(_field(field))
     if field.meaning:
         schema["description"] = f"{field.meaning} {schema.get('description', '')}".rstrip()
-    if name in WORDS:
-        schema["enum"] = [*WORDS[name], "", None]
-    if name in USUAL:
-        schema["examples"] = list(USUAL[name])
+    if field.choices:
+        schema["enum"] = [*field.choices, "", None]
+    if field.examples:
+        schema["examples"] = list(field.examples)
     return schema
 
 

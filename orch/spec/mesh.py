@@ -6,7 +6,8 @@ import re
 from typing import Final
 
 from orch.model.constraint import Constraint
-from orch.model.job import Job, Lifecycle, Task, TaskGroup
+from orch.model.job import Job, Task, TaskGroup
+from orch.model.job_task import Lifecycle
 from orch.model.resources import NetworkResource, Port, Resources
 from orch.model.service import LogConfig, Service, SidecarTask
 from orch.model.values import SECOND, FrozenMap

@@ -1,30 +1,19 @@
-"""The job file schema: every block and attribute, defined once as data.
+"""The schema of a job as clients write and send it: every block and attribute.
 
-`blocks.py`, `task_blocks.py` and `service_blocks.py` hold the table of Nomad's blocks, and this module parses it. The
-rows of orch's own blocks follow from `model/job_options.py`. The schema drives HCL decoding, JSON decoding, defaults,
-HCL output, the JSON Schema and the job reference.
+`schema.json` is generated from the declarations in `model/` (see `model/job_fields.py`), so that reading a job file
+imports no model class. The schema drives HCL and JSON decoding, defaults, HCL output, the JSON Schema and the
+job reference.
 """
 
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Final, Literal, NamedTuple, get_args, get_origin
+from pathlib import Path
+from typing import Any, Final, Literal, NamedTuple
 
-from orch.model.job_options import GroupOptions, IdleGPU, JobOptions, OrchBlock, TaskOptions
-from orch.spec.blocks import BLOCKS
-from orch.spec.durations import parse_duration
-from orch.spec.service_blocks import SERVICE_BLOCKS
-from orch.spec.task_blocks import TASK_BLOCKS
-
-Shape = Literal["one", "list", "map"]
-
-SCALARS: Final = frozenset(
-    "text bool bytes duration number int int8 uint uint8 uint16 uint32 any texts".split()  # noqa: SIM905
-)  # `any`: a free-form map; `texts`: a list of strings inside a map
 INTEGERS: Final[Mapping[str, tuple[int, int]]] = {
     "duration": (-(2**63), 2**63 - 1),
     "int": (-(2**63), 2**63 - 1),
@@ -39,37 +28,38 @@ _PLAIN: Final[Mapping[str, type]] = {"text": str, "bool": bool, "int": int, "dur
 
 
 class Field(NamedTuple):
-    """One attribute or block: its names, its type, and its JSON value when unset."""
+    """One attribute or block: its names, its type, and its JSON value when unset. `About` explains the rest."""
 
-    hcl: str
-    """The name in a job file; empty for a field that exists only in JSON."""
     json: str
     """Name in the API's JSON."""
     item: str
-    """A scalar type, or the name of a block type."""
-    shape: Shape
-    is_nullable: bool
-    is_label: bool
-    omits_null: bool
-    is_required: bool
-    is_attribute: bool
+    """A block type, `text`, `bool`, `bytes`, `number`, a key of `INTEGERS`, `any` (a free map) or `texts` (a list)."""
+    hcl: str = ""
+    """The name in a job file; empty for a field that exists only in JSON."""
+    shape: Literal["one", "list", "map"] = "one"
+    is_block: bool = False
+    is_attribute: bool = False
     """Whether a job file may write `name = value`."""
-    is_body: bool
+    is_body: bool = False
     """Whether a job file may write `name { ... }`."""
-    is_block: bool
-    default_text: str
-    """The default as the table writes it; empty if there is none."""
-    help: str
-
-    @property
-    def default(self) -> Any:
-        return parse_duration(self.default_text) if self.item == "duration" else json.loads(self.default_text)
+    is_nullable: bool = False
+    is_label: bool = False
+    is_required: bool = False
+    is_preset: bool = False
+    omits_null: bool = False
+    drops_empty: bool = False
+    default: Any = None
+    default_text: str = ""
+    """The default as a job file writes it; empty for a zero value."""
+    help: str = ""
+    choices: Sequence[str] = ()
+    examples: Sequence[str] = ()
+    unsupported: str = ""
 
     @property
     def meaning(self) -> str:
         """The description, with the default unless that is a zero value."""
-        has_default = self.default_text and self.default
-        return f"{self.help} Default: `{self.default_text}`.".lstrip() if has_default else self.help
+        return f"{self.help} Default: `{self.default_text}`.".lstrip() if self.default_text else self.help
 
     @property
     def absent(self) -> Any:
@@ -84,6 +74,7 @@ class BlockType:
     """A kind of block, such as `Task`."""
 
     name: str
+    description: str
     fields: tuple[Field, ...]
     by_json: Mapping[str, Field] = field(init=False, repr=False)
 
@@ -123,66 +114,20 @@ class BlockType:
     @cached_property
     def defaults(self) -> Mapping[str, Any]:
         """The defaults that depend on nothing else, by JSON name."""
-        return {one.json: one.default for one in self.fields if one.default_text}
+        return {one.json: one.default for one in self.fields if one.default is not None}
 
-
-_LINE = re.compile(r"\s+(=?)([\w-]*)\s+(\w+)\s+([\[{]?)(\w+)[\]}]?([?~!=+]*)(?: \((\S+)\))?\s*(.*)")
-_ORCH_BLOCKS: Final[Mapping[type[OrchBlock], str]] = {
-    JobOptions: "OrchJob",
-    GroupOptions: "OrchGroup",
-    TaskOptions: "OrchTask",
-    IdleGPU: "OrchIdleGPU",
-}
-_ITEMS: Final[Mapping[Any, str]] = {str: "text", bool: "bool", int: "int", float: "number", **_ORCH_BLOCKS}
-
-
-def _read_table(table: str) -> dict[str, BlockType]:
-    blocks: dict[str, BlockType] = {}
-    for paragraph in re.sub(r"\n {3,}", " ", table).strip().split("\n\n"):
-        name, *lines = paragraph.split("\n")
-        blocks[name] = BlockType(name, tuple(_read_line(line) for line in lines))
-    return blocks
-
-
-def _read_line(line: str) -> Field:
-    match = _LINE.match(line)
-    assert match is not None, f"the table of blocks has a line of another form: {line!r}"
-    label, hcl, json_name, bracket, item, flags, default, description = match.groups()
-    shape: Shape = "list" if bracket == "[" else "map" if bracket == "{" else "one"
-    hcl = "" if hcl == "-" else hcl
-    is_map = shape == "map" or item == "any"
-    return Field(
-        hcl=hcl,
-        json=json_name,
-        item=item,
-        shape=shape,
-        is_nullable="?" in flags,
-        is_label=bool(label),
-        omits_null="~" in flags,
-        is_required="!" in flags,
-        is_attribute="=" in flags or "+" in flags or not (is_map or item not in SCALARS),
-        is_body="=" not in flags and (is_map or item not in SCALARS),
-        is_block=item not in SCALARS,
-        default_text=default or "",
-        help=description,
-    )
-
-
-def _orch_row(block: type[OrchBlock], name: str) -> Field:
-    """The row that the table would have for a field of an `orch` block."""
-    declared, about = block.model_fields[name], block.about()[name]
-    inner = next(iter(get_args(declared.annotation)), None)  # of a list, or of a block that may be None
-    kind = "duration" if about.is_duration else _ITEMS[inner or declared.annotation]
-    kind = f"[{kind}]" if get_origin(declared.annotation) is tuple else kind
-    omitted = "" if about.is_always_shown else "~" if inner else "?~"
-    return _read_line(f"  {name} {declared.alias} {kind}{omitted}{'!' * about.is_required} {about.help}")
+    @cached_property
+    def parsed(self) -> Mapping[str, Any]:
+        """The JSON of an empty block in a job file."""
+        return {**self.absent, **{one.json: one.default for one in self.fields if one.is_preset}}
 
 
 SCHEMA: Final[Mapping[str, BlockType]] = {
-    **_read_table(BLOCKS + TASK_BLOCKS + SERVICE_BLOCKS),
-    **{
-        name: BlockType(name, tuple(_orch_row(block, one) for one in block.model_fields))
-        for block, name in _ORCH_BLOCKS.items()
-    },
+    name: BlockType(name, block["description"], tuple(Field(**row) for row in block["fields"]))
+    for name, block in json.loads(Path(__file__).with_name("schema.json").read_bytes()).items()
 }
 """Every block type by name; `Job` is the root."""
+WORDS: Final = {
+    f"{name}.{one.json}": tuple(one.choices) for name, block in SCHEMA.items() for one in block.fields if one.choices
+}
+"""The allowed values of the fields that are enums, by block type and JSON name."""

@@ -6,22 +6,21 @@ as absent, so that the difference does not create a new job version.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from orch.model.job import Job
 from orch.model.service import Identity
-from orch.model.values import DEFAULT_NAMESPACE
-from orch.spec.canonicalize_service import each, without_empty
-from orch.spec.schema import SCHEMA
-from orch.spec.words import WORDS
+from orch.model.values import DEFAULT_NAMESPACE, json_name
+from orch.spec.schema import SCHEMA, WORDS
 
 Json = dict[str, Any]
 
 DEFAULT_AUDIENCE: Final = "nomadproject.io"
 DEFAULT_IDENTITY: Final = "default"
 _OF_THE_SERVER: Final = (
-    *("ParentID", "Dispatched", "DispatchIdempotencyToken", "NomadTokenID", "Status", "StatusDescription"),
-    *("Stable", "Version", "SubmitTime", "CreateIndex", "ModifyIndex", "JobModifyIndex", "VersionTag"),
+    *("ParentID", "Dispatched", "DispatchIdempotencyToken"),
+    *(json_name(name) for name, one in Job.ABOUT.items() if one.is_bookkeeping),
 )
 """Server-managed fields, which are ignored when a client submits a job that it has read."""
 
@@ -29,6 +28,16 @@ _OF_THE_SERVER: Final = (
 def to_job(canonical: Json) -> Job:
     """The job in the form that servers store."""
     return Job.trusted(_job(canonical))
+
+
+def _each(blocks: Sequence[Json] | None, change: Callable[[Json], Json]) -> list[Json] | None:
+    """Apply `change` to every block; null stays null."""
+    return None if blocks is None else list(map(change, blocks))
+
+
+def _without_empty(block: Json, fields: Iterable[str]) -> Json:
+    """Replace empty lists and maps in `fields` with null."""
+    return {**block, **{name: None for name in fields if not block[name]}}
 
 
 def _job(job: Json) -> Json:
@@ -39,14 +48,14 @@ def _job(job: Json) -> Json:
     if parameterized is not None:
         parameterized = {**parameterized, "Payload": parameterized["Payload"] or "optional"}
     return {
-        **without_empty(job, ("Meta",)),
+        **_without_empty(job, ("Meta",)),
         **dict.fromkeys(_OF_THE_SERVER),
         "Namespace": job["Namespace"] or DEFAULT_NAMESPACE,
         "Datacenters": job["Datacenters"] or ["*"],
         "Update": update,
         "ParameterizedJob": parameterized,
         "UI": job["UI"] and _ui(job["UI"]),
-        "TaskGroups": each(job["TaskGroups"], lambda group: _group(group, job)),
+        "TaskGroups": _each(job["TaskGroups"], lambda group: _group(group, job)),
         "Orch": _options(job.get("Orch")),
     }
 
@@ -57,22 +66,22 @@ def _options(options: Json | None) -> Json | None:
 
 
 def _ui(ui: Json) -> Json:
-    links = each(ui["Links"], lambda link: {"Label": link["Label"], "Url": link["URL"]})
+    links = _each(ui["Links"], lambda link: {"Label": link["Label"], "Url": link["URL"]})
     return {**ui, "Links": links}
 
 
 def _group(group: Json, job: Json) -> Json:
     scaling = group["Scaling"]
     return {
-        **without_empty(group, ("Meta",)),
+        **_without_empty(group, ("Meta",)),
         "StopAfterClientDisconnect": None,  # this field and the next two are superseded by `disconnect`
         "MaxClientDisconnect": None,
         "PreventRescheduleOnLost": None,
-        "Networks": each(group["Networks"], _network),
+        "Networks": _each(group["Networks"], _network),
         "Volumes": _volumes(group["Volumes"]),
         "Scaling": scaling and _scaling(scaling, job, {"Group": group["Name"]}),
-        "Services": each(group["Services"], lambda service: _service(service, job, None)),
-        "Tasks": each(group["Tasks"], lambda task: _task(task, group, job)),
+        "Services": _each(group["Services"], lambda service: _service(service, job, None)),
+        "Tasks": _each(group["Tasks"], lambda task: _task(task, group, job)),
         "Orch": _options(group.get("Orch")),
     }
 
@@ -103,8 +112,8 @@ def _network(network: Json) -> Json:
     return {
         **network,
         "Device": "",
-        "DynamicPorts": each(network["DynamicPorts"], port),
-        "ReservedPorts": each(network["ReservedPorts"], port),
+        "DynamicPorts": _each(network["DynamicPorts"], port),
+        "ReservedPorts": _each(network["ReservedPorts"], port),
     }
 
 
@@ -115,16 +124,16 @@ def _service(service: Json, job: Json, task: str | None) -> Json:
 
     def check(check: Json) -> Json:
         return {
-            **without_empty(check, ("Args",)),
+            **_without_empty(check, ("Args",)),
             "Name": check["Name"] or f'service: "{service["Name"]}" check',
             "TaskName": (check["TaskName"] or task_name) if task is None else task,
         }
 
     return {
-        **without_empty(service, ("Tags", "CanaryTags")),
+        **_without_empty(service, ("Tags", "CanaryTags")),
         "Namespace": namespace,
         "TaskName": task_name,
-        "Checks": each(service["Checks"], check),
+        "Checks": _each(service["Checks"], check),
         "Connect": service["Connect"] and _connect(service["Connect"]),
     }
 
@@ -148,7 +157,7 @@ def _task(task: Json, group: Json, job: Json) -> Json:
     vault, schedule = task["Vault"], task["Schedule"]
     place = {"Group": group["Name"], "Task": task["Name"]}
     return {
-        **without_empty(task, ("Env", "Meta")),
+        **_without_empty(task, ("Env", "Meta")),
         "Identity": _own_identity(own[-1]),
         "Identities": [_identity(one) for one in identities if one["Name"] not in ("", DEFAULT_IDENTITY)]
         if identities
@@ -159,8 +168,8 @@ def _task(task: Json, group: Json, job: Json) -> Json:
         "VolumeMounts": [mount for mount in task["VolumeMounts"] if mount["Volume"] is not None] or None
         if task["VolumeMounts"]
         else task["VolumeMounts"],
-        "Services": each(task["Services"], lambda service: _service(service, job, task["Name"])),
-        "ScalingPolicies": each(task["ScalingPolicies"], lambda scaling: _scaling(scaling, job, place)),
+        "Services": _each(task["Services"], lambda service: _service(service, job, task["Name"])),
+        "ScalingPolicies": _each(task["ScalingPolicies"], lambda scaling: _scaling(scaling, job, place)),
     }
 
 
@@ -175,7 +184,7 @@ def _own_identity(identity: Json | None) -> Json:
 
 
 def _resources(resources: Json) -> Json:
-    return {**resources, "DiskMB": 0, "Networks": each(resources["Networks"], _network)}
+    return {**resources, "DiskMB": 0, "Networks": _each(resources["Networks"], _network)}
 
 
 def own_identity() -> Identity:

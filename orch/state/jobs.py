@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from orch.model.errors import Conflict, NotFound
 from orch.model.history import GroupSummary, JobSubmission, JobSummary, StoredSubmission
-from orch.model.job import Job, ScalingPolicy, TaskGroup
+from orch.model.job import Job, TaskGroup
+from orch.model.job_policies import ScalingPolicy
 from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
 from orch.model.values import FrozenMap
 from orch.state.snapshot import Snapshot

@@ -13,7 +13,8 @@ from orch.model.deployment import Deployment
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.history import AutopilotConfig, JobSubmission, JobSummary, LaunchRecord, ScalingHistory
 from orch.model.holds import JobDependency, JobHold
-from orch.model.job import Job, ScalingPolicy
+from orch.model.job import Job
+from orch.model.job_policies import ScalingPolicy
 from orch.model.node import Node, NodePool
 from orch.model.quota import Amounts, PurgedAlloc, QuotaSpec
 from orch.model.security import (

@@ -22,8 +22,9 @@ from orch.model.history import (
     StoredSubmission,
 )
 from orch.model.holds import JobDependency, JobHold
-from orch.model.job import DEAD, Job, ScalingPolicy
+from orch.model.job import DEAD, Job
 from orch.model.job_history import HISTORY, HistoryKey, JobHistory
+from orch.model.job_policies import ScalingPolicy
 from orch.model.multiregion import Offer, Overflow, RegionRollout, RolloutPart
 from orch.model.node import Node, NodePool
 from orch.model.quota import PurgedAlloc, QuotaSpec

@@ -12,7 +12,8 @@ from orch.model.deployment import FAILED, PAUSED, RUNNING, Deployment, Deploymen
 from orch.model.errors import UserError
 from orch.model.evaluation import Evaluation
 from orch.model.exit_rules import REQUEUE, rule_of
-from orch.model.job import Job, ReschedulePolicy
+from orch.model.job import Job
+from orch.model.job_policies import ReschedulePolicy
 from orch.spec.policy import admitted
 from orch.state.snapshot import Snapshot
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import subprocess
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -13,9 +15,8 @@ from orch.drivers.configs import CONFIGS
 from orch.drivers.schema import HARMLESS
 from orch.drivers.schema import Field as ConfigField
 from orch.spec.schema import SCHEMA, Field
-from orch.spec.validate.unsupported import ONLY_CONSUL, REPORTED_ELSEWHERE, UNSUPPORTED
-from orch.spec.words import WORDS
-from scripts import option_reference
+from orch.spec.validate.unsupported import ONLY_CONSUL, REPORTED_ELSEWHERE
+from scripts import job_schema, option_reference
 from scripts.docs import cli_reference
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -23,7 +24,7 @@ TYPES = {"text": "string", "texts": "list of strings", "any": "free-form block"}
 
 
 def _is_unsupported(kind: str, field: Field) -> bool:
-    return f"{kind}.{field.hcl}" in {*UNSUPPORTED, *REPORTED_ELSEWHERE}
+    return bool(field.unsupported) or f"{kind}.{field.hcl}" in REPORTED_ELSEWHERE
 
 
 def _blocks(kind: str, seen: dict[str, None]) -> dict[str, None]:
@@ -41,7 +42,7 @@ def _field_rows(kind: str) -> Iterator[str]:
             continue
         item = f"[{field.item}](#{field.item.lower()})" if field.is_block else TYPES.get(field.item, field.item)
         shape = {"one": "", "list": "list of ", "map": "map of "}[field.shape]
-        words = ", ".join(f"`{word}`" for word in WORDS.get(f"{kind}.{field.json}", ()))
+        words = ", ".join(f"`{word}`" for word in field.choices)
         text = field.meaning + (f" One of {words}." if words else "")
         yield f"| `{name}` | {shape}{item} | {text.strip()} |\n"
 
@@ -61,7 +62,12 @@ def job_page() -> str:
     ]
     for kind in _blocks("Job", {}):
         parts.append(f"## {kind}\n| Field | Type | Meaning |\n|---|---|---|\n{''.join(_field_rows(kind))}")
-    unsupported = {**dict.fromkeys(REPORTED_ELSEWHERE, ""), **UNSUPPORTED}
+    unsupported = {
+        f"{kind}.{name}": field.unsupported
+        for kind, block in SCHEMA.items()
+        for name, field in block.by_hcl.items()
+        if _is_unsupported(kind, field)
+    }
     parts.append(
         "## Unsupported fields\n"
         "Each gives a warning or an error with its position at `validate`, `plan` and `run`. With "
@@ -110,6 +116,8 @@ PAGES: Mapping[str, Callable[[], str]] = {
 }
 
 if __name__ == "__main__":
+    if job_schema.update():  # this process has read the outdated schema
+        sys.exit(subprocess.call([sys.executable, "-m", "scripts.docs.generate"]))
     for path, render in PAGES.items():
         (DOCS / path).parent.mkdir(exist_ok=True)
         (DOCS / path).write_text(render())

@@ -8,7 +8,7 @@ import pytest
 
 from orch.lifecycle import events
 from orch.model.bundle import JobFacts, ViewDelta
-from orch.model.job import EphemeralDisk
+from orch.model.job_policies import EphemeralDisk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.setup import TaskSetup
 from orch.scheduling.view import ClusterView

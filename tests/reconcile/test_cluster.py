@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from orch.model.alloc import Allocation, AllocState, RescheduleEvent, RescheduleTracker, TaskState, alloc_name
 from orch.model.deployment import Deployment, GroupDeployment
 from orch.model.evaluation import Evaluation
-from orch.model.job import DisconnectStrategy, Job, ReschedulePolicy, Task, TaskGroup, UpdateStrategy
+from orch.model.job import Job, Task, TaskGroup
+from orch.model.job_policies import DisconnectStrategy, ReschedulePolicy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, Node
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.reconcile import descriptions, reconcile_cluster

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation, AllocState, DesiredTransition, RescheduleTracker
-from orch.model.job import DisconnectStrategy, UpdateStrategy
+from orch.model.job_policies import DisconnectStrategy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, Node
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.reconcile import descriptions, reconcile_cluster

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from orch.model.alloc import Allocation, AllocState, TaskState
-from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup, UpdateStrategy
+from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
+from orch.model.job_policies import UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.values import SECOND
 from orch.reconcile import reconcile_nodes

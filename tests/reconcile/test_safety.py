@@ -19,7 +19,8 @@ from orch.model.alloc import (
     TaskState,
 )
 from orch.model.deployment import Deployment, GroupDeployment
-from orch.model.job import DisconnectStrategy, Job, ReschedulePolicy, Task, UpdateStrategy
+from orch.model.job import Job, Task
+from orch.model.job_policies import DisconnectStrategy, ReschedulePolicy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, Node
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.reconcile import reconcile_cluster

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from orch.model.alloc import Allocation, AllocState, DesiredTransition, TaskState
 from orch.model.deployment import Deployment, GroupDeployment
-from orch.model.job import SYSBATCH, DisconnectStrategy, UpdateStrategy
+from orch.model.job import SYSBATCH
+from orch.model.job_policies import DisconnectStrategy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.values import HOUR, MINUTE
 from orch.reconcile import reconcile_nodes

@@ -26,18 +26,8 @@ from orch.model.alloc import (
 )
 from orch.model.deployment import Deployment, GroupDeployment
 from orch.model.evaluation import Evaluation
-from orch.model.job import (
-    BATCH,
-    SERVICE,
-    SYSBATCH,
-    SYSTEM,
-    DisconnectStrategy,
-    Job,
-    ReschedulePolicy,
-    Task,
-    TaskGroup,
-    UpdateStrategy,
-)
+from orch.model.job import BATCH, SERVICE, SYSBATCH, SYSTEM, Job, Task, TaskGroup
+from orch.model.job_policies import DisconnectStrategy, ReschedulePolicy, UpdateStrategy
 from orch.model.node import DISCONNECTED, DOWN, READY, DrainStrategy, Node
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.reconcile.allocs import AllocSet

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from orch.model.job import Artifact
+from orch.model.job_task import Artifact
 from orch.runtime.artifact import ArtifactFailed, limits_of, shown_source
 from orch.runtime.artifact import download as download_artifact
 from orch.runtime.config import ClientConfig

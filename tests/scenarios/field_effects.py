@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from orch.spec.validate.unsupported import REPORTED_ELSEWHERE, UNSUPPORTED
+from orch.spec.schema import SCHEMA
+from orch.spec.validate.unsupported import REPORTED_ELSEWHERE
 
 _SITE: Final = "tests/scenarios/test_site.py::"
 _DETAILS: Final = "tests/scenarios/test_field_details.py::test_"
@@ -250,7 +251,8 @@ OBSERVED: Final = {
 
 def effects() -> dict[str, str]:
     """The test of each field, or "unsupported" for a field that `validate` reports. That covers its nested blocks."""
-    table = dict.fromkeys((*UNSUPPORTED, *REPORTED_ELSEWHERE), "unsupported")
+    declared = (f"{kind}.{one.hcl}" for kind, block in SCHEMA.items() for one in block.fields if one.unsupported)
+    table = dict.fromkeys((*declared, *REPORTED_ELSEWHERE), "unsupported")
     for test, fields in OBSERVED.items():
         kind = ""
         for word in fields.split():

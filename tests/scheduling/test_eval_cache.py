@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from orch.model.bundle import EvalBundle, ViewDelta
 from orch.model.evaluation import JOB_REGISTER, Evaluation, PlanResult
-from orch.model.job import BATCH, SERVICE, Job, UpdateStrategy
+from orch.model.job import BATCH, SERVICE, Job
+from orch.model.job_policies import UpdateStrategy
 from orch.scheduling import eval_cache
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.eval_cache import CachedEval, attempt_cached

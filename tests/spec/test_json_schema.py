@@ -7,8 +7,6 @@ from typing import Any
 import pytest
 
 from orch.spec.json_schema import json_schema
-from orch.spec.schema import SCHEMA
-from orch.spec.words import USUAL, WORDS
 from tests.spec.test_builders import WEB
 
 jsonschema = pytest.importorskip("jsonschema")
@@ -35,9 +33,3 @@ def test_schema_has_field_descriptions_and_enums() -> None:
     assert schema["Resources"]["properties"]["CPU"]["description"] == "MHz; 100 if absent."
     assert schema["RestartPolicy"]["properties"]["Mode"]["enum"] == ["fail", "delay", "", None]
     assert faults({"Job": {"ID": "a", "Type": "servce"}}) == ["$.Job.Type"]
-
-
-def test_enum_tables_name_existing_fields() -> None:
-    for one in (*WORDS, *USUAL):
-        block, field = one.split(".")
-        assert field in SCHEMA[block].by_json, one

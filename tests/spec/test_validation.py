@@ -7,8 +7,6 @@ from orch.spec.diff import job_diff
 from orch.spec.load import check, load
 from orch.spec.parse_file import parse_file
 from orch.spec.prepare import prepare
-from orch.spec.schema import SCHEMA
-from orch.spec.validate.unsupported import UNSUPPORTED
 
 
 def source(task="", group=""):
@@ -56,10 +54,6 @@ def test_a_field_without_an_effect_warns_at_its_line_and_in_the_api():
     assert (warning.is_warning, warning.line) == (True, 7)
     document = parse_file(source("resources {\ndisk = 500\n}").encode(), "j.hcl", Inputs()).job
     assert "does not support disk" in prepare(document).warnings
-
-
-def test_unsupported_fields_exist():
-    assert all(name.partition(".")[2] in SCHEMA[name.partition(".")[0]].by_hcl for name in UNSUPPORTED)
 
 
 def test_files_that_nomad_accepts_are_accepted():

@@ -12,7 +12,8 @@ from orch.api.encoding.wire import full, time_or_null
 from orch.model.alloc import Allocation
 from orch.model.evaluation import Evaluation
 from orch.model.history import JobSummary
-from orch.model.job import Job, ScalingPolicy, TaskGroup
+from orch.model.job import Job, TaskGroup
+from orch.model.job_policies import ScalingPolicy
 from orch.model.node import Node
 from orch.model.snappy import unwrap
 from orch.model.termination import termination_of

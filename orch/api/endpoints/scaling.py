@@ -6,7 +6,7 @@ from orch.api.server.permissions import READ_SCALING_POLICY, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, read
 from orch.client import objects
-from orch.model.job import ScalingPolicy
+from orch.model.job_policies import ScalingPolicy
 from orch.state.snapshot import Snapshot
 
 

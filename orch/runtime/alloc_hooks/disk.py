@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import final
 
-from orch.model.job import EphemeralDisk
+from orch.model.job_policies import EphemeralDisk
 from orch.runtime.alloc_hooks.base import AllocHook
 from orch.runtime.fs.migrate import fetch_disk
 

@@ -25,7 +25,8 @@ from msgspec.structs import replace
 from orch.interfaces import DeviceReservation, Mount
 from orch.model.csi import StorageFacts
 from orch.model.errors import DriverError, NotFound, OrchError, SystemFailure
-from orch.model.job import CSIPluginConfig, Task
+from orch.model.job import Task
+from orch.model.job_task import CSIPluginConfig
 from orch.model.volume import CSIInfo
 from orch.platform import LINUX, users
 from orch.runtime.fs import mounts

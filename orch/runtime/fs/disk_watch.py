@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, final
 
 from orch.lifecycle import events
-from orch.model.job import EphemeralDisk
+from orch.model.job_policies import EphemeralDisk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.repeat import repeat

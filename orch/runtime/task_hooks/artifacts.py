@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import final
 
 from orch.lifecycle import events
-from orch.model.job import Artifact
+from orch.model.job_task import Artifact
 from orch.runtime.artifact import ArtifactFailed, download
 from orch.runtime.context import SetupFailed, owner_of
 from orch.runtime.task_hooks.base import TaskHook

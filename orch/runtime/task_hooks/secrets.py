@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, final
 
-from orch.model.job import Secret
+from orch.model.job_task import Secret
 from orch.runtime.task_hooks.base import TaskHook
 from orch.runtime.task_secrets import Reader, wait_for_secrets
 from orch.runtime.vault.secrets import VaultSecrets

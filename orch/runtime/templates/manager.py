@@ -14,7 +14,7 @@ import msgspec
 
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
-from orch.model.job import Template
+from orch.model.job_task import Template
 from orch.model.values import SECOND
 from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.templates.data import Sources

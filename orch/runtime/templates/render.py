@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, final
 from orch.lang.gotemplate import TemplateError, execute, parse
 from orch.lang.gotemplate.quoting import to_bytes
 from orch.model.errors import OrchError
-from orch.model.job import Template
+from orch.model.job_task import Template
 from orch.runtime.fs.confined import EscapesDirectory
 from orch.runtime.templates.data import Sources, TemplateData
 from orch.runtime.templates.dependencies import Dependencies, Round

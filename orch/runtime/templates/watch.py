@@ -11,7 +11,7 @@ from typing import Final, final
 from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.errors import OrchError
-from orch.model.job import ChangeScript, Template
+from orch.model.job_task import ChangeScript, Template
 from orch.model.values import SECOND
 from orch.platform.jitter import JITTER
 from orch.runtime.config import Shared

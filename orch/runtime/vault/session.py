@@ -21,7 +21,8 @@ from orch.lifecycle import events
 from orch.model.alloc import TaskEvent
 from orch.model.backoff import Backoff
 from orch.model.errors import NotFound, OrchError, SystemFailure, UserError
-from orch.model.job import Task, VaultConfig
+from orch.model.job import Task
+from orch.model.job_task import VaultConfig
 from orch.model.record import Record
 from orch.model.values import SECOND
 from orch.platform.jitter import JITTER

@@ -7,11 +7,11 @@ from posixpath import normpath
 from typing import Final
 
 from orch.lang.quoting import quoted
-from orch.model.job import Artifact, Template
+from orch.model.job_task import Artifact, Template
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.names import has_reference
-from orch.spec.words import WORDS
+from orch.spec.schema import WORDS
 
 CHECKSUM_BYTES: Final = {"md5": 16, "sha1": 20, "sha256": 32, "sha512": 64}
 MAX_PERMS: Final = 0o7777

@@ -20,6 +20,7 @@ from orch.model.job import (
 from orch.model.path_segments import DOT_SEGMENTS, MAX_SEGMENT, encoded
 from orch.spec.faults import Faults
 from orch.spec.names import has_control
+from orch.spec.schema import WORDS
 from orch.spec.settings import ServerSettings
 from orch.spec.validate.cluster import check_cluster
 from orch.spec.validate.group import check_group
@@ -28,7 +29,6 @@ from orch.spec.validate.options import check_options
 from orch.spec.validate.placement import check_affinities, check_constraints, check_spreads
 from orch.spec.validate.regions import check_regions
 from orch.spec.validate.work import check_work
-from orch.spec.words import WORDS
 
 MAX_DESCRIPTION: Final = 1000
 

@@ -7,11 +7,10 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from orch.lang.quoting import quoted
-from orch.model.constraint import Affinity, Constraint, Spread
+from orch.model.constraint import COMPARISONS, PATTERNS, PRESENCE, SETS, Affinity, Constraint, Spread
 from orch.model.job import SYSTEM
 from orch.spec.faults import Faults
 from orch.spec.validate.syntax import check_regexp, check_version
-from orch.spec.words import COMPARISONS, PATTERNS, PRESENCE, SETS
 
 _MAX_COUNT: Final = 2**64 - 1
 _TARGET: Final = re.compile(r"\$\{((attr|meta|device)\..+|node\.(unique\.id|unique\.name|datacenter|class|pool))\}")

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from orch.lang.quoting import quoted
-from orch.model.job import (
-    BATCH,
-    SERVICE,
+from orch.model.job import BATCH, SERVICE
+from orch.model.job_policies import (
     DisconnectStrategy,
     MigrateStrategy,
     ReschedulePolicy,
@@ -18,7 +17,7 @@ from orch.model.job import (
 from orch.model.values import SECOND
 from orch.spec.durations import format_duration as text
 from orch.spec.faults import Faults
-from orch.spec.words import WORDS
+from orch.spec.schema import WORDS
 
 MIN_RESTART_INTERVAL: Final = 5 * SECOND
 MIN_RESCHEDULE_INTERVAL: Final = 15 * SECOND

@@ -15,8 +15,8 @@ from orch.model.values import SECOND
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults, describe
 from orch.spec.names import is_service_name
+from orch.spec.schema import WORDS
 from orch.spec.validate.mesh import check_connect
-from orch.spec.words import WORDS
 
 MIN_INTERVAL: Final = SECOND
 MAX_NOTES: Final = 255

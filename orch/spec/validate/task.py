@@ -6,7 +6,10 @@ from collections import Counter
 from typing import Final
 
 from orch.lang.quoting import quoted
-from orch.model.job import SERVICE, CSIPluginConfig, EphemeralDisk, Secret, Task, TaskGroup, VaultConfig
+from orch.model.constraint import DISTINCT
+from orch.model.job import SERVICE, Task, TaskGroup
+from orch.model.job_policies import EphemeralDisk
+from orch.model.job_task import CSIPluginConfig, Secret, VaultConfig
 from orch.model.resources import RequestedDevice, Resources
 from orch.model.service import Identity, LogConfig
 from orch.model.volume import VolumeMount
@@ -14,11 +17,11 @@ from orch.spec import names
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.gpus import check_gpus
+from orch.spec.schema import WORDS
 from orch.spec.validate.files import check_artifact, check_template, escapes
 from orch.spec.validate.mesh import check_proxy_task
 from orch.spec.validate.placement import check_affinities, check_constraint, check_constraints
 from orch.spec.validate.task_services import check_task_services
-from orch.spec.words import DISTINCT, WORDS
 
 MIN_CPU_MHZ: Final = 1
 MIN_MEMORY_MB: Final = 10

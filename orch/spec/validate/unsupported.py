@@ -9,24 +9,6 @@ from typing import Any, Final
 from orch.spec.faults import Faults
 from orch.spec.schema import SCHEMA, Field
 
-UNSUPPORTED: Final[Mapping[str, str]] = {
-    "TaskGroup.stop_after_client_disconnect": "Use `disconnect { stop_on_client_after = ... }`.",
-    "TaskGroup.max_client_disconnect": "Use `disconnect { lost_after = ... }`.",
-    "TaskGroup.prevent_reschedule_on_lost": "Use `disconnect { replace = false }`.",
-    "LogConfig.enabled": "Use `disabled`.",
-    "Resources.disk": "Use the group's `ephemeral_disk { size = ... }`.",
-    "NetworkResource.device": "Choose the interface with a port's `host_network`.",
-    "NetworkResource.cidr": "Choose the network with a port's `host_network`.",
-    "NetworkResource.ip": "Choose the address with a port's `host_network`.",
-    "VaultConfig.policies": "Tasks log in with a workload identity: attach the policies to the Vault `role`.",
-    "ServiceCheck.advertise": "Use `address_mode`.",
-    "Task.kind": "It marks the proxies of Consul Connect.",
-    "SidecarTask.volume_mount": "Copy the files that the proxy needs into the allocation's shared directory.",
-    "Identity.service_name": "A service's identity gets the name of its service.",
-    "Secret.env": "It configures secret plugins; orch has only the providers nomad and vault.",
-    "ConsulConfig.namespace": "Services and keys are in Consul's default namespace.",
-}
-"""What to do instead, by block type and name in a job file."""
 REPORTED_ELSEWHERE: Final = frozenset({
     "Task.schedule", "Resources.iops", "Template.vault_grace", "NetworkResource.mbits",
     "Connect.gateway", "SidecarProxy.transparent_proxy",
@@ -46,8 +28,8 @@ def warn_unsupported(block: Mapping[str, Any], kind: str = "Job", *, into: Fault
             continue
         if (not value and (kind, field.hcl, value) != ("LogConfig", "enabled", False)) or value == "default":
             continue
-        if advice := UNSUPPORTED.get(f"{kind}.{field.hcl}"):
-            into.add(f"orch does not support {field.hcl}, so it has no effect. {advice}", field.json)
+        if field.unsupported:
+            into.add(f"orch does not support {field.hcl}, so it has no effect. {field.unsupported}", field.json)
             continue
         keyed = value.items() if field.shape == "map" else enumerate(value)
         places = {field.json: value} if field.shape == "one" else {f"{field.json}[{at}]": one for at, one in keyed}
@@ -71,7 +53,5 @@ def _warn_only_consul(service: Mapping[str, Any], *, into: Faults) -> None:
 def _relevant(kind: str) -> tuple[Field, ...]:
     """The unsupported fields of a block type, and the blocks that lead to more."""
     return tuple(
-        field
-        for field in SCHEMA[kind].fields
-        if f"{kind}.{field.hcl}" in UNSUPPORTED or (field.is_block and _relevant(field.item))
+        field for field in SCHEMA[kind].fields if field.unsupported or (field.is_block and _relevant(field.item))
     )

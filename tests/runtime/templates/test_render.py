@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from orch.model.errors import SystemFailure
-from orch.model.job import Template
+from orch.model.job_task import Template
 from orch.runtime.templates.manager import TaskTemplates
 from orch.runtime.templates.render import TemplateFailed
 from tests.runtime.templates.support import environment, sources

@@ -7,7 +7,8 @@ from typing import Any
 
 from orch.lifecycle.restart import ExitResult, RestartTracker, restarts_on_success
 from orch.model.cpuset import format_cores, parse_cores
-from orch.model.job import Lifecycle, RestartPolicy
+from orch.model.job_policies import RestartPolicy
+from orch.model.job_task import Lifecycle
 from orch.model.port_use import parse_ports
 from orch.runtime.fs.frames import Framer
 from orch.runtime.supervisor.rotate import RotatingFile

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from orch.model.job import Artifact
+from orch.model.job_task import Artifact
 from orch.spec import artifact_source as source
 from orch.spec.artifact_source import ArtifactError
 from orch.spec.faults import Faults
