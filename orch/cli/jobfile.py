@@ -51,7 +51,11 @@ def read_job(call: Call, where: str) -> JobFile:
         detail = f"{error.reason}" if is_missing else error.reason
         raise Failure(f'Error: cannot read the job file "{where}": {detail}') from None
     if call.on("json") or (call.program != "nomad" and _is_of_api(source)):
-        return _of_json(source, STDIN if where == "-" else where)
+        for name in filter(call.has, ("var", "var-file")):
+            call.warn(f"Warning: -{name} has no effect: a job in API JSON has no input variables.")
+        found = _of_json(source, STDIN if where == "-" else where)
+        _with_flags(call, found.job)
+        return found
     return _of_hcl(call, source, where)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, switch
+from orch.cli.command import JSON, TEMPLATE, Call, command, ignored, switch
 from orch.cli.failure import Failure
 
 _NO_SETUP: Final = "orch does not configure Vault."
@@ -17,7 +17,7 @@ _NO_SETUP: Final = "orch does not configure Vault."
     *(ignored(name, _NO_SETUP) for name in ("destroy", "y")),
     JSON,
     TEMPLATE,
-    VERBOSE,
+    ignored("verbose", "the check has no further detail."),
 )
 def setup_vault(call: Call) -> None:
     """Check that no job depends on legacy Vault tokens.

@@ -124,7 +124,9 @@ def promote(call: Call) -> int:
     return _follow(call, response)
 
 
-@command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
+@command(
+    "[options] <deployment id>", ignored("detach", "unblocking creates no evaluation to follow."), VERBOSE, takes=(1, 1)
+)
 def unblock(call: Call) -> None:
     """Mark a blocked multi-region deployment successful.
 

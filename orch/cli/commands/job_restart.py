@@ -206,13 +206,14 @@ def _replace(call: Call, alloc: Json, job: Json) -> Callable[[], None]:
 
 def _await_replacement(call: Call, stopped: str, job: Json) -> None:
     current = _successor(call, stopped, job)
-    _note(call, f'Allocation "{short(stopped)}" replaced by "{short(current)}"; waiting until it runs')
+    old, new = short(stopped, call.on("verbose")), short(current, call.on("verbose"))
+    _note(call, f'Allocation "{old}" replaced by "{new}"; waiting until it runs')
     for found in _watch(call, current, job["Namespace"]):
         if found.get("NextAllocation"):
             return _await_replacement(call, current, job)
         if has_started(found):
             break
-    return _note(call, f'Allocation "{short(current)}" is "running"')
+    return _note(call, f'Allocation "{new}" is "running"')
 
 
 def _successor(call: Call, stopped: str, job: Json) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import json
 import os
 import stat
 import sys
@@ -110,4 +111,7 @@ def metrics(call: Call) -> None:
         found = call.client.get("/v1/metrics", format=call.text("format") or None).data
     if call.text("t") and call.prints_data(found):
         return
-    call.say(as_json(found) if not isinstance(found, str) else found.rstrip("\n"))
+    if isinstance(found, str):
+        call.say(found.rstrip("\n"))
+    else:
+        call.say(json.dumps(found) if call.has("pretty") and not call.on("pretty") else as_json(found))

@@ -187,6 +187,8 @@ _WHOSE = (
 )
 def monitor(call: Call) -> None:
     """Follow the log of a server or node."""
+    if call.has("log-include-location") and not call.on("log-include-location"):
+        call.warn("Warning: -log-include-location=false has no effect: each line has its logger's name.")
     asked = {"log_level": call.text("log-level"), "log_json": call.on("json") or None, "plain": True}
     _print_log(call, "/v1/agent/monitor", asked)
 
