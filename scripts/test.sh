@@ -14,14 +14,27 @@ case $tier in
 esac
 export PATH="$PWD/.venv/bin:$PATH"
 export CI=1  # property tests use fixed seeds
+unset PYTHONDONTWRITEBYTECODE  # or every pytest worker compiles all test modules again
 [ "$tier" != --extended ] || exec pytest -m extended --verbose --verbose
 
 ruff check
 ruff format --check
-# mypy uses one core, so the platforms are checked side by side; xargs fails if any check fails.
-printf '%s\n' linux darwin win32 | xargs -P 3 -I {} mypy --platform {} --cache-dir .mypy_cache/{}
-lint-imports
-mkdocs build --strict --quiet --site-dir .venv/manual
-pytest -m "not slow and not extended" -n 2
+
+# The long static checks have no deadlines, so they get the CPU time that the tests leave while they wait.
+nice -n 19 bash -ec '
+    for platform in linux darwin win32; do mypy --platform $platform --cache-dir .mypy_cache/$platform; done
+    lint-imports
+    mkdocs build --strict --quiet --site-dir .venv/manual
+' >.venv/static-checks.log 2>&1 &
+static_checks=$!
+trap 'jobs -pr | xargs -r kill; cat .venv/static-checks.log' EXIT
+
+# The reports in .venv have the duration of each test.
+pytest -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml
+[ -n "$(jobs -pr)" ] || wait $static_checks  # a check that has already failed ends the run here
+
+# Slow tests wait about half of their time, so two cores serve four workers; tests/conftest.py defines their lanes.
 # A line for each slow test, so that a run that hangs or fails says where; a broken machine ends the run early.
-[ "$tier" = --fast ] || pytest -m "slow and not extended" -n 2 --dist loadgroup --verbose --verbose --durations=20 --maxfail=10
+[ "$tier" = --fast ] || pytest -m "slow and not extended" -n 4 --dist loadgroup --no-loadscope-reorder \
+    --verbose --verbose --durations=20 --maxfail=10 --junitxml=.venv/slow-tests.xml
+wait $static_checks

@@ -29,20 +29,39 @@ settings.load_profile("ci" if os.environ.get("CI") else "orch")
 
 gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
 
-_WITH_RAY = ("tests/cluster/", "tests/ledger/", "tests/survival/", "tests/test_ray_tls.py", "tests/sim/")
-_WITHOUT_DOCKER = ("tests/compat/", "tests/federation/", "tests/metrics/", "tests/multiregion/")
-"""These need neither Ray nor docker. They run in Ray's lane, so that both lanes take about equally long."""
+_SHARED_LANES = {
+    "ray": (
+        "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/ledger/", "tests/survival/",
+        "tests/test_ray_tls.py", "tests/test_tls.py",
+    ),
+    "docker": ("tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/"),
+}  # fmt: skip
+"""The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""
+_FIRST_LANES = ("ray", "docker", "metrics", "sim", "sdk", "api", "vectors", "ui", "actors", "cli", "compat")
+"""The long lanes start first, so that the run does not end with one busy worker.
+
+`metrics` and `sim` patch orch's classes, so they get workers in which no session's cluster runs yet.
+"""
+
+
+def _lane(item: pytest.Item) -> str:
+    shared = (lane for lane, paths in _SHARED_LANES.items() if item.nodeid.startswith(paths))
+    return next(shared, item.nodeid.removeprefix("tests/").partition("/")[0].partition(".")[0])
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Slow tests run in two lanes: at most one Ray cluster and one docker daemon exist at a time.
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """With `--dist loadgroup`, one worker runs the tests of a lane in order, and then takes the next lane.
 
-    The simulations share Ray's lane, so that they take no CPU from its deadlines.
+    So at most one Ray cluster and one docker daemon exist at a time. Every other package is a lane of its own, which
+    keeps its tests on the cluster that they share.
     """
+    if not config.getoption("loadgroup", False):
+        return
+    ranks = {lane: rank for rank, lane in enumerate(_FIRST_LANES)}
+    items.sort(key=lambda item: ranks.get(_lane(item), len(ranks)))
     for item in items:
-        lane = "ray" if item.nodeid.startswith(_WITH_RAY + _WITHOUT_DOCKER) else "node"
-        item.add_marker(pytest.mark.xdist_group(lane))
+        item.add_marker(pytest.mark.xdist_group(_lane(item)))
 
 
 def pytest_collection_finish() -> None:

@@ -22,7 +22,7 @@ from orch.model.service import ServiceRegistration
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
 from tests.support.ports import free_port
-from tests.support.wait import wait_until
+from tests.support.wait import TIMEOUT, wait_until
 
 
 class FakeServers:
@@ -157,7 +157,7 @@ class TestNode:
         changed = Allocation(**{name: getattr(alloc, name) for name in alloc.__struct_fields__} | stopped)
         self.client.sync(NodeAllocs(allocs=(changed,)))
 
-    def wait(self, alloc: Allocation, status: str, timeout: float = 20) -> Allocation:
+    def wait(self, alloc: Allocation, status: str, timeout: float = TIMEOUT) -> Allocation:
         """Wait for the first report with that client status (and all tasks dead, if the status is terminal)."""
 
         def reported() -> Allocation | None:
