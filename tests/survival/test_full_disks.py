@@ -50,6 +50,7 @@ def reads(client: Client) -> bool:
         return False
 
 
+@pytest.mark.extended
 def test_the_address_of_a_server_with_a_full_disk_still_serves_current_data(group: Group) -> None:
     first = wait_until(group.leader, "a leader", timeout=60)
     behind = first % len(HOSTS) + 1

@@ -60,7 +60,9 @@ def test_schedulers_are_killed_and_paused_and_every_job_is_placed_once(place: Pl
         place.client.delete(f"/v1/job/crowd-{number}", purge=True)
 
 
-@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["dies", "hangs"])
+@pytest.mark.parametrize(
+    "fault", [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.extended)], ids=["dies", "hangs"]
+)
 def test_the_broker_fails_and_is_replaced_and_every_job_is_placed_once(place: Place, fault: signal.Signals) -> None:
     names = [f"brokered-{fault}-{number}" for number in range(60)]
     first = wait_until(_active_broker, "the leader to use its broker", TIMEOUT)
@@ -107,6 +109,7 @@ def _ours() -> list[int]:
     return [child.pid for child in psutil.Process().children(recursive=True)]
 
 
+@pytest.mark.extended
 def test_a_rolling_update_continues_while_the_leader_is_killed_repeatedly(place: Place) -> None:
     count, parallel = 10, 2
     update = {"MaxParallel": parallel, "MinHealthyTime": 100 * MILLISECOND, "HealthyDeadline": 60 * SECOND,

@@ -7,13 +7,15 @@ import json
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.support.cluster import until
 from tests.support.regions import local_regions
 from tests.support.secured import job_of, shell_task
 from tests.ui.chromium import Browser
 from tests.ui.journeys.steps import JOURNEY, sign_in
 
-pytestmark = JOURNEY
+pytestmark = [*JOURNEY, pytest.mark.extended]
 EMPTY: Final = {
     "Overview": "There are no jobs yet",
     "Jobs": "There are no jobs yet",
