@@ -80,6 +80,7 @@ NOT_RUN: Final = {
     ("migration.md", "orch migrate"): "needs a Nomad cluster",
     ("multiregion.md", "multiregion {"): "needs two regions and a public image",
     ("multiregion.md", "orch { regions"): "needs two regions and a private image",
+    ("nodes.md", "orch node status"): "`-self` needs a node on the server's host",
     ("notifications.md", "orch webhook"): "names a receiver of the reader: tests/history runs these commands",
     ("quickstart.md", "orch dev"): RAY,
     ("recovery.md", "orch operator raft recover"): RAY,

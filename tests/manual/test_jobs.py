@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import threading
 from collections.abc import Iterator
+from datetime import datetime
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
@@ -15,6 +16,7 @@ import pytest
 from joserfc import jwk, jwt
 
 from orch.cli.main import main
+from orch.model.values import MINUTE
 from tests.manual.examples import example, examples
 from tests.manual.shell import Shell, cluster_shell
 from tests.manual.test_validation import FRAGMENT_WRAPPERS
@@ -78,6 +80,22 @@ def test_the_quick_start(shell: Shell) -> None:
     output = shell.run(example("quickstart.md", "orch job init"))
     assert re.search(r"127\.0\.0\.1:\d+", output)
     shell.allocation("example", "complete")
+
+
+def test_the_opening_examples_of_guides(shell: Shell) -> None:
+    ended = shell.run(example("outcomes.md", "exit code"))
+    assert "exit code 3" in ended and "dead (failed)" in ended
+    batch_job("observed", "", "true", shell)
+    shell.allocation("observed", "complete")
+    health = shell.run(example("health.md", "orch job status").replace("example", "observed"))
+    assert re.search(r"Status += dead", health) and json.loads(health.splitlines()[-1])["Status"] == "dead"
+    assert "nomad_orch_loop_lag" in shell.run(example("metrics.md", "curl"))
+
+
+def test_the_job_of_the_drivers_page(shell: Shell) -> None:
+    require_driver(shell, "exec")
+    run_job(shell, example("drivers.md", 'job "kernel"'))
+    shell.logs("kernel", "Linux")
 
 
 def test_the_web_service_and_the_clients_that_read_it(shell: Shell) -> None:
@@ -149,14 +167,19 @@ def test_the_python_job_imports_numpy(shell: Shell) -> None:
 def test_a_job_runs_after_its_dependency(shell: Shell) -> None:
     shell.write("after.py", example("batch.md", "after=[prepare]"))
     shell.run("python after.py")
-    shell.allocation("evaluate", "complete")
+    first, second = (
+        shell.client.get(f"/v1/allocation/{shell.allocation(job, 'complete')}").data for job in ("prepare", "evaluate")
+    )
+    finished, started = first["TaskStates"]["main"]["FinishedAt"], second["TaskStates"]["main"]["StartedAt"]
+    assert datetime.fromisoformat(finished) < datetime.fromisoformat(started)
 
 
 def test_the_queue_and_a_job_with_a_time_limit(shell: Shell) -> None:
     require_driver(shell, "exec")
     shell.run(example("queue.md", "$ orch queue").splitlines()[0].removeprefix("$ "))
     run_job(shell, example("queue.md", "max_run_duration").replace('job "evaluate"', 'job "limited"'))
-    shell.allocation("limited", "complete")
+    alloc = shell.client.get(f"/v1/allocation/{shell.allocation('limited', 'complete')}").data
+    assert alloc["Job"]["TaskGroups"][0]["MaxRunDuration"] == 20 * MINUTE
 
 
 def test_quotas_and_usage(shell: Shell) -> None:
