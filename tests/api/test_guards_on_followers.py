@@ -113,7 +113,8 @@ async def test_an_endless_template_fails_only_its_own_task(tmp_path: Path, text:
         for name, task in (("endless", templated), ("other", shell_task("true"))):
             await api.ok("PUT", "/v1/jobs", {"Job": job_of(name, task, Type="batch")})
         await api.alloc("other", "complete")
-        await api.alloc("endless", "failed")
+        (state,) = (await api.alloc("endless", "failed")).task_states.values()
+        assert any("template" in event.display_message.lower() for event in state.events), state.events
 
 
 async def test_the_largest_map_is_handed_out_in_bounded_steps_also_by_a_new_leader(tmp_path: Path) -> None:

@@ -88,6 +88,7 @@ async def test_a_watcher_catches_up_with_the_events_that_it_missed(
     with monkeypatch.context() as patch:
         inject(patch, Drainer, "observe")
         await probe.call("PUT", f"/v1/node/{node_id}/drain", {"DrainSpec": {"Deadline": 3600 * SECOND}})
+        await probe.sees({"orch.leader.faults": positive}, duty="drains")
     await until(lambda: probe.cluster.server.state().node(node_id).drain_strategy is None)
 
 

@@ -21,15 +21,16 @@ def other(monkeypatch: pytest.MonkeyPatch) -> Iterator[ThreadPoolExecutor]:
         yield executor
 
 
-def work() -> None:
+def work() -> bool:
+    """Whether this thread got the lock, and did not continue without it."""
     with hold_prepare_lock():
-        pass
+        return prepare_lock._own.has_turn
 
 
 def test_a_thread_that_gives_way_releases_the_lock(other: ThreadPoolExecutor) -> None:
     with hold_prepare_lock():
         give_way()
-        other.submit(work).result(DEADLINE)
+        assert other.submit(work).result(DEADLINE)
 
 
 def test_a_long_holder_blocks_others_only_until_the_lock_timeout(
@@ -37,7 +38,7 @@ def test_a_long_holder_blocks_others_only_until_the_lock_timeout(
 ) -> None:
     monkeypatch.setattr(prepare_lock, "LOCK_TIMEOUT", 0.01)
     with hold_prepare_lock():
-        other.submit(work).result(DEADLINE)
+        assert not other.submit(work).result(DEADLINE)
 
 
 def test_only_the_holding_thread_can_release_the_lock(other: ThreadPoolExecutor) -> None:
@@ -45,4 +46,4 @@ def test_only_the_holding_thread_can_release_the_lock(other: ThreadPoolExecutor)
         other.submit(give_way).result(DEADLINE)
         later = other.submit(work)
         assert not wait([later], timeout=0.05).done
-    later.result(DEADLINE)
+    assert later.result(DEADLINE)

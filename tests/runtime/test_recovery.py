@@ -226,7 +226,7 @@ def test_templates_and_identities_of_a_recovered_task_keep_updating(tmp_path: Pa
         node.wait(alloc, "complete")
 
 
-def test_an_identity_is_renewed_before_its_ttl_expires(tmp_path: Path) -> None:
+def test_an_identity_with_a_ttl_is_renewed_and_signals_its_task(tmp_path: Path) -> None:
     identities = [
         {"Name": "quiet", "File": True, "TTL": 400_000_000},
         {"Name": "loud", "File": True, "TTL": 400_000_000, "ChangeMode": "signal", "ChangeSignal": "SIGUSR1"},

@@ -36,7 +36,8 @@ def test_a_leader_is_elected_when_latency_exceeds_the_election_timeout(slow: dic
     calm = {"loss": 0.0, "duplicate": 0.0, "late": 0.0, "max_append_bytes": 2**20, "max_inflight": 20}
     for seed in range(5):
         usual = replace(draw_options(seed), pre_vote=True, check_quorum=True)  # as on every real server
-        RAFT.run(replace(usual, servers=3, faults=("crash_leader",), election_ticks=7, **calm, **slow), None)
+        options = replace(usual, servers=3, faults=("crash_leader",), election_ticks=7, **calm, **slow)
+        assert World(options).run().committed, f"seed {seed}: no leader committed an entry"
 
 
 def test_same_seed_gives_the_same_trace_in_another_process() -> None:

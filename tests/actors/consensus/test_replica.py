@@ -63,8 +63,11 @@ async def test_a_lagging_follower_catches_up_from_a_snapshot(tmp_path: Path, mon
             await cluster.server.ask("job.register", {"Job": sleeper(f"job-{number}")})
         for server in cluster.servers.values():
             await server.replica.need_snapshot()
+        snapshots = Path(cluster.server_dir(away.id), "snapshots")
+        before = set(snapshots.glob("*.snapshot"))
         back = cluster.start_server(away.id, (1, 2, 3))
         await until(lambda: len(list(back.state().jobs())) == 9)
+        await until(lambda: set(snapshots.glob("*.snapshot")) - before)
         await cluster.server.ask("job.register", {"Job": sleeper("last")})
         await until(lambda: back.state().job("default", "last") is not None)
 

@@ -54,7 +54,7 @@ def test_evaluations_of_a_dead_scheduler_go_to_another_scheduler(tmp_path: Path,
             assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
             cluster.start_scheduler("other")
             mortal.dies.set()
-            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+            await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -70,7 +70,7 @@ def test_evaluations_of_a_stopped_scheduler_go_to_another_scheduler(tmp_path: Pa
             assert [bundle.eval.id for bundle in work.bundles] == [response["EvalID"]]
             cluster.start_scheduler("other")
             stopped.is_stopped = True
-            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+            await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -103,7 +103,7 @@ def test_a_pending_dequeue_of_a_dead_scheduler_gets_no_evaluation(tmp_path: Path
             await until(asks.done, timeout=SOON)
             response = await cluster.server.ask("job.register", {"Job": JOB})
             cluster.start_scheduler("other")
-            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+            await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -117,7 +117,7 @@ def test_an_evaluation_is_redelivered_when_the_dequeue_response_is_lost(tmp_path
             response = await cluster.server.ask("job.register", {"Job": JOB})
             await until(cluster.server.deliveries)
             cluster.peers.cut.clear()
-            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+            await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
     asyncio.run(run())
 
@@ -127,9 +127,11 @@ def test_a_scheduler_reloads_its_view_after_a_checksum_mismatch(tmp_path: Path) 
         async with local_cluster(tmp_path, nodes=1, schedulers=1) as cluster:
             (scheduler,) = cluster.schedulers.values()
             await until(lambda: scheduler._view.size)
-            scheduler._view.checksum += 1
+            drifted = scheduler._view
+            drifted.checksum += 1
             response = await cluster.server.ask("job.register", {"Job": JOB})
-            await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+            await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+            await until(lambda: scheduler._view is not drifted and scheduler._view.size == 1, timeout=SOON)
 
     asyncio.run(run())
 
@@ -156,8 +158,8 @@ def test_schedulers_keep_their_view_when_the_leader_changes(tmp_path: Path, monk
 
 async def _place(cluster: LocalCluster, name: str) -> None:
     response = await cluster.server.ask("job.register", {"Job": JOB | {"ID": name}})
-    await until(lambda: _is_terminal(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
+    await until(lambda: _is_complete(cluster.server.state().eval(response["EvalID"])), timeout=SOON)
 
 
-def _is_terminal(evaluation: Evaluation | None) -> bool:
-    return evaluation is not None and evaluation.is_terminal
+def _is_complete(evaluation: Evaluation | None) -> bool:
+    return evaluation is not None and evaluation.status == "complete"

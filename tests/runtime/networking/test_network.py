@@ -158,10 +158,11 @@ def test_a_concurrently_released_lease_does_not_break_the_lookup(
 
 
 def test_many_networks_are_created_and_removed_concurrently(node: TestNode) -> None:
-    short = job({"script": "true"}, type="batch", Networks=NETWORK)
+    hosts = Path("/proc/self/ns/net").readlink()
+    short = job({"script": f"readlink /proc/self/ns/net | grep -vF '{hosts}'"}, type="batch", Networks=NETWORK)
     allocs = [node.submit(short) for _ in range(60)]
     for alloc in allocs:
-        node.wait(alloc, "complete")
+        assert not node.wait(alloc, "complete").task_states["main"].failed, "the task ran in the host's network"
     wait_until(lambda: not any(map(traces, allocs)), "everything to be removed")
 
 
