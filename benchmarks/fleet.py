@@ -8,11 +8,11 @@ follow their configuration. On exit the nodes stop sending heartbeats, like host
 
 from __future__ import annotations
 
-import argparse
 import signal
 import sys
 from threading import Event
 
+from benchmarks.support import argument_parser
 from orch import cluster
 from orch.actors.supervisor import actor_names, end_actor
 from orch.agent.settings import FakeNodeSettings
@@ -21,9 +21,8 @@ from orch.model.errors import OrchError
 
 def main() -> None:
     """Add the nodes, wait, and remove them."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__, nodes=10_000)
     parser.add_argument("--address", default="auto", help="of the Ray cluster on which `orch up` was called")
-    parser.add_argument("--nodes", type=int, default=10_000)
     parser.add_argument("--agents", type=int, default=0, help="default: one per 5,000 nodes")
     parser.add_argument("--pool", default="default", help="node pool, which must exist")
     parser.add_argument("--failures", type=int, default=0, help="of a million starts of tasks, how many fail")

@@ -12,61 +12,28 @@ libraries lower it, so run no other Ray on the machine.
 
 from __future__ import annotations
 
-import argparse
 import compileall
 import re
-import signal
 import statistics
-import subprocess
-import sys
-import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import psutil
 
 import orch
-from benchmarks.support import job, report
+from benchmarks.clusters import orch_dev
+from benchmarks.support import argument_parser, job, note, report
 from orch.client.sync_client import Client
-from tests.support.ports import free_port
-from tests.support.ray_cluster import BIN
 from tests.support.wait import wait_until
 
 MIB: Final = 1 << 20
 IN_FLIGHT: Final = 500
 """Dispatched jobs that may be incomplete at one time."""
 NODE_OPTIONS: Final = ("driver.mock_driver.enable=1",)
-
-
-class Dev(NamedTuple):
-    """A running `orch dev`, and the seconds that its start took."""
-
-    process: psutil.Popen
-    client: Client
-    seconds: float
-
-
-@contextmanager
-def orch_dev(*flags: str) -> Iterator[Dev]:
-    """Run `orch dev` as a user does."""
-    port = free_port()
-    with tempfile.TemporaryDirectory() as directory, (log := Path(directory) / "dev.log").open("wb") as out:
-        begin = time.monotonic()
-        command = [str(BIN / "orch"), "dev", "-http-port", str(port), *flags]
-        process = psutil.Popen(command, stdout=out, stderr=out, stdin=subprocess.DEVNULL)
-        try:
-            wait_until(lambda: b"ready after" in log.read_bytes() or process.poll() is not None, "orch dev to be ready")
-            assert process.poll() is None, log.read_text()
-            yield Dev(process, Client(f"http://127.0.0.1:{port}"), time.monotonic() - begin)
-        finally:
-            if process.poll() is None:
-                process.send_signal(signal.SIGTERM)
-            process.wait()
 
 
 def memory_by_role(root: psutil.Process) -> Counter[str]:
@@ -96,7 +63,7 @@ def measure_idle(runs: int, settle: float) -> None:
             time.sleep(settle)
             starts.append(dev.seconds)
             memories.append(memory_by_role(dev.process))
-            print(f"started in {starts[-1]:.1f} s, {memories[-1].total():.0f} MiB", file=sys.stderr)
+            note(f"started in {starts[-1]:.1f} s, {memories[-1].total():.0f} MiB")
     report("dev.start", statistics.median(starts), "s", runs=runs, each=[round(one, 2) for one in starts])
     median = sorted(memories, key=Counter.total)[runs // 2]
     report("dev.idle_memory", median.total(), "MiB", runs=runs, settle=settle, by_role=rounded(median))
@@ -164,12 +131,9 @@ def rounded(memory: Counter[str]) -> dict[str, int]:
 
 def main() -> None:
     """Measure and print."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__, runs=3, cycles=5, dispatches=10_000)
     parser.add_argument("what", choices=("idle", "cycles"))
-    parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--settle", type=float, default=5.0)
-    parser.add_argument("--cycles", type=int, default=5)
-    parser.add_argument("--dispatches", type=int, default=10_000)
     parser.add_argument("--driver", choices=("mock_driver", "raw_exec"), default="mock_driver")
     options = parser.parse_args()
     compileall.compile_dir(Path(orch.__file__).parent, quiet=1)  # as an installation does

@@ -13,12 +13,10 @@ job has no return value, so its result is read from its log. `embedding` needs t
 
 from __future__ import annotations
 
-import argparse
 import functools
 import multiprocessing
 import os
 import shlex
-import socket
 import sys
 import tempfile
 import threading
@@ -33,10 +31,11 @@ from typing import Any, Final
 import psutil
 
 import orch
-from benchmarks.support import report, spread
-from orch import cluster
+from benchmarks.clusters import dev_cluster
+from benchmarks.support import argument_parser, report, spread
 from orch.agent.own_ray import private_home, set_ray_environment
-from orch.agent.settings import ClusterSettings
+from tests.support.ports import free_port
+from tests.support.wait import wait_until
 
 WARM_UP: Final = 2
 TIMEOUT: Final = 120.0
@@ -60,18 +59,11 @@ def measure(name: str, double: Callable[[int], int], runs: int) -> None:
     spread(name, seconds[WARM_UP:], runs=runs)
 
 
-def free_port() -> int:
-    """A port on loopback that is free now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 @contextmanager
 def orch_cluster() -> Iterator[None]:
     """A development cluster that has made a call."""
-    with cluster.dev(ClusterSettings(http_port=free_port())) as running:
-        orch.connect(running.address)
+    with dev_cluster() as client:
+        orch.connect(client.address)
         orch.function(abs).submit(0).result(TIMEOUT)
         yield
 
@@ -105,10 +97,7 @@ def latency_on_ray(runs: int) -> None:
 
     def double(number: int) -> int:
         job_id = client.submit_job(entrypoint=shlex.join((sys.executable, "-c", f"print(2 * {number})")))
-        deadline = time.monotonic() + TIMEOUT
-        while not client.get_job_status(job_id).is_terminal():
-            assert time.monotonic() < deadline, f"Ray job {job_id} did not finish in {TIMEOUT:g} s"
-            time.sleep(POLL_SECONDS)
+        wait_until(lambda: client.get_job_status(job_id).is_terminal(), f"Ray job {job_id}", TIMEOUT, POLL_SECONDS)
         return int(client.get_job_logs(job_id).split()[-1])
 
     port = free_port()
@@ -250,9 +239,8 @@ BENCHMARKS: Final = {
 
 def main() -> None:
     """Measure both sides, or the side that the command line names."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__, runs=20)
     parser.add_argument("benchmark", nargs="?", choices=BENCHMARKS, default="latency")
-    parser.add_argument("--runs", type=int, default=20)
     parser.add_argument("--only", choices=("orch", "ray", "pool"))
     options = parser.parse_args()
     if options.benchmark == "latency" and options.only != "orch" and find_spec("aiohttp_cors") is None:

@@ -1,6 +1,6 @@
 """Write throughput of 1 and 3 servers, and the pause after a leader failure. Prints JSON lines.
 
-Run: python -m benchmarks.group [directory for the logs]
+    python -m benchmarks.group [--kills 100] [DIRECTORY]
 
 Writes are measured with all servers in one process and one event loop, with real logs and without Ray, so the figure
 excludes the cost of Ray calls. Failover is measured with real Ray actors on three raylets.
@@ -10,16 +10,13 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import json
-import math
-import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 
 import psutil
 
+from benchmarks.support import argument_parser, note, report, spread
 from orch.model.command import NamespaceUpsert
 from orch.model.errors import OrchError
 from orch.model.security import Namespace
@@ -29,12 +26,6 @@ from tests.support.wait import wait_until
 from tests.support.writes import Writers
 
 SECONDS = 3.0
-KILLS = 100
-
-
-def tell(**facts: object) -> None:
-    """Print one measurement."""
-    print(json.dumps(facts), flush=True)
 
 
 async def measure_writes(folder: Path, servers: int, at_once: int) -> None:
@@ -54,16 +45,10 @@ async def measure_writes(folder: Path, servers: int, at_once: int) -> None:
         cpu = time.process_time()
         await asyncio.gather(*(propose(number) for number in range(at_once)))
         cpu = time.process_time() - cpu
-    ordered = sorted(taken)
-    tell(
-        what="writes",
-        servers=servers,
-        at_once=at_once,
-        writes_per_s=round(len(taken) / SECONDS),
-        p50_ms=round(statistics.median(ordered) * 1e3, 2),
-        p99_ms=round(ordered[int(len(ordered) * 0.99)] * 1e3, 2),
-        cpu_us_each=round(cpu / len(taken) * 1e6),
-    )
+    config = {"servers": servers, "at_once": at_once}
+    report("writes.rate", len(taken) / SECONDS, "1/s", **config)
+    spread("writes.latency", taken, **config)
+    report("writes.cpu", cpu / len(taken) * 1e6, "us/write", **config)
 
 
 def is_serving(group: Group, place: int) -> bool:
@@ -76,25 +61,23 @@ def is_serving(group: Group, place: int) -> bool:
         return False
 
 
-def measure_failover(folder: Path) -> None:
+def measure_failover(folder: Path, kills: int) -> None:
     """Time from kill -9 of the leader of three servers under load until a later write is accepted.
 
     Each kill waits until the previous victim is back. With two servers down, the pause is the time of a restart.
     """
     with three_servers(folder) as group:
         writers, pauses = Writers(group.addresses), list[float]()
-        for kill in range(KILLS):
+        for kill in range(kills):
             wait_until(lambda: all(is_serving(group, place) for place in (1, 2, 3)), "all three servers")
             goal = len(writers.acks) + 100
             wait_until(lambda goal=goal: len(writers.acks) > goal, "writes to resume")
             pauses.append(group.kill_leader(writers))
-            tell(what="failover", kill=kill + 1, seconds=round(pauses[-1], 2))
+            note(f"kill {kill + 1}: {pauses[-1]:.2f} s")
         writers.stop()
         group.check(writers)
-    ordered = sorted(pauses)
-    p99, longest = (round(ordered[math.ceil(len(ordered) * share) - 1], 2) for share in (0.99, 1))
-    p50 = round(statistics.median(pauses), 2)
-    tell(what="failover", kills=KILLS, p50_s=p50, p99_s=p99, max_s=longest, writes=len(writers.acks))
+    spread("failover", pauses, kills=kills, writes=len(writers.acks))
+    report("failover.max", max(pauses) * 1e3, "ms", kills=kills)
 
 
 async def measure_all_writes(folder: Path) -> None:
@@ -104,13 +87,16 @@ async def measure_all_writes(folder: Path) -> None:
             await measure_writes(folder / f"{servers}-{at_once}", servers, at_once)
 
 
-def main(folder: Path) -> None:
+def main() -> None:
     """Run all measurements."""
+    parser = argument_parser(__doc__, kills=100)
+    parser.add_argument("directory", nargs="?", help="where the logs are written")
+    wanted = parser.parse_args()
     gc.freeze()
-    asyncio.run(measure_all_writes(folder))
-    measure_failover(folder / "failover")
+    with tempfile.TemporaryDirectory(dir=wanted.directory) as directory:
+        asyncio.run(measure_all_writes(Path(directory)))
+        measure_failover(Path(directory, "failover"), wanted.kills)
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(dir=sys.argv[1] if len(sys.argv) > 1 else None) as place:
-        main(Path(place))
+    main()

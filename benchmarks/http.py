@@ -15,7 +15,6 @@ import json
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -27,7 +26,8 @@ from uuid import UUID
 
 import psutil
 
-from benchmarks.support import job, report
+from benchmarks.clusters import server_process
+from benchmarks.support import add_only, argument_parser, job, percentile, report
 from orch.actors.consensus.replica import Applied
 from orch.client.async_client import AsyncClient
 from orch.entry import calm_collector
@@ -36,7 +36,6 @@ from orch.model.command import Command, EvalUpdate, NodeRegister, NodeUpdateElig
 from orch.model.evaluation import Evaluation
 from orch.model.node import Node
 from tests.support.cluster import LocalCluster, until
-from tests.support.ports import free_port
 
 CONNECTIONS: Final = 16
 REQUESTS: Final = 8_000
@@ -67,8 +66,7 @@ async def serve(folder: Path, port: int, nodes: int) -> None:
             )
         )
     calm_collector()
-    http = asyncio.create_task(serve_http(server, "127.0.0.1", port))
-    print("ready", flush=True)
+    http = asyncio.create_task(serve_http(server, "127.0.0.1", port, on_open=lambda: print(flush=True)))
     loop = asyncio.get_running_loop()
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         _, rate, seconds, topic = line.split()
@@ -293,7 +291,7 @@ def slow_answers(port: int, seconds: float) -> float:
         taken.append(time.monotonic() - began)
         connection.close()
         time.sleep(0.01)
-    return sorted(taken)[int(len(taken) * 0.99)] * 1e3
+    return percentile(taken, 99) * 1e3
 
 
 async def _send(server: Measured, data: bytes, more_mib: int = 0) -> bytes:
@@ -315,42 +313,23 @@ async def _send(server: Measured, data: bytes, more_mib: int = 0) -> bytes:
 
 async def main() -> None:
     """Measure everything."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name, default in (("nodes", 10_000), ("waiting", 1_000), ("readers", 100), ("events", 5_000)):
-        parser.add_argument(f"--{name}", type=int, default=default)
-    parser.add_argument("--only", default="", help="one of: rate, lists, waiting, attack, events")
+    parser = argument_parser(__doc__, nodes=10_000, waiting=1_000, readers=100, events=5_000)
+    add_only(parser, ("rate", "lists", "waiting", "attack", "events"))
     parser.add_argument("--serve", nargs=2, metavar=("FOLDER", "PORT"), help=argparse.SUPPRESS)
     wanted = parser.parse_args()
     if wanted.serve:
         return await serve(Path(wanted.serve[0]), int(wanted.serve[1]), wanted.nodes)
-    with tempfile.TemporaryDirectory(prefix="orch-http-") as directory:
-        port = free_port()
-        command = [
-            sys.executable,
-            "-m",
-            "benchmarks.http",
-            "--nodes",
-            str(wanted.nodes),
-            "--serve",
-            directory,
-            str(port),
-        ]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-            assert process.stdout is not None and process.stdin is not None
-            assert process.stdout.readline() == "ready\n", "the server did not start"
-            server = Measured(f"http://127.0.0.1:{port}", process)
-            await until(lambda: _answers(port))
-            steps: dict[str, Callable[[], Awaitable[None]]] = {
-                "rate": lambda: _rates(server),
-                "lists": lambda: lists(server, wanted.nodes),
-                "waiting": lambda: waiting(server, wanted.waiting),
-                "attack": lambda: attack(server),
-                "events": lambda: _events(server, wanted.readers, wanted.events),
-            }
-            for name, step in steps.items():
-                if wanted.only in ("", name):
-                    await step()
-            process.stdin.close()
+    with server_process("benchmarks.http", f"--nodes={wanted.nodes}") as (process, port):
+        server = Measured(f"http://127.0.0.1:{port}", process)
+        steps: dict[str, Callable[[], Awaitable[None]]] = {
+            "rate": lambda: _rates(server),
+            "lists": lambda: lists(server, wanted.nodes),
+            "waiting": lambda: waiting(server, wanted.waiting),
+            "attack": lambda: attack(server),
+            "events": lambda: _events(server, wanted.readers, wanted.events),
+        }
+        for name in wanted.only:
+            await steps[name]()
 
 
 async def _rates(server: Measured) -> None:
@@ -363,13 +342,6 @@ async def _rates(server: Measured) -> None:
 async def _events(server: Measured, readers: int, rate: int) -> None:
     for topic in TOPICS:
         await events(server, readers, rate, topic)
-
-
-def _answers(port: int) -> bool:
-    import socket
-
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 if __name__ == "__main__":

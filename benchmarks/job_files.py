@@ -5,16 +5,14 @@ Each figure is the best CPU time of several runs on one core, so other load on t
 
 from __future__ import annotations
 
-import json
 import os
 import resource
 import subprocess
 import sys
-import time
-from collections.abc import Callable
+from functools import partial
 from typing import Final
 
-from orch.model.job import Job
+from benchmarks.support import best_cpu_seconds, report
 from orch.spec.diff import job_diff
 from orch.spec.load import load
 
@@ -61,21 +59,6 @@ def job_file(groups: int, memory: int = 256) -> str:
     return f'variable "version" {{\n  default = "1.2"\n}}\n\njob "shop" {{{inner}}}\n'
 
 
-def best(step: Callable[[], object], runs: int = RUNS) -> float:
-    """Milliseconds of the fastest run."""
-    times = []
-    for _ in range(runs):
-        start = time.process_time()
-        step()
-        times.append(time.process_time() - start)
-    return round(min(times) * 1000, 2)
-
-
-def tell(what: str, milliseconds: float, most: float) -> None:
-    """Print one figure and its target."""
-    print(json.dumps({"what": what, "ms": milliseconds, "target_ms": most}), flush=True)
-
-
 def whole_process() -> float:
     """The CPU milliseconds of a whole `orch job validate` process for one file, without a cluster."""
     program = [sys.executable, "-c", "from orch.cli.main import run; run()"]
@@ -96,14 +79,16 @@ def whole_process() -> float:
 
 def main() -> None:
     """Run all measurements."""
-    for groups, most in ((3, 10), (156, 500)):
-        text = job_file(groups)
-        tell(f"load a file of {text.count(chr(10))} lines", best(lambda text=text: load(text)), most)  # type: ignore[misc]
-    old, new = load(job_file(50)), load(job_file(50, memory=512))
-    same: Job = load(job_file(50))
-    tell("diff of 50 tasks, all changed", best(lambda: job_diff(old, new)), 5)
-    tell("see that 50 tasks are the same", best(lambda: old.asks_same(same)), 5)
-    tell("orch job validate, the whole process", min(whole_process() for _ in range(9)), 300)
+    old, new, same = load(job_file(50)), load(job_file(50, memory=512)), load(job_file(50))
+    small, large = job_file(3), job_file(156)
+    for name, target_ms, step in (
+        (f"load a file of {len(small.splitlines())} lines", 10, partial(load, small)),
+        (f"load a file of {len(large.splitlines())} lines", 500, partial(load, large)),
+        ("diff of 50 tasks, all changed", 5, partial(job_diff, old, new)),
+        ("see that 50 tasks are the same", 5, partial(old.asks_same, same)),
+    ):
+        report(name, best_cpu_seconds(step, RUNS) * 1e3, "ms", target_ms=target_ms)
+    report("orch job validate, the whole process", min(whole_process() for _ in range(9)), "ms", target_ms=300)
 
 
 if __name__ == "__main__":

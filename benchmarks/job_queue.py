@@ -7,10 +7,8 @@ machine. Each figure is one JSON line.
 
 from __future__ import annotations
 
-import argparse
 import gc
 import statistics
-import sys
 import time
 from collections import Counter, deque
 from collections.abc import Iterator
@@ -18,7 +16,7 @@ from itertools import count
 from random import Random
 from typing import Any, Final, NamedTuple
 
-from benchmarks.support import report
+from benchmarks.support import argument_parser, note, report
 from benchmarks.virtual_cluster import VirtualCluster, job, machine
 from orch.model.alloc import Allocation
 
@@ -76,7 +74,7 @@ class Backlogged:
 
 def cost(sizes: list[int], jobs: int, workload: str) -> None:
     """Compare backlogs in alternating rounds. `uniform` jobs have one size, and `mixed` jobs nearly all differ."""
-    print(f"queueing {sum(sizes)} {workload} jobs", file=sys.stderr)
+    note(f"queueing {sum(sizes)} {workload} jobs")
     backlogs = {size: Backlogged(size, is_mixed=workload == "mixed") for size in sizes}
     gc.collect()
     gc.freeze()
@@ -163,7 +161,7 @@ def _gpus_of(job_id: str) -> int:
 def trace(gpus: int, hours: float, seed: int) -> None:
     """Report orch's policy and strict FIFO."""
     for policy in ("orch", "fifo"):
-        print(f"playing {hours:g} hours with policy {policy}", file=sys.stderr)
+        note(f"playing {hours:g} hours with policy {policy}")
         outcome = play(gpus=gpus, hours=hours, seed=seed, is_fifo=policy == "fifo")
         config = {"policy": policy, "gpus": gpus, "hours": hours, "seed": seed}
         report("trace.allocated", outcome.allocated * 100, "%", **config)
@@ -178,7 +176,7 @@ def trace(gpus: int, hours: float, seed: int) -> None:
 
 def main() -> None:
     """Run the benchmark that the command line names."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argument_parser(__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     of_cost, of_trace = commands.add_parser("cost"), commands.add_parser("trace")
     of_cost.add_argument("--queued", type=int, nargs="+", default=[1_000, 10_000])

@@ -6,7 +6,7 @@ The benchmark starts a cluster of fake nodes on this machine, fills it, and runs
 repeatedly reads a single job: `.others` is the longest such request. With `--data-dir` the filled cluster is kept, and
 the next run starts from it.
 
-Steps: rest, single, burst, lists, commands, save, snapshot, scheduler, server, collect.
+`--only` gives the steps and their order.
 """
 
 from __future__ import annotations
@@ -14,25 +14,22 @@ from __future__ import annotations
 import argparse
 import os
 import subprocess
-import sys
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from typing import Any, Final
 
 import psutil
 
-from benchmarks.scale import PATIENCE, POOL, PORT, Placed, Run, Size, burst, processor_times, progress, single
-from benchmarks.support import job, report
+from benchmarks.clusters import ORCH, POOL, TIMEOUT, Placed, add_fake_nodes, dev_cluster, poll
+from benchmarks.scale import Run, Size, burst, processor_times, single, started_allocations
+from benchmarks.support import add_only, argument_parser, job, progress, report
 from orch import cluster
 from orch.actors.supervisor import actor_names
-from orch.agent.settings import ClusterSettings, FakeNodeSettings
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
-from orch.model.values import MILLISECOND
 
 COUNT: Final = 1_000
 """Allocations of each filler job."""
@@ -114,7 +111,7 @@ def fill(run: Run, others: Others, allocs: int, kind: str) -> None:
             }
             placed.wait(sent)
     began = time.monotonic()
-    while started(run) < allocs - there * COUNT and time.monotonic() < began + PATIENCE:
+    while started_allocations(run) < allocs - there * COUNT and time.monotonic() < began + TIMEOUT:
         time.sleep(0.5)
     report("fill.reported", time.monotonic() - began, "s")
 
@@ -124,11 +121,6 @@ def _held(number: int, kind: str) -> dict[str, Any]:
     if kind == "batch":
         document["TaskGroups"][0]["Tasks"][0] |= {"Driver": "mock_driver", "Config": {"run_for": "1000h"}}
     return document
-
-
-def started(run: Run) -> int:
-    """How many allocations the fake nodes have started."""
-    return sum(cluster.ask_actor(name, "ping", timeout=60.0)["started"] for name in run.actors)
 
 
 def rest(run: Run, others: Others) -> None:
@@ -157,11 +149,10 @@ def lists(run: Run, others: Others) -> None:
 
 def commands(run: Run, others: Others) -> None:
     """Time CLI commands as whole processes."""
-    program = str(Path(sys.executable).with_name("orch"))
     environment = {**os.environ, "ORCH_ADDR": run.clients[0].address}
     for words in (["status"], ["job", "status"], ["job", "status", ANY], ["node", "status"]):
         with others.during("orch " + " ".join(words)):
-            done = subprocess.run([program, *words], env=environment, capture_output=True, check=False)
+            done = subprocess.run([ORCH, *words], env=environment, capture_output=True, check=False)
         if done.returncode:
             report("failed", done.returncode, done.stderr.decode()[-300:])
 
@@ -182,16 +173,8 @@ def snapshot(run: Run, others: Others) -> None:
 
 def _next_job(run: Run, name: str) -> None:
     """Submit a job and wait until it is placed, retrying on errors."""
-    while True:
-        with suppress(OrchError):
-            run.clients[0].put("/v1/jobs", {"Job": job(name, NodePool=POOL)})
-            break
-        time.sleep(0.05)
-    while True:
-        with suppress(OrchError):
-            if run.clients[0].get(f"/v1/job/{name}/allocations").data:
-                return
-        time.sleep(0.05)
+    poll(lambda: run.clients[0].put("/v1/jobs", {"Job": job(name, NodePool=POOL)}), "the job to be accepted")
+    poll(lambda: run.clients[0].get(f"/v1/job/{name}/allocations").data, "the job to be placed")
 
 
 def scheduler(run: Run, others: Others) -> None:
@@ -206,11 +189,7 @@ def server(run: Run, others: Others) -> None:
     """Time from kill -9 of the server until it serves reads, accepts writes, and places the next job."""
     os.kill(cluster.ask_actor("server-1", "ping", timeout=60.0)["pid"], 9)
     began = time.monotonic()
-    while True:
-        with suppress(OrchError):
-            run.clients[0].get(f"/v1/job/{PROBE}")
-            break
-        time.sleep(0.05)
+    poll(lambda: run.clients[0].get(f"/v1/job/{PROBE}"), "the server to serve reads")
     report("server.answers", time.monotonic() - began, "s")
     with others.during("server.places"):
         _next_job(run, f"after-server-{time.time_ns()}")
@@ -242,7 +221,7 @@ def _running(run: Run) -> int:
 
 
 def _wait(is_done: Callable[[], bool]) -> None:
-    end = time.monotonic() + 3 * PATIENCE
+    end = time.monotonic() + 3 * TIMEOUT
     while time.monotonic() < end:
         with suppress(OrchError):
             if is_done():
@@ -267,36 +246,28 @@ STEPS: Final[Mapping[str, Callable[[Run, Others], None]]] = {
 
 def measure(wanted: argparse.Namespace) -> None:
     """Start a cluster, fill it, and run the selected steps."""
-    settings = ClusterSettings(http_port=PORT, schedulers=wanted.schedulers)
     began = time.monotonic()
-    with cluster.dev(settings, data_dir=wanted.data_dir) as alive:
+    with dev_cluster(data_dir=wanted.data_dir, schedulers=wanted.schedulers) as client:
         report("cluster.started", time.monotonic() - began, "s")
-        client = Client(alive.address)
-        _wait(lambda: client.put("/v1/node/pools", {"Name": POOL}) is not None)
-        _wait(lambda: client.put("/v1/jobs", {"Job": job(PROBE, count=0, NodePool=POOL)}) is not None)
-        others = Others(alive.address)
-        nodes = FakeNodeSettings(
-            actor="fake", servers=("server-1",), size=wanted.nodes, node_pool=POOL, start_after=MILLISECOND
-        )
+        poll(lambda: client.put("/v1/jobs", {"Job": job(PROBE, count=0)}), "the API")
+        others = Others(client.address)
         with others.during("nodes.registered"):
-            actors = cluster.start_fake_nodes(nodes, agents=wanted.agents, progress=progress)
+            actors = add_fake_nodes(client, wanted.nodes, agents=wanted.agents)
         size = Size(wanted.nodes, wanted.schedulers, 1, wanted.allocs)
         run = Run(size, wanted, (client,), actors, [])
         fill(run, others, wanted.allocs, wanted.kind)
         memory("filled")
-        for name in wanted.only.split(","):
+        for name in wanted.only:
             STEPS[name](run, others)
         memory("end")
 
 
 def main() -> None:
     """Measure one cluster."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    for name, default in (("nodes", 100_000), ("allocs", 1_000_000), ("schedulers", 1), ("agents", 4)):
-        parser.add_argument(f"--{name}", type=int, default=default)
+    parser = argument_parser(__doc__, nodes=100_000, allocs=1_000_000, schedulers=1, agents=4)
     parser.add_argument("--kind", default="service", choices=("service", "batch"))
     parser.add_argument("--data-dir", default="", help="keep the cluster there, for the next run")
-    parser.add_argument("--only", default=",".join(STEPS), help="steps, in this order")
+    add_only(parser, STEPS)
     parser.set_defaults(jobs=50, count=100, single=20)
     measure(parser.parse_args())
 

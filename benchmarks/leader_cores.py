@@ -1,11 +1,10 @@
 """CPU cost of the leader's components: `python -m benchmarks.leader_cores` prints one JSON line per measurement.
 
-CPU time is measured, so other load has little effect. `us` (best) and `us_median` are microseconds per unit.
+CPU time is measured, so other load has little effect. Each figure is the best of several runs, with their median.
 """
 
 from __future__ import annotations
 
-import json
 import statistics
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ from itertools import count
 from random import Random
 from typing import Final
 
+from benchmarks.support import report
 from orch.broker.apply import plan_command
 from orch.broker.eval_broker import EvalBroker
 from orch.broker.loads import NodeLoads
@@ -57,9 +57,8 @@ ADDRESS: Final = "10.0.0.1"
 def main() -> None:
     """Measure everything and print it."""
     for name, unit, units, run in measurements():
-        times = sorted(run() / units * 1e6 for _ in range(RUNS))
-        best, median = round(times[0], 2), round(statistics.median(times), 2)
-        print(json.dumps({"what": name, "unit": unit, "us": best, "us_median": median}))
+        times = [run() / units * 1e6 for _ in range(RUNS)]
+        report(name, min(times), f"us/{unit}", median=round(statistics.median(times), 3))
 
 
 def measurements() -> Iterator[tuple[str, str, int, Callable[[], float]]]:

@@ -5,19 +5,14 @@ python -m benchmarks.ledger [--burst 400] [--turns 2]
 
 from __future__ import annotations
 
-import argparse
-
-from benchmarks.support import Processor, report
+from benchmarks.support import Processor, argument_parser, report
 from benchmarks.whole import burst
 from tests.ledger.shared_host import shared_host
 
 
 def main() -> None:
     """Print the best rate of each setting, and their ratio."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--burst", type=int, default=400)
-    parser.add_argument("--turns", type=int, default=2)
-    wanted = parser.parse_args()
+    wanted = argument_parser(__doc__, burst=400, turns=2).parse_args()
     processor = Processor()
     best = {"true": 0.0, "false": 0.0}
     with shared_host(gpus=1) as host:

@@ -14,15 +14,12 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import socket
 import statistics
-import subprocess
-import sys
 import tempfile
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -30,12 +27,13 @@ from typing import Final, NamedTuple
 import aiohttp
 import psutil
 
+from benchmarks.clusters import CLIENTS, orch_dev, started
 from benchmarks.load import Load, Timing
 from benchmarks.nomad_peer import HOST, NomadNodes, server_command
-from benchmarks.support import report
+from benchmarks.support import add_only, argument_parser, note, report, spread
 from benchmarks.workload import identical_job, mixed_job
+from tests.support.ports import free_port
 
-CLIENTS: Final = 16
 RUN_SECONDS: Final = 900.0
 IDLE_SECONDS: Final = 0.4
 IDLE_SHARE: Final = 0.35
@@ -73,9 +71,12 @@ class Cluster(NamedTuple):
     load: Load
 
 
-def progress(text: str) -> None:
-    """Show progress."""
-    print(text, file=sys.stderr, flush=True)
+class Measured(NamedTuple):
+    """Each job's seconds until placement, placements a second, and CPU µs per placement by kind of process."""
+
+    waits: list[float]
+    rate: float
+    costs: dict[str, float]
 
 
 @cache
@@ -123,64 +124,41 @@ async def submit(cluster: Cluster, case: Case) -> list[Timing]:
     return await cluster.load.submit(jobs, clients=clients, one_at_a_time=case.one_at_a_time)
 
 
-async def measure(cluster: Cluster, case: Case, wanted: argparse.Namespace) -> float:
-    """Print the figures of a case, and return its main figure."""
-    config = {"system": cluster.system, "nodes": wanted.nodes, "jobs": case.jobs, "count": case.allocations}
+async def run_case(cluster: Cluster, case: Case) -> Measured:
+    """Submit the jobs of a case to an idle cluster, and check that all are placed."""
     before = await wait_until_idle(cluster)
     timings = await submit(cluster, case)
     spent = await wait_until_idle(cluster) - before
     total, placed = case.jobs * case.allocations, await cluster.load.count_allocations(f"{case.name}-job-")
     assert placed == total, f"{cluster.system} has {placed} of the {total} allocations of {case.name}"
-    waits = sorted((one.placed - one.submitted) * 1e3 for one in timings)
-    rate = total / (max(one.placed for one in timings) - min(one.submitted for one in timings))
-    report(f"{case.name}.submit_to_placed.p50", statistics.median(waits), "ms", **config)
-    report(f"{case.name}.submit_to_placed.p99", waits[len(waits) * 99 // 100], "ms", **config)
+    return Measured(
+        waits=[one.placed - one.submitted for one in timings],
+        rate=total / (max(one.placed for one in timings) - min(one.submitted for one in timings)),
+        costs={kind: seconds / total * 1e6 for kind, seconds in spent.most_common()},
+    )
+
+
+async def measure(cluster: Cluster, case: Case, wanted: argparse.Namespace) -> float:
+    """Print the figures of a case, and return its main figure."""
+    config = {"system": cluster.system, "nodes": wanted.nodes, "jobs": case.jobs, "count": case.allocations}
+    waits, rate, costs = await run_case(cluster, case)
+    spread(f"{case.name}.submit_to_placed", waits, **config)
     if case.one_at_a_time:
-        progress(f"{cluster.system} {case.name}: p50 {statistics.median(waits):.1f} ms")
-        return statistics.median(waits)
+        median = statistics.median(waits) * 1e3
+        note(f"{cluster.system} {case.name}: p50 {median:.1f} ms")
+        return median
     report(f"{case.name}.placements", rate, "1/s", **config)
-    costs = {kind: seconds / total * 1e6 for kind, seconds in spent.most_common()}
     for kind, cost in costs.items():
         report(f"{case.name}.cpu.{kind}", cost, "us/allocation", **config)
     shown = ", ".join(f"{kind} {cost:.0f}" for kind, cost in costs.items())
-    progress(f"{cluster.system} {case.name}: {rate:,.0f} a second; CPU µs for each allocation: {shown}")
+    note(f"{cluster.system} {case.name}: {rate:,.0f} a second; CPU µs for each allocation: {shown}")
     return rate
 
 
 # --- clusters --------------------------------------------------------------------------------------------------------
 
 
-def free_ports(number: int) -> list[int]:
-    """Different unused ports on loopback."""
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(number)]
-
-
-def orch_command(directory: Path, port: int, wanted: argparse.Namespace) -> list[str]:
-    """`orch dev` writes its log to disk with fsync, like any other server."""
-    config = directory / "orch.json"
-    config.write_text(json.dumps({"server": {"num_schedulers": wanted.schedulers}}))
-    program = str(Path(sys.executable).with_name("orch"))
-    flags = (f"-http-port={port}", f"-fake-nodes={wanted.nodes}", f"-config={config}", "-option=cloud.metadata_url=off")
-    return [program, "dev", *flags]
-
-
-@contextmanager
-def started(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """A process that is stopped at the end. After a failure its output is shown."""
-    with log.open("wb") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output, start_new_session=True)
-    try:
-        yield process
-    except Exception:
-        progress(log.read_text(errors="replace")[-3000:])
-        raise
-    finally:
-        process.terminate()
-        process.wait()
-
-
-async def wait_for_leader(load: Load, process: subprocess.Popen[bytes]) -> None:
+async def wait_for_leader(load: Load, process: psutil.Popen) -> None:
     """Return when the API names a leader."""
     while True:
         assert process.poll() is None, f"the cluster exited with status {process.returncode}"
@@ -190,11 +168,8 @@ async def wait_for_leader(load: Load, process: subprocess.Popen[bytes]) -> None:
         await asyncio.sleep(0.2)
 
 
-async def prepare_orch(load: Load, process: subprocess.Popen[bytes], log: Path) -> None:
+async def prepare_orch(load: Load) -> None:
     """Wait for the fake nodes, and make the real node ineligible, so that no task runs."""
-    while "ready after" not in log.read_text():
-        assert process.poll() is None, f"`orch dev` exited with status {process.returncode}"
-        await asyncio.sleep(0.2)
     nodes = await load.get("/v1/nodes")
     while any(node["Status"] != "ready" for node in nodes):
         await asyncio.sleep(0.5)
@@ -204,35 +179,48 @@ async def prepare_orch(load: Load, process: subprocess.Popen[bytes], log: Path) 
             await load.put(f"/v1/node/{node['ID']}/eligibility", b'{"Eligibility": "ineligible"}')
 
 
-async def run(system: str, directory: Path, wanted: argparse.Namespace, *, into: Results) -> None:
-    """Start a cluster, measure the selected cases, and stop the cluster."""
-    http, rpc, serf = free_ports(3)
-    if system == "orch":
-        command = orch_command(directory, http, wanted)
-    else:
-        command = server_command(wanted.nomad, directory, http=http, rpc=rpc, serf=serf)
-    progress(f"starting {system} with {wanted.nodes} fake nodes")
-    session = aiohttp.ClientSession(f"http://{HOST}:{http}", timeout=aiohttp.ClientTimeout(total=None))
-    with started(command, directory / "log") as process:
+@asynccontextmanager
+async def warm_cluster(system: str, *, nodes: int, schedulers: int, nomad: str = "") -> AsyncIterator[Cluster]:
+    """A new cluster of orch or Nomad that has its fake nodes and has placed its first jobs."""
+    http, rpc, serf = free_port(), free_port(), free_port()
+    note(f"starting {system} with {nodes} fake nodes")
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="orch-mixed-")))
+        if system == "orch":
+            config = directory / "orch.json"
+            config.write_text(json.dumps({"server": {"num_schedulers": schedulers}}))
+            process = stack.enter_context(orch_dev(f"-fake-nodes={nodes}", f"-config={config}", port=http)).process
+        else:
+            process = stack.enter_context(started(server_command(nomad, directory, http=http, rpc=rpc, serf=serf)))
+        session = aiohttp.ClientSession(f"http://{HOST}:{http}", timeout=aiohttp.ClientTimeout(total=None))
         async with session, asyncio.timeout(RUN_SECONDS), asyncio.TaskGroup() as group:
             cluster, background = Cluster(system, psutil.Process(process.pid), Load(session)), []
             await wait_for_leader(cluster.load, process)
             if system == "orch":
-                await prepare_orch(cluster.load, process, directory / "log")
+                await prepare_orch(cluster.load)
             else:
-                nodes = NomadNodes(rpc, wanted.nodes)
-                background.append(group.create_task(nodes.run()))
-                while nodes.absent:
+                fake_nodes = NomadNodes(rpc, nodes)
+                background.append(group.create_task(fake_nodes.run()))
+                while fake_nodes.absent:
                     await asyncio.sleep(0.2)
             background.append(group.create_task(cluster.load.follow_evaluations()))
             await wait_until_idle(cluster)
             await submit(cluster, WARM_UP)
-            for case in CASES:
-                if case.name in wanted.only:
-                    scaled = case._replace(jobs=max(round(case.jobs * wanted.scale), 1))
-                    into[system, case.name].append(await measure(cluster, scaled, wanted))
+            yield cluster
             for task in background:
                 task.cancel()
+
+
+def selected_cases(wanted: argparse.Namespace) -> list[Case]:
+    """The cases of `--only`, with `--scale` applied."""
+    return [case._replace(jobs=max(round(case.jobs * wanted.scale), 1)) for case in CASES if case.name in wanted.only]
+
+
+async def run(system: str, wanted: argparse.Namespace, *, into: Results) -> None:
+    """Start a cluster, measure the selected cases, and stop the cluster."""
+    async with warm_cluster(system, nodes=wanted.nodes, schedulers=wanted.schedulers, nomad=wanted.nomad) as cluster:
+        for case in selected_cases(wanted):
+            into[system, case.name].append(await measure(cluster, case, wanted))
 
 
 def summarize(results: Results) -> None:
@@ -248,29 +236,24 @@ def summarize(results: Results) -> None:
             report(f"{case.name}.ratio", ratio, "times")
             line += f"{ratio:8.1f}x"
         if line:
-            progress(f"{case.name:<14}{line}")
+            note(f"{case.name:<14}{line}")
     if any(system == "nomad" for system, _ in results):
-        progress("Nomad signs each workload identity at placement; orch signs later, when a task starts.")
+        note("Nomad signs each workload identity at placement; orch signs later, when a task starts.")
 
 
 def main() -> None:
     """Run the systems in turns."""
-    names = [case.name for case in CASES]
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--nodes", type=int, default=10_000)
+    parser = argument_parser(__doc__, nodes=10_000)
     parser.add_argument("--schedulers", type=int, default=1, help="of orch; Nomad has one worker for each core")
     parser.add_argument("--runs", type=int, default=3, help="of orch; Nomad runs between them, and at least once")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the number of jobs of each case")
-    parser.add_argument("--only", type=lambda text: text.split(","), default=names, help=",".join(names))
+    add_only(parser, (case.name for case in CASES))
     parser.add_argument("--nomad", default="", metavar="BINARY", help="also measure this Nomad binary")
     wanted = parser.parse_args()
-    if unknown := set(wanted.only) - set(names):
-        parser.error(f"unknown case {min(unknown)}: choose from {', '.join(names)}")
     turns = ["orch", "nomad"] * wanted.runs if wanted.nomad else ["orch"] * wanted.runs
     results: Results = defaultdict(list)
     for system in turns[:-1] if wanted.nomad and wanted.runs > 1 else turns:
-        with tempfile.TemporaryDirectory(prefix="orch-mixed-") as directory:
-            asyncio.run(run(system, Path(directory), wanted, into=results))
+        asyncio.run(run(system, wanted, into=results))
     summarize(results)
 
 

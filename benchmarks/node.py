@@ -8,7 +8,6 @@ load. `--docker N` compares N containers with N runs of `docker run -d`, and nee
 
 from __future__ import annotations
 
-import argparse
 import statistics
 import subprocess
 import sys
@@ -17,7 +16,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from benchmarks.support import Processor, report
+from benchmarks.support import Processor, argument_parser, report, spread
 from orch.drivers.container import ContainerDriver
 from orch.model.alloc import Allocation
 from orch.model.job import Job
@@ -47,7 +46,7 @@ def batch_job() -> Job:
 
 
 def measure_single(node: TestNode, count: int) -> None:
-    """P7: one task at a time on an idle node."""
+    """One task at a time on an idle node."""
     clock = Clock(node)
     started, completed = [], []
     for _ in range(count):
@@ -62,7 +61,7 @@ def measure_single(node: TestNode, count: int) -> None:
 
 
 def measure_burst(node: TestNode, count: int, processor: Processor) -> None:
-    """P8: short tasks completed per second."""
+    """Short tasks completed per second."""
     begin, used = time.time(), processor.seconds()
     template = batch_job()
     allocs = [node.submit(template) for _ in range(count)]
@@ -141,8 +140,7 @@ def measure_follow(node: TestNode, lines: int) -> None:
         now = time.time()
         late += [now - float(line) for line in piece.data.split()]
     late = late[len(late) // 10 :]  # drop the lines written before the follower connected
-    report("node.logs.follow.p50", statistics.median(late) * 1e3, "ms", lines=lines)
-    report("node.logs.follow.p99", sorted(late)[int(len(late) * 0.99)] * 1e3, "ms", lines=lines)
+    spread("node.logs.follow", late, lines=lines)
 
 
 def measure_docker(folder: Path, count: int) -> None:
@@ -173,14 +171,7 @@ def measure_docker(folder: Path, count: int) -> None:
 
 def main() -> None:
     """Run all measurements on a temporary node."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tasks", type=int, default=400)
-    parser.add_argument("--single", type=int, default=50)
-    parser.add_argument("--idle", type=int, default=1000)
-    parser.add_argument("--log-mb", type=int, default=500)
-    parser.add_argument("--lines", type=int, default=300)
-    parser.add_argument("--docker", type=int, default=0)
-    given = parser.parse_args()
+    given = argument_parser(__doc__, tasks=400, single=50, idle=1000, log_mb=500, lines=300, docker=0).parse_args()
     processor = Processor()
     with tempfile.TemporaryDirectory() as directory:
         if given.docker:

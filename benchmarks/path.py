@@ -9,7 +9,6 @@ the median.
 
 from __future__ import annotations
 
-import argparse
 import inspect
 import os
 import statistics
@@ -22,14 +21,11 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from benchmarks.scale import POOL, Placed
-from benchmarks.support import job, report
-from orch import cluster
+from benchmarks.clusters import POOL, Placed, add_fake_nodes, dev_cluster
+from benchmarks.support import argument_parser, job, percentile, report
 from orch.actors import supervisor
 from orch.actors.rpc.transport import Receiver
-from orch.agent.settings import ClusterSettings, FakeNodeSettings
 from orch.client.sync_client import Client
-from orch.model.values import MILLISECOND
 
 MARKS: Final = "ORCH_BENCHMARK_MARKS"
 """Names the file in which all processes record their timestamps."""
@@ -141,28 +137,20 @@ def steps_of(began: float, ended: float, marks: list[tuple[float, str, str]]) ->
 
 def main() -> None:
     """Measure on a temporary cluster."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--jobs", type=int, default=100)
-    parser.add_argument("--nodes", type=int, default=300)
-    wanted = parser.parse_args()
+    wanted = argument_parser(__doc__, jobs=100, nodes=300).parse_args()
     _start_marked()
     with tempfile.NamedTemporaryFile(prefix="orch-marks-") as file:
         os.environ[MARKS] = file.name
         os.environ["PYTHONPATH"] = str(Path(__file__).parents[1])  # Ray's workers have to find this module
-        with cluster.dev(ClusterSettings(http_port=4793)) as running:
-            client = Client(running.address)
-            client.put("/v1/node/pools", {"Name": POOL})
-            nodes = FakeNodeSettings(
-                actor="fake", servers=("server-1",), size=wanted.nodes, node_pool=POOL, start_after=MILLISECOND
-            )
-            cluster.start_fake_nodes(nodes)
+        with dev_cluster() as client:
+            add_fake_nodes(client, wanted.nodes)
             whole = list(submit(client, wanted.jobs))
         lines = [line.split() for line in Path(file.name).read_text().splitlines()]
     marks = sorted((float(at), function, edge) for at, function, edge in lines)
     taken = [steps_of(began, ended, marks) for began, ended in whole]
     names = [*(step.name for step in STEPS), "hear_the_event", "all"]
     for name, each in zip(names, [*zip(*taken, strict=True), [sum(steps) for steps in taken]], strict=True):
-        report(f"path.{name}.p10", statistics.quantiles(each, n=10)[0] * 1e3, "ms", nodes=wanted.nodes)
+        report(f"path.{name}.p10", percentile(each, 10) * 1e3, "ms", nodes=wanted.nodes)
         report(f"path.{name}.p50", statistics.median(each) * 1e3, "ms", nodes=wanted.nodes)
 
 

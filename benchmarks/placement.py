@@ -5,10 +5,7 @@ Each figure is the best CPU time of several runs on one core, so other load on t
 
 from __future__ import annotations
 
-import argparse
 import gc
-import json
-import subprocess
 import time
 import tracemalloc
 from collections.abc import Callable
@@ -18,6 +15,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from benchmarks.support import argument_parser, best_cpu_seconds, report
 from orch.model.alloc import RUN, RUNNING, Allocation
 from orch.model.bundle import EvalBundle, ViewDelta, facts_of
 from orch.model.codec import from_json
@@ -55,6 +53,8 @@ ML_GROUPS: Final[dict[str, dict[str, Any]]] = {
 }
 """Groups that are measured in whole evaluations, on an empty cluster and on a cluster with reserved cores."""
 
+best: Final = partial(best_cpu_seconds, runs=RUNS)
+
 
 @dataclass(frozen=True, slots=True)
 class World:
@@ -66,72 +66,64 @@ class World:
 
 def main() -> None:
     """Measure and print."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--nodes", type=int, default=10_000)
-    parser.add_argument("--count", type=int, default=100)
+    parser = argument_parser(__doc__, nodes=10_000, count=100)
     parser.add_argument("--large", type=int, default=100_000, help="nodes of the large cluster; 0: leave it out")
     options = parser.parse_args()
-    commit = subprocess.run(["git", "rev-parse", "--short", "HEAD"], capture_output=True, text=True, check=False)
-
-    def tell(name: str, value: float, unit: str, **config: Any) -> None:
-        config = {"nodes": options.nodes, "count": options.count} | config
-        line = {"name": name, "value": round(value, 3), "unit": unit, "config": config, "commit": commit.stdout.strip()}
-        print(json.dumps(line), flush=True)
-
+    record = partial(report, nodes=options.nodes, count=options.count)
     world = make_world(options.nodes)
-    measure_groups(world, options.count, tell)
-    measure_ml_groups(world, options.count, tell)
-    measure_evaluations(world, options.count, tell)
-    measure_view(world, tell)
-    measure_preemption(world, tell)
+    measure_groups(world, options.count, record)
+    measure_ml_groups(world, options.count, record)
+    measure_evaluations(world, options.count, record)
+    measure_view(world, record)
+    measure_preemption(world, record)
     if options.large:
         large = make_world(options.large)
         seconds = best(lambda: place(large, make_job(options.count), options.count), runs=10)
-        tell("placements, plain", options.count / seconds, "1/s", nodes=options.large)
+        record("placements, plain", options.count / seconds, "1/s", nodes=options.large)
 
 
-Tell = Callable[..., None]
+Report = Callable[..., None]
 
 
-def measure_groups(world: World, count: int, tell: Tell) -> None:
+def measure_groups(world: World, count: int, record: Report) -> None:
     """Placements per second for each kind of group, in bulk and one at a time."""
     for name, group in GROUPS.items():
         job = make_job(count, **group)
         seconds = best(partial(place, world, job, count))
-        tell(f"placements, {name}", count / seconds, "1/s")
+        record(f"placements, {name}", count / seconds, "1/s")
         seconds = best(partial(place_slowly, world, job, 10), runs=3)
-        tell(f"placements one by one, {name}", 10 / seconds, "1/s", count=10)
+        record(f"placements one by one, {name}", 10 / seconds, "1/s", count=10)
 
 
-def measure_ml_groups(world: World, count: int, tell: Tell) -> None:
+def measure_ml_groups(world: World, count: int, record: Report) -> None:
     """Placements per second in whole evaluations of groups with cores and volumes."""
     for cluster, view in (("", world.view), (", cores reserved on all nodes", with_reserved_cores(world))):
         for name, group in ML_GROUPS.items():
             for number in (10, count):
                 seconds = best(partial(evaluate, view, make_job(number, **group)), runs=50)
-                tell(f"placements, {name}{cluster}", number / seconds, "1/s", count=number)
+                record(f"placements, {name}{cluster}", number / seconds, "1/s", count=number)
 
 
-def measure_evaluations(world: World, count: int, tell: Tell) -> None:
+def measure_evaluations(world: World, count: int, record: Report) -> None:
     """Whole evaluations: reconcile, place, write the plan."""
     seconds = best(lambda: evaluate(world.view, make_job(count)))
-    tell("whole evaluation, placements", count / seconds, "1/s")
+    record("whole evaluation, placements", count / seconds, "1/s")
     single = make_job(1)
     seconds = best(partial(evaluate, world.view, single), runs=200)
-    tell("whole evaluations of count 1, in a batch", 1 / seconds, "1/s", count=1)
+    record("whole evaluations of count 1, in a batch", 1 / seconds, "1/s", count=1)
     seconds = best(lambda: evaluate(world.view, make_job(1, type="system")), runs=1)
-    tell("whole evaluation of a system job, placements", len(world.nodes) / seconds, "1/s", count=len(world.nodes))
+    record("whole evaluation of a system job, placements", len(world.nodes) / seconds, "1/s", count=len(world.nodes))
     fresh = ClusterView()
     fresh.apply(ViewDelta(full=True, index=1, nodes=world.nodes))
     begin = time.process_time()
     evaluate(fresh, make_job(count))
-    tell("first evaluation on a fresh view", (time.process_time() - begin) * 1000, "ms")
+    record("first evaluation on a fresh view", (time.process_time() - begin) * 1000, "ms")
     job = make_job(1, Constraints=[{"LTarget": "${attr.ssd}", "Operand": "=", "RTarget": "9"}])
     seconds = best(lambda: explain(world.view, bundle_of(job), "web"), runs=5)
-    tell("explain", seconds * 1000, "ms")
+    record("explain", seconds * 1000, "ms")
 
 
-def measure_view(world: World, tell: Tell) -> None:
+def measure_view(world: World, record: Report) -> None:
     """Measure the time to apply a view delta, and the memory per row."""
     ask = Ask(make_job(1), make_job(1).task_groups[0])
     allocs = [
@@ -140,18 +132,18 @@ def measure_view(world: World, tell: Tell) -> None:
     batches = [tuple(allocs[start : start + 100]) for start in range(0, len(allocs), 100)]
     jobs, new, known = (facts_of(ask.job),), iter(batches), iter(batches)
     seconds = best(lambda: world.view.apply(ViewDelta(index=2, allocs=next(new), jobs=jobs)))
-    tell("delta of 100 new allocations", seconds * 1000, "ms")
+    record("delta of 100 new allocations", seconds * 1000, "ms")
     seconds = best(lambda: world.view.apply(ViewDelta(index=2, allocs=next(known), jobs=jobs)))
-    tell("delta of 100 allocations with a new status", seconds * 1000, "ms")
+    record("delta of 100 allocations with a new status", seconds * 1000, "ms")
     world.view.apply(ViewDelta(index=3, allocs_deleted=tuple(alloc.id for alloc in allocs)))
     tracemalloc.start()
     view = ClusterView()
     view.apply(ViewDelta(full=True, index=1, nodes=world.nodes))
-    tell("memory of a row, besides the node itself", tracemalloc.get_traced_memory()[0] / len(world.nodes), "B")
+    record("memory of a row, besides the node itself", tracemalloc.get_traced_memory()[0] / len(world.nodes), "B")
     tracemalloc.stop()
 
 
-def measure_preemption(world: World, tell: Tell) -> None:
+def measure_preemption(world: World, record: Report) -> None:
     """Placements on a cluster that is full of lower-priority work."""
     low = make_job(1, name="low", priority=20, cpu=1900)
     ask = Ask(low, low.task_groups[0])
@@ -162,7 +154,7 @@ def measure_preemption(world: World, tell: Tell) -> None:
     view.apply(ViewDelta(full=True, index=1, nodes=world.nodes, jobs=(facts_of(low),), allocs=allocs))
     job = make_job(100, priority=80, cpu=1000)
     seconds = best(lambda: evaluate(view, job), runs=2)
-    tell("placement by preemption, all nodes full", seconds * 1000 / 100, "ms", count=100)
+    record("placement by preemption, all nodes full", seconds * 1000 / 100, "ms", count=100)
 
 
 # --- worlds ------------------------------------------------------------------------------------------------
@@ -252,16 +244,6 @@ def bundle_of(job: Job) -> EvalBundle:
 
 
 # --- measurements ------------------------------------------------------------------------------------------
-
-
-def best(run: Callable[[], object], runs: int = RUNS) -> float:
-    """CPU seconds of the fastest run."""
-    times = []
-    for _ in range(runs):
-        begin = time.process_time()
-        run()
-        times.append(time.process_time() - begin)
-    return min(times)
 
 
 def _placer(world: World, job: Job) -> Placer:

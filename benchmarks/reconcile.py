@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from benchmarks.support import report, seconds_of
 from orch.model.alloc import Allocation, alloc_name
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job, TaskGroup
@@ -39,14 +40,8 @@ def main() -> None:
         ("system job on 10,000 nodes, a new version", 60, _system(nodes=10_000, is_new=True)),
         ("system job on 10,000 nodes, first placement", 60, _system(nodes=10_000, is_first=True)),
     ):
-        times = sorted(_measure(run) for _ in range(RUNS))
-        print(f"{name:45} best {times[0]:6.1f} ms, median {statistics.median(times):6.1f} ms (aim {limit_ms} ms)")
-
-
-def _measure(run: Callable[[], object]) -> float:
-    begin = time.process_time()
-    run()
-    return (time.process_time() - begin) * 1000
+        times = [seconds_of(run, time.process_time) * 1e3 for _ in range(RUNS)]
+        report(name, min(times), "ms", median=round(statistics.median(times), 3), target_ms=limit_ms)
 
 
 def _job(version: int, groups: int, count: int, kind: str) -> Job:

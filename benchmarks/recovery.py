@@ -8,22 +8,21 @@ starts its own Ray. `adopted` is the time from then until the new agent reports 
 
 from __future__ import annotations
 
-import argparse
 import shutil
-import signal
-import subprocess
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 import psutil
 
-from benchmarks.support import job, report
+from benchmarks.clusters import orch_dev
+from benchmarks.support import argument_parser, job, report
 from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from tests.support.ports import free_port
-from tests.support.ray_cluster import BIN, RayCluster
+from tests.support.ray_cluster import RayCluster
 from tests.support.wait import wait_until
 
 
@@ -83,18 +82,14 @@ def measure_up(folder: Path, tasks: int, runs: int) -> None:
 
 def measure_dev(folder: Path, tasks: int, runs: int) -> None:
     """Measure recovery from kill -9 of `orch dev` and its Ray processes, with a new `orch dev`."""
-    port, log = free_port(), folder / "dev.log"
+    port, started = free_port(), list[psutil.Popen]()
     client = Client(f"http://127.0.0.1:{port}")
-    command = [str(BIN / "orch"), "dev", "--data-dir", str(folder / "dev"), "--http-port", str(port)]
-    started: list[psutil.Popen] = []
+    with ExitStack() as stack:
 
-    def start() -> None:
-        with log.open("wb") as out:
-            started.append(psutil.Popen(command, stdout=out, stderr=out, stdin=subprocess.DEVNULL))
-        wait_until(lambda: b"ready" in log.read_bytes(), "orch dev to be ready")
+        def start() -> None:
+            started.append(stack.enter_context(orch_dev(f"-data-dir={folder / 'dev'}", port=port)).process)
 
-    start()
-    try:
+        start()
         allocs = start_tasks(client, tasks)
         for _ in range(runs):
             for process in (started[-1], *started[-1].children(recursive=True)):
@@ -103,17 +98,11 @@ def measure_dev(folder: Path, tasks: int, runs: int) -> None:
             measure("dev", client, allocs, start)
         client.delete("/v1/job/many")
         wait_until(lambda: not any(is_adopted(client, alloc_id) for alloc_id in allocs), "all tasks to end")
-    finally:
-        started[-1].send_signal(signal.SIGTERM)
-        started[-1].wait()
 
 
 def main() -> None:
     """Measure the recovery of `orch up` and of `orch dev`."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tasks", type=int, default=30)
-    parser.add_argument("--runs", type=int, default=5)
-    wanted = parser.parse_args()
+    wanted = argument_parser(__doc__, tasks=30, runs=5).parse_args()
     directory = Path(tempfile.mkdtemp(prefix="r", dir="/tmp"))  # a short path, for Ray's sockets
     try:
         measure_up(directory, wanted.tasks, wanted.runs)

@@ -9,24 +9,20 @@ from __future__ import annotations
 
 import argparse
 import signal
-import socket
 import statistics
-import subprocess
-import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 from typing import Any, Final
 
-from benchmarks.scale import CLIENTS, PATIENCE, Placed, progress
-from benchmarks.support import job, report, spread
+from benchmarks.clusters import CLIENTS, TIMEOUT, Placed, orch_dev
+from benchmarks.support import argument_parser, job, progress, report, seconds_of, spread
 from orch.client.sync_client import Client
 from orch.model.errors import Forbidden
+from tests.support.wait import wait_until
 
-ORCH: Final = str(Path(sys.executable).with_name("orch"))
 TOKEN: Final = {"Type": "client", "Policies": ["none"], "Global": True}
 FAKE_ONLY: Final = [{"LTarget": "${attr.rack}", "Operand": "is_set"}]
 
@@ -34,36 +30,21 @@ FAKE_ONLY: Final = [{"LTarget": "${attr.rack}", "Operand": "is_set"}]
 def start(region: str, nodes: int, stack: ExitStack) -> str:
     """Run `orch dev` until the stack is closed; returns its address."""
     progress(f"starting region {region}")
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
-    command = [ORCH, "dev", "-region", region, "-authoritative-region", "eu", "-http-port", str(port)]
-    command += ["-fake-nodes", str(nodes), "-server-option", "acl_enabled=1"]
-    process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True))
-    stack.callback(process.terminate)
-    if not any(line.startswith("ready") for line in process.stdout or ()):
-        sys.exit(f"region {region} did not start")
-    return f"127.0.0.1:{port}"
-
-
-def seconds_of(action: Callable[[], object]) -> float:
-    """How long the action takes."""
-    began = time.perf_counter()
-    action()
-    return time.perf_counter() - began
+    flags = (f"-region={region}", "-authoritative-region=eu", f"-fake-nodes={nodes}", "-server-option=acl_enabled=1")
+    return stack.enter_context(orch_dev(*flags)).client.address.removeprefix("http://")
 
 
 def await_token(client: Client, secret: str, *, is_valid: bool) -> None:
     """Poll until the client's region accepts the token, or rejects it."""
-    asking, deadline = Client(client.address, secret), time.monotonic() + PATIENCE
-    while True:
+    asking = Client(client.address, secret)
+
+    def is_accepted() -> bool:
         try:
-            is_accepted = bool(asking.get("/v1/acl/token/self").data)
+            return bool(asking.get("/v1/acl/token/self").data)
         except Forbidden:
-            is_accepted = False
-        if is_accepted == is_valid:
-            return
-        assert time.monotonic() < deadline, "the token did not replicate"
-        time.sleep(0.002)
+            return False
+
+    wait_until(lambda: is_accepted() == is_valid, "the token to replicate", TIMEOUT, interval=0.002)
 
 
 def replication(eu: Client, us: Client, tokens: int, samples: int) -> None:
@@ -127,9 +108,8 @@ def placement(eu: Client, us: Client, wanted: argparse.Namespace) -> None:
 
 def main() -> None:
     """Start and join both regions, measure, and stop them."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__, tokens=10_000)
     parser.add_argument("--nodes", type=int, default=10_000, help="fake nodes in each region")
-    parser.add_argument("--tokens", type=int, default=10_000)
     parser.add_argument("--jobs", type=int, default=200, help="jobs in each region")
     parser.add_argument("--count", type=int, default=50, help="allocations of each job")
     parser.add_argument("--samples", type=int, default=500, help="forwarded requests; a tenth as many token changes")
@@ -138,7 +118,7 @@ def main() -> None:
     with ExitStack() as stack:
         addresses = [start(region, wanted.nodes, stack) for region in ("eu", "us")]
         token = Client(addresses[0]).put("/v1/acl/bootstrap").data["SecretID"]
-        eu, us = (Client(address, token, timeout=PATIENCE) for address in addresses)
+        eu, us = (Client(address, token, timeout=TIMEOUT) for address in addresses)
         joined = eu.put("/v1/agent/join", address=addresses[1]).data
         assert joined["num_joined"], joined["error"]
         await_token(us, token, is_valid=True)

@@ -16,9 +16,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -32,23 +30,21 @@ import ray
 from msgspec.structs import replace
 from ray.exceptions import RayError
 
+from benchmarks.clusters import CLIENTS, POOL, TIMEOUT, Placed, add_fake_nodes, dev_cluster, poll
 from benchmarks.picture import Curve, draw
-from benchmarks.support import job, report, spread
+from benchmarks.support import add_only, argument_parser, job, progress, report, spread
 from orch import cluster
 from orch.actors.messages import FakeNodeCall, PollNode, RegisterNode
 from orch.actors.rpc.transport import RayPeers
 from orch.actors.supervisor import actor_names
-from orch.agent.settings import ClusterSettings, FakeNodeSettings
+from orch.agent.settings import ClusterSettings
 from orch.client.sync_client import Client
 from orch.lifecycle.fake_nodes import fake_node
 from orch.model.codec import pack
 from orch.model.errors import OrchError
-from orch.model.values import MILLISECOND
 
-POOL: Final = "fake"
 PORT: Final = 4793
-PATIENCE: Final = 300.0
-CLIENTS: Final = 16
+"""The API's port in a cluster of several servers, whose hosts may be other machines."""
 
 
 class Size(NamedTuple):
@@ -75,50 +71,11 @@ class Run(NamedTuple):
         report(name, value, unit, **self.size._asdict(), **config)
 
 
-class Placed:
-    """Follows the event stream on its own thread, and records when evaluations complete."""
-
-    def __init__(self, client: Client) -> None:
-        self._client = client
-        self.at: dict[str, float] = {}
-        self.news = threading.Condition()
-        self._is_open = threading.Event()
-        threading.Thread(target=self._listen, daemon=True, name="events").start()
-        self._is_open.wait(10)
-
-    def _listen(self) -> None:
-        with suppress(OrchError):
-            for batch in self._client.stream("/v1/event/stream", topic="Evaluation"):
-                self._is_open.set()
-                now = time.monotonic()
-                done = [
-                    event["Key"] for event in batch.get("Events") or ()
-                    if event["Payload"]["Evaluation"]["Status"] != "pending"
-                ]  # fmt: skip
-                with self.news:
-                    self.at.update(dict.fromkeys(done, now))
-                    self.news.notify_all()
-
-    def wait(self, eval_ids: set[str]) -> None:
-        """Wait until all these evaluations are complete."""
-        deadline = time.monotonic() + PATIENCE
-        with self.news:
-            while missing := len(eval_ids - self.at.keys()):
-                progress(f"{len(eval_ids) - missing} of {len(eval_ids)} jobs are placed")
-                assert time.monotonic() < deadline, f"{missing} evaluations are not complete after {PATIENCE:g} s"
-                self.news.wait(1.0)
-
-
-def progress(text: str) -> None:
-    """Show progress."""
-    print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
-
-
 # --- measurements ----------------------------------------------------------------------------------------------------
 
 
 def burst(run: Run, name: str, *, kind: str = "service", jobs: int = 0, count: int = 0, **group: Any) -> None:
-    """Submit many jobs at once and measure until all are placed (P1 to P5, P13, P14)."""
+    """Submit many jobs at once and measure until all are placed."""
     jobs, count = jobs or run.wanted.jobs, count or run.wanted.count
     placed = Placed(run.clients[0])
     sent: dict[str, float] = {}
@@ -164,7 +121,7 @@ def processor_times() -> dict[str, float]:
 
 
 def single(run: Run) -> None:
-    """One job at a time on an idle cluster (P6)."""
+    """One job at a time on an idle cluster."""
     placed, taken = Placed(run.clients[0]), []
     for number in range(run.wanted.single):
         began = time.monotonic()
@@ -175,24 +132,25 @@ def single(run: Run) -> None:
 
 
 def status(run: Run) -> None:
-    """Status update throughput: the time from the placement of many allocations until all are running (P9)."""
-    before = _started(run)
+    """Status update throughput: the time from the placement of many allocations until all are running."""
+    before = started_allocations(run)
     jobs, count = run.wanted.jobs, run.wanted.count
     began = time.monotonic()
     burst(run, "status", jobs=jobs, count=count)
-    while (seen := _started(run) - before) < jobs * count:
+    while (seen := started_allocations(run) - before) < jobs * count:
         progress(f"{seen} of {jobs * count} allocations are running")
-        assert time.monotonic() < began + PATIENCE, f"only {seen} allocations started within {PATIENCE:g} s"
+        assert time.monotonic() < began + TIMEOUT, f"only {seen} allocations started within {TIMEOUT:g} s"
         time.sleep(0.05)
     run.report("status.submit_to_running", jobs * count / (time.monotonic() - began), "1/s", jobs=jobs, count=count)
 
 
-def _started(run: Run) -> int:
+def started_allocations(run: Run) -> int:
+    """How many allocations the fake nodes have started."""
     return sum(cluster.ask_actor(name, "ping", timeout=60.0)["started"] for name in run.actors)
 
 
 def heartbeats(run: Run, seconds: float = 5.0) -> None:
-    """Heartbeats per second, with one node and with many nodes per call, and many concurrent calls (P10)."""
+    """Heartbeats per second, with one node and with many nodes per call, and many concurrent calls."""
     nodes = [fake_node(run.size.nodes + number, pool="benchmark") for number in range(1, 501)]
     joining = FakeNodeCall(agent="benchmark", nodes=tuple(RegisterNode(node=node) for node in nodes))
     cluster.ask_actor("server-1", "fleet.sync", pack(joining), timeout=60.0)
@@ -223,7 +181,7 @@ async def _ask_again_and_again(actor: str, method: str, payload: bytes, seconds:
 
 
 def memory(run: Run) -> None:
-    """Report the server's resident memory, with the number of allocations per burst (P11)."""
+    """Report the server's resident memory, with the number of allocations per burst."""
     pid = cluster.ask_actor("server-1", "ping")["pid"]
     if psutil.pid_exists(pid):
         held = run.wanted.jobs * run.wanted.count
@@ -231,15 +189,14 @@ def memory(run: Run) -> None:
 
 
 def failover(run: Run) -> None:
-    """Measure the time from kill -9 of the leader until the next write is accepted (P12)."""
+    """Measure the time from kill -9 of the leader until the next write is accepted."""
     taken = []
     for number in range(run.wanted.kills):
-        while (leader := _leader(run.size.servers)) is None:
-            time.sleep(0.1)
+        leader = poll(lambda: _leader(run.size.servers), "a leader")
         os.kill(cluster.ask_actor(f"server-{leader}", "ping")["pid"], 9)
         began = time.monotonic()
         while not _writes(run.clients, f"failover-{number}"):
-            assert time.monotonic() < began + PATIENCE, "no write is accepted any more"
+            assert time.monotonic() < began + TIMEOUT, "no write is accepted any more"
         taken.append(time.monotonic() - began)
         progress(f"{number + 1} leaders were killed")
         time.sleep(3.0)  # wait for the killed server to restart, so that there are three again
@@ -293,11 +250,11 @@ MEASURES: Final[Mapping[str, Callable[[Run], None]]] = {
 @contextmanager
 def running(size: Size, address: str) -> Iterator[tuple[Client, ...]]:
     """A cluster of this size, removed afterwards. With an address, the cluster runs on that Ray cluster."""
-    settings = ClusterSettings(http_port=PORT, schedulers=size.schedulers, servers=size.servers, is_new=True)
     if not address and size.servers == 1:
-        with cluster.dev(settings) as alive:
-            yield (Client(alive.address),)
+        with dev_cluster(schedulers=size.schedulers, is_new=True) as client:
+            yield (client,)
         return
+    settings = ClusterSettings(http_port=PORT, schedulers=size.schedulers, servers=size.servers, is_new=True)
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         raylets = None
         if not address:
@@ -338,35 +295,27 @@ def measure(size: Size, wanted: argparse.Namespace, curves: list[Curve]) -> None
     """Start a cluster, add fake nodes, and run the selected measurements."""
     progress(f"starting a cluster: {size}")
     with running(size, wanted.address) as clients:
-        while not _writes(clients[:1], "benchmark"):  # the API starts listening shortly after the server
-            time.sleep(0.1)
-        clients[0].put("/v1/node/pools", {"Name": POOL})
+        poll(lambda: _writes(clients[:1], "benchmark"), "the API")  # before the registration is timed
         began = time.monotonic()
-        servers = tuple(f"server-{number + 1}" for number in range(size.servers))
-        nodes = FakeNodeSettings(
-            actor="fake", servers=servers, size=size.nodes, node_pool=POOL, start_after=MILLISECOND
-        )
-        actors = cluster.start_fake_nodes(nodes, progress=progress)
+        actors = add_fake_nodes(clients[0], size.nodes, servers=size.servers)
         run = Run(size, wanted, clients, actors, curves)
         run.report("nodes.registered", size.nodes / (time.monotonic() - began), "1/s")
         if size.held:
             burst(run, "held", jobs=-(-size.held // 1_000), count=1_000)
             _settle(run)
-        for name in wanted.only.split(","):
+        for name in wanted.only:
             MEASURES[name](run)
 
 
 def main() -> None:
     """Measure every combination of sizes."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__, jobs=100, count=100, single=50, kills=5)
     parser.add_argument(
         "--address", default="", help="address of a running Ray cluster; by default a cluster starts on loopback"
     )
     for name, default in (("nodes", "1000"), ("schedulers", "1"), ("servers", "1"), ("held", "0")):
         parser.add_argument(f"--{name}", default=default, help="one number, or several with commas")
-    for name, number in (("jobs", 100), ("count", 100), ("single", 50), ("kills", 5)):
-        parser.add_argument(f"--{name}", type=int, default=number)
-    parser.add_argument("--only", default="single,placements,batch,memory")
+    add_only(parser, MEASURES, default="single,placements,batch,memory")
     parser.add_argument("--picture", default="", help="an SVG file for throughput and latency over time")
     wanted = parser.parse_args()
     curves: list[Curve] = []

@@ -13,18 +13,12 @@ from __future__ import annotations
 import argparse
 import asyncio
 import statistics
-import tempfile
 from collections import defaultdict
-from pathlib import Path
 from typing import Final
-
-import aiohttp
-import psutil
 
 from benchmarks import mixed
 from benchmarks.load import Load
-from benchmarks.nomad_peer import HOST
-from benchmarks.support import report
+from benchmarks.support import add_only, argument_parser, note, report
 
 STAGES: Final = ("server", "broker", "scheduler")
 CORES: Final = (8, 32)
@@ -44,37 +38,23 @@ async def plan_counts(load: Load) -> tuple[float, float]:
 async def measure(cluster: mixed.Cluster, case: mixed.Case) -> Figures:
     """Placements a second, the percentage of plans that conflict, and each stage's CPU µs per placement."""
     plans, conflicts = await plan_counts(cluster.load)
-    before = await mixed.wait_until_idle(cluster)
-    timings = await mixed.submit(cluster, case)
-    spent = await mixed.wait_until_idle(cluster) - before
+    _, rate, costs = await mixed.run_case(cluster, case)
     plans_after, conflicts_after = await plan_counts(cluster.load)
-    total, placed = case.jobs * case.allocations, await cluster.load.count_allocations(f"{case.name}-job-")
-    assert placed == total, f"only {placed} of the {total} allocations of {case.name} were placed"
     return {
-        "rate": total / (max(one.placed for one in timings) - min(one.submitted for one in timings)),
+        "rate": rate,
         "conflicts": 100 * (conflicts_after - conflicts) / (plans_after - plans),
-        **{stage: spent[stage] / total * 1e6 for stage in STAGES},
+        **{stage: costs.get(stage, 0.0) for stage in STAGES},
     }
 
 
-async def run(directory: Path, wanted: argparse.Namespace, *, into: Results) -> None:
+async def run(schedulers: int, wanted: argparse.Namespace, *, into: Results) -> None:
     """Start a cluster, measure the selected cases, and stop the cluster."""
-    (port,) = mixed.free_ports(1)
-    mixed.progress(f"starting orch with {wanted.schedulers} scheduler(s) and {wanted.nodes} fake nodes")
-    session = aiohttp.ClientSession(f"http://{HOST}:{port}", timeout=aiohttp.ClientTimeout(total=None))
-    with mixed.started(mixed.orch_command(directory, port, wanted), directory / "log") as process:
-        async with session, asyncio.timeout(mixed.RUN_SECONDS), asyncio.TaskGroup() as group:
-            cluster = mixed.Cluster("orch", psutil.Process(process.pid), Load(session))
-            await mixed.wait_for_leader(cluster.load, process)
-            await mixed.prepare_orch(cluster.load, process, directory / "log")
-            follower = group.create_task(cluster.load.follow_evaluations())
-            await mixed.wait_until_idle(cluster)
-            await mixed.submit(cluster, mixed.WARM_UP)
-            for case in (one for one in mixed.CASES if one.name in wanted.only):
-                figures = await measure(cluster, case._replace(jobs=max(round(case.jobs * wanted.scale), 1)))
-                mixed.progress(f"{case.name}: " + ", ".join(f"{name} {value:.1f}" for name, value in figures.items()))
-                into[case.name, wanted.schedulers].append(figures)
-            follower.cancel()
+    async with mixed.warm_cluster("orch", nodes=wanted.nodes, schedulers=schedulers) as cluster:
+        for case in mixed.selected_cases(wanted):
+            figures = await measure(cluster, case)
+            shown = ", ".join(f"{name} {value:.1f}" for name, value in figures.items())
+            note(f"{case.name}, {schedulers} scheduler(s): {shown}")
+            into[case.name, schedulers].append(figures)
 
 
 def ceiling(one: Figures, many: Figures, schedulers: int, cores: int) -> tuple[float, str]:
@@ -109,17 +89,14 @@ def summarize(results: Results, wanted: argparse.Namespace) -> None:
 def main() -> None:
     """Run with one scheduler and with several, in turns."""
     names = [case.name for case in mixed.CASES if case.is_mixed and not case.one_at_a_time]
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--nodes", type=int, default=10_000)
+    parser = argument_parser(__doc__, nodes=10_000, runs=1)
     parser.add_argument("--schedulers", type=int, default=4, choices=range(2, 33), metavar="N")
-    parser.add_argument("--runs", type=int, default=1)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the number of jobs of each case")
-    parser.add_argument("--only", type=lambda text: text.split(","), default=names, help=",".join(names))
+    add_only(parser, names)
     wanted = parser.parse_args()
     results: Results = defaultdict(list)
     for number in (1, wanted.schedulers) * wanted.runs:
-        with tempfile.TemporaryDirectory(prefix="orch-schedulers-") as directory:
-            asyncio.run(run(Path(directory), argparse.Namespace(**vars(wanted) | {"schedulers": number}), into=results))
+        asyncio.run(run(number, wanted, into=results))
     summarize(results, wanted)
 
 

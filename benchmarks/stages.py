@@ -21,7 +21,7 @@ from functools import wraps
 from pathlib import Path
 from typing import Any, Final
 
-from benchmarks.support import report
+from benchmarks.support import argument_parser, report
 from benchmarks.workload import identical_job, mixed_job
 from orch.actors import fake_nodes, scheduler, server
 from orch.actors.broker import Broker
@@ -173,9 +173,7 @@ async def place(here: server.Server, jobs: list[dict[str, Any]]) -> None:
 
 def main() -> None:
     """Measure in a temporary directory."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    for name, default in (("nodes", 10_000), ("jobs", 50), ("count", 100), ("rounds", 3)):
-        parser.add_argument(f"--{name}", type=int, default=default)
+    parser = argument_parser(__doc__, nodes=10_000, jobs=50, count=100, rounds=3)
     parser.add_argument("--identical", action="store_true", help="jobs that differ only in their IDs")
     directory = Path(tempfile.mkdtemp(prefix="orch-stages-"))
     try:

@@ -1,12 +1,13 @@
 """Speed of the state store's apply, restore and snapshot, its memory use, and the write speed of the log.
 
-Run: python -m benchmarks.storage [directory for the log] [number of allocations]
+    python -m benchmarks.storage [DIRECTORY] [ALLOCATIONS]
+
+Each figure is one JSON line.
 """
 
 from __future__ import annotations
 
 import gc
-import sys
 import tempfile
 import threading
 import time
@@ -16,6 +17,7 @@ from pathlib import Path
 
 import psutil
 
+from benchmarks.support import argument_parser, percentile, report
 from orch.model import command as commands
 from orch.model.alloc import Allocation, AllocMetric, NodeScore
 from orch.model.codec import decode_command, encode_command
@@ -29,7 +31,6 @@ from orch.storage.snapshots import SnapshotStore
 from orch.storage.wal import WriteAheadLog
 
 NODES = 10_000
-ALLOCS = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000
 PLAN = 100
 """Allocations per plan."""
 
@@ -111,7 +112,7 @@ def timed(what: str, work: Callable[[], object], count: int, unit: str) -> None:
     wall, cpu = time.perf_counter(), time.process_time()
     work()
     wall, cpu = time.perf_counter() - wall, time.process_time() - cpu
-    print(f"{what}: {wall:.2f} s (cpu {cpu:.2f} s), {count / wall:,.0f} {unit}/s, cpu {cpu / count * 1e6:,.1f} us each")
+    report(what, count / wall, f"{unit}/s", seconds=round(wall, 3), cpu_us_each=round(cpu / count * 1e6, 1))
 
 
 def memory() -> float:
@@ -119,12 +120,12 @@ def memory() -> float:
     return float(psutil.Process().memory_info().rss) / (1 << 20)
 
 
-def fill() -> StateStore:
-    """Build a store of 10K nodes and 100K allocations; the plans are decoded from log entries."""
+def fill(allocs: int) -> StateStore:
+    """Build a store of `NODES` nodes and their allocations; the plans are decoded from log entries."""
     store = StateStore()
     for number in range(NODES):
         store.apply(store.index + 1, commands.NodeRegister(node=make_node(number)))
-    jobs = ALLOCS // PLAN
+    jobs = allocs // PLAN
     for number in range(jobs):
         store.apply(store.index + 1, commands.JobRegister(job=make_job(number)))
     # As a server does, so that the garbage collector skips long-lived objects.
@@ -136,24 +137,24 @@ def fill() -> StateStore:
         for plan in plans:
             store.apply(store.index + 1, decode_command(plan))
 
-    timed(f"decode and apply {jobs} plans of {PLAN}", apply_plans, ALLOCS, "allocations")
+    timed(f"decode and apply {jobs} plans of {PLAN}", apply_plans, allocs, "allocations")
     return store
 
 
-def measure_apply() -> StateStore:
+def measure_apply(allocs: int) -> StateStore:
     """Fill a store, then apply allocation updates from nodes."""
     before = memory()
-    store = fill()
+    store = fill(allocs)
     gc.collect()
-    print(f"memory of {NODES} nodes and {ALLOCS} allocations: {memory() - before:,.0f} MiB")
+    report("memory", memory() - before, "MiB", nodes=NODES, allocations=allocs)
     reports = [
         commands.AllocClientUpdate(alloc=(Allocation(id=alloc.id, node_id=alloc.node_id, client_status="running"),))
         for alloc in store.snapshot().allocs()
     ][:20_000]
 
     def apply_reports() -> None:
-        for report in reports:
-            store.apply(store.index + 1, report)
+        for update in reports:
+            store.apply(store.index + 1, update)
 
     timed("apply reports of one allocation", apply_reports, len(reports), "reports")
     return store
@@ -166,14 +167,13 @@ def measure_pauses(store: StateStore, snapshots: SnapshotStore) -> None:
     held = time.perf_counter() - begun
     writer = threading.Thread(target=lambda: snapshots.save(SnapshotMeta(2, 1), parts()))
     writer.start()
-    print(
-        f"pauses while a snapshot is written: {held * 1e3:.2f} ms to take hold, then {pauses(store, writer.is_alive)}"
-    )
+    measure_gaps("pauses while a snapshot is written", store, writer.is_alive)
+    report("pause to begin a snapshot", held * 1e3, "ms")
     end = time.perf_counter() + 2
-    print(f"pauses while nothing is written: {pauses(store, lambda: time.perf_counter() < end)}")
+    measure_gaps("pauses while nothing is written", store, lambda: time.perf_counter() < end)
 
 
-def pauses(store: StateStore, goes_on: Callable[[], bool]) -> str:
+def measure_gaps(name: str, store: StateStore, goes_on: Callable[[], bool]) -> None:
     """Read the state repeatedly, yielding as an event loop does."""
     gaps = []
     last = time.perf_counter()
@@ -183,8 +183,7 @@ def pauses(store: StateStore, goes_on: Callable[[], bool]) -> str:
         now = time.perf_counter()
         gaps.append(now - last)
         last = now
-    gaps.sort()
-    return f"p99.9 {gaps[int(len(gaps) * 0.999)] * 1e3:.1f} ms, longest {gaps[-1] * 1e3:.1f} ms of {len(gaps):,}"
+    report(f"{name}, p99.9", percentile(gaps, 99.9) * 1e3, "ms", longest_ms=round(max(gaps) * 1e3, 1), reads=len(gaps))
 
 
 def measure_snapshot(store: StateStore, folder: Path) -> None:
@@ -192,7 +191,7 @@ def measure_snapshot(store: StateStore, folder: Path) -> None:
     snapshots = SnapshotStore(folder)
     measure_pauses(store, snapshots)
     timed("write a snapshot", lambda: snapshots.save(SnapshotMeta(1, 1), dump(store)()), 1, "snapshots")
-    print(f"snapshot size: {next(folder.iterdir()).stat().st_size / (1 << 20):,.1f} MiB")
+    report("snapshot size", next(folder.iterdir()).stat().st_size / (1 << 20), "MiB")
     gc.disable()
     timed("restore it", lambda: load(snapshots.load(1)), 1, "times")
     gc.enable()
@@ -214,7 +213,16 @@ def _write(log: WriteAheadLog, batch: int, rounds: int) -> None:
         log.sync()
 
 
-if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(dir=sys.argv[1] if len(sys.argv) > 1 else None) as place:
+def main() -> None:
+    """Run all measurements."""
+    parser = argument_parser(__doc__)
+    parser.add_argument("directory", nargs="?", help="where the log is written")
+    parser.add_argument("allocations", nargs="?", type=int, default=100_000)
+    wanted = parser.parse_args()
+    with tempfile.TemporaryDirectory(dir=wanted.directory) as place:
         measure_log(Path(place))
-        measure_snapshot(measure_apply(), Path(place) / "snapshots")
+        measure_snapshot(measure_apply(wanted.allocations), Path(place) / "snapshots")
+
+
+if __name__ == "__main__":
+    main()

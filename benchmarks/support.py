@@ -1,21 +1,75 @@
-"""Shared benchmark helpers: result reporting and job documents."""
+"""The harness of every benchmark: arguments, clocks, statistics and output. Clusters are in `clusters.py`."""
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
+import math
 import os
 import statistics
 import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable
 from functools import cache
 from pathlib import Path
 from typing import Any, final
 
 
+def argument_parser(description: str | None, **sizes: int) -> argparse.ArgumentParser:
+    """A parser with an integer flag for each of `sizes`, whose values are the defaults."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    for name, default in sizes.items():
+        parser.add_argument(f"--{name.replace('_', '-')}", type=int, default=default, help="default: %(default)s")
+    return parser
+
+
+def add_only(parser: argparse.ArgumentParser, names: Iterable[str], default: str = "") -> None:
+    """Add `--only`, a list of the measurements to run. Without a default, all are run."""
+    known = list(names)
+
+    def selected(text: str) -> list[str]:
+        if unknown := set(text.split(",")) - set(known):
+            raise argparse.ArgumentTypeError(f"unknown name {min(unknown)!r}: choose from {', '.join(known)}")
+        return text.split(",")
+
+    parser.add_argument("--only", type=selected, default=default or ",".join(known), help=",".join(known))
+
+
+def note(text: str) -> None:
+    """Print a line for the reader to stderr, so that stdout has only figures."""
+    print(text, file=sys.stderr, flush=True)
+
+
+def progress(text: str) -> None:
+    """Show progress on stderr, in place of the previous progress."""
+    print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
+
+
+def seconds_of(action: Callable[[], object], clock: Callable[[], float] = time.perf_counter) -> float:
+    """How long the action takes."""
+    began = clock()
+    action()
+    return clock() - began
+
+
+def best_cpu_seconds(action: Callable[[], object], runs: int) -> float:
+    """The CPU time of the fastest run, on which other load has little effect."""
+    return min(seconds_of(action, time.process_time) for _ in range(runs))
+
+
+def percentile(values: Iterable[float], percent: float) -> float:
+    """The smallest value that is at least as large as `percent` of the values (the nearest rank)."""
+    ordered = sorted(values)
+    return ordered[math.ceil(len(ordered) * percent / 100) - 1]
+
+
 @cache
 def commit() -> str:
     """The commit that is measured."""
-    response = subprocess.run(["git", "rev-parse", "--short", "HEAD"], capture_output=True, text=True, check=False)
+    command = ["git", "rev-parse", "--short", "HEAD"]
+    response = subprocess.run(command, cwd=Path(__file__).parent, capture_output=True, text=True, check=False)
     return response.stdout.strip()
 
 
@@ -28,7 +82,7 @@ def report(name: str, value: float, unit: str, **config: Any) -> None:
 def spread(name: str, seconds: list[float], **config: Any) -> None:
     """Report the median and the 99th percentile in ms."""
     report(f"{name}.p50", statistics.median(seconds) * 1e3, "ms", **config)
-    report(f"{name}.p99", sorted(seconds)[int(len(seconds) * 0.99)] * 1e3, "ms", **config)
+    report(f"{name}.p99", percentile(seconds, 99) * 1e3, "ms", **config)
 
 
 def job(

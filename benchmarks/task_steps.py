@@ -8,7 +8,6 @@ with thread contention and many concurrent tasks.
 
 from __future__ import annotations
 
-import argparse
 import os
 import socket
 import tempfile
@@ -18,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from benchmarks.support import report
+from benchmarks.support import argument_parser, percentile, report
 from orch.interfaces import TaskConfig, Write
 from orch.lifecycle.alloc import AllocMachine
 from orch.lifecycle.restart import ExitResult
@@ -45,10 +44,10 @@ class Steps:
         self._spent.setdefault(name, []).append(clock() - began)
         return result
 
-    def tell(self) -> None:
+    def report(self) -> None:
         """Print the time of each step."""
         for name, spent in self._spent.items():
-            report(f"task.{name}", sorted(spent)[len(spent) // 4] / 1e3, "us", rounds=len(spent))
+            report(f"task.{name}", percentile(spent, 25) / 1e3, "us", rounds=len(spent))
 
 
 def decide(wanted: Job) -> None:
@@ -110,9 +109,7 @@ def measure_database(steps: Steps, folder: Path, rounds: int) -> None:
 
 def main() -> None:
     """Measure all steps."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=300)
-    rounds = parser.parse_args().rounds
+    rounds = argument_parser(__doc__, rounds=300).parse_args().rounds
     steps, wanted = Steps(), job({"Config": {"command": "/bin/true"}}, type="batch")
     with tempfile.TemporaryDirectory() as directory:
         node = TestNode(Path(directory, "node"))
@@ -123,7 +120,7 @@ def main() -> None:
             node.close()
         measure_database(steps, Path(directory), rounds)
         measure_supervisor(steps, Path(directory), config, rounds)
-    steps.tell()
+    steps.report()
 
 
 if __name__ == "__main__":

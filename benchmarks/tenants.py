@@ -21,7 +21,6 @@ import logging
 import resource
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections import Counter
@@ -34,7 +33,8 @@ from typing import Final, NamedTuple
 
 import psutil
 
-from benchmarks.support import job, report, spread
+from benchmarks.clusters import server_process
+from benchmarks.support import argument_parser, job, percentile, report, spread
 from benchmarks.tenant_inputs import ALLOC_ID, KINDS, LISTED, NAMESPACE, STORED, Kind, Request
 from orch.agent.collector import shorten_pauses
 from orch.client.sync_client import Client
@@ -43,7 +43,6 @@ from orch.lifecycle.fake_nodes import fake_node
 from orch.model.alloc import Allocation
 from orch.model.command import ApplyPlanResults, NodeRegister
 from tests.support.cluster import LocalCluster, until
-from tests.support.ports import free_port
 
 TARGET_SECONDS: Final = 0.25
 NODES: Final = 20
@@ -191,14 +190,9 @@ def set_up(address: str) -> tuple[Client, str]:
     return Client(address, secrets[0]), secrets[1]
 
 
-def p99(values: list[float]) -> float:
-    return sorted(values)[int(len(values) * 0.99)]
-
-
 def measure(process: subprocess.Popen[str], port: int, wanted: argparse.Namespace) -> dict[str, list[str]]:
     """Report each kind; returns the kinds that miss the target, and the kinds that complete nothing."""
     assert process.stdin is not None and process.stdout is not None
-    process.stdout.readline()
     client, token = set_up(f"http://127.0.0.1:{port}")
     server, absent = psutil.Process(process.pid), dict(STORED)
     failed: dict[str, list[str]] = {"above_target": [], "completed_nothing": []}
@@ -212,11 +206,11 @@ def measure(process: subprocess.Popen[str], port: int, wanted: argparse.Namespac
         latencies, cpu_times, statuses = asyncio.run(beside(kind, client, (port, token), server, wanted.seconds))
         print(file=process.stdin, flush=True)
         config = {"servers": wanted.servers, "requests": len(latencies), "tenant": dict(statuses)}
-        spread(f"tenants.{name}", latencies, **config, server_cpu_ms=round(p99(cpu_times) * 1e3))
+        spread(f"tenants.{name}", latencies, **config, server_cpu_ms=round(percentile(cpu_times, 99) * 1e3))
         turn, collection, own = (float(one) * 1e3 for one in process.stdout.readline().split())
         parts = {"own_ms": round(own), "gc_ms": round(collection), "rss_mib": server.memory_info().rss >> 20}
         report(f"tenants.{name}.loop", turn, "ms", **parts)
-        if p99(latencies) > TARGET_SECONDS:
+        if percentile(latencies, 99) > TARGET_SECONDS:
             failed["above_target"].append(name)
         if kind.connections and not statuses[str(kind.status)]:
             failed["completed_nothing"].append(name)
@@ -224,7 +218,7 @@ def measure(process: subprocess.Popen[str], port: int, wanted: argparse.Namespac
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__)
     parser.add_argument("kinds", nargs="*", metavar="KIND", help=", ".join(KINDS))
     parser.add_argument("--seconds", type=float, default=2.0, help="minimum duration of each kind")
     parser.add_argument("--servers", type=int, default=1, help="servers, which share one event loop")
@@ -240,23 +234,8 @@ def main() -> int:
         asyncio.run(serve(Path(wanted.serve[0]), int(wanted.serve[1]), wanted.servers))
         return 0
     sys.setswitchinterval(0.0005)  # the ordinary client is a thread beside the tenant
-    with tempfile.TemporaryDirectory() as folder:
-        port = free_port()
-        command = [
-            sys.executable,
-            "-m",
-            "benchmarks.tenants",
-            "--servers",
-            str(wanted.servers),
-            "--serve",
-            folder,
-            str(port),
-        ]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-            try:
-                failed = measure(process, port, wanted)
-            finally:
-                process.kill()
+    with server_process("benchmarks.tenants", f"--servers={wanted.servers}") as (process, port):
+        failed = measure(process, port, wanted)
     print(json.dumps(failed))
     return int(any(failed.values()))
 

@@ -14,12 +14,11 @@ import argparse
 import asyncio
 import json
 import statistics
-import sys
 import tempfile
 from pathlib import Path
 from typing import Any, Final
 
-from benchmarks.support import job, report
+from benchmarks.support import argument_parser, job, note, report
 from orch.agent.fake_nodes import open_fake_nodes
 from orch.agent.settings import FakeNodeSettings
 from tests.support.secured import Secured, secured
@@ -46,13 +45,13 @@ async def fill(api: Secured, nodes: int, allocations: int) -> Any:
     api.cluster.peers.add("fleet", agent)
     while sum(node.is_ready for node in api.state.nodes()) < nodes:
         await asyncio.sleep(0.5)
-    print(f"{nodes} nodes are ready", file=sys.stderr)
+    note(f"{nodes} nodes are ready")
     for first in range(0, allocations, JOB_SIZE):
         document = job(f"job-{first // JOB_SIZE}", count=min(JOB_SIZE, allocations - first), Update={"MaxParallel": 0})
         document["TaskGroups"][0]["Tasks"][0]["Resources"] = {"CPU": 250, "MemoryMB": 512}
         await api.ok("PUT", "/v1/jobs", {"Job": document})
     while (running := sum(alloc.client_status == "running" for alloc in api.state.allocs())) < allocations:
-        print(f"{running} of {allocations} allocations are running", file=sys.stderr)
+        note(f"{running} of {allocations} allocations are running")
         await asyncio.sleep(2)
     return agent
 
@@ -88,8 +87,7 @@ async def measure(directory: Path, wanted: argparse.Namespace) -> None:
 
 def main() -> None:
     """Run the benchmark."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--nodes", type=int, default=10_000)
+    parser = argument_parser(__doc__, nodes=10_000)
     parser.add_argument("--allocations", type=int, default=100_000, help="at most 16 for each node")
     parser.add_argument("--loads", type=int, default=3, help="loads of each page after the first")
     parser.add_argument("--screenshots", type=Path, help="a directory for a screenshot of each page")

@@ -7,73 +7,63 @@
 
 from __future__ import annotations
 
-import argparse
 import os
 import subprocess
-import sys
 import threading
 import time
-from pathlib import Path
+from collections.abc import Callable
+from functools import partial
+from typing import Any
 
-from benchmarks.support import Processor, job, report, spread
-from orch import cluster
-from orch.agent.settings import ClusterSettings
+from benchmarks.clusters import ORCH, dev_cluster
+from benchmarks.support import Processor, argument_parser, job, report, seconds_of, spread
 from orch.client.sync_client import Client
 
 
-def wait_for(client: Client, eval_id: str) -> None:
-    """Wait until the evaluation is no longer pending."""
-    path, index = f"/v1/evaluation/{eval_id}", 0
-    while True:
-        response = client.get(path, index=index or None, wait="10s")
-        if response.data["Status"] != "pending":
-            return
+def watch(client: Client, path: str, is_done: Callable[[Any], bool]) -> float:
+    """Repeat a blocking query until its response satisfies `is_done`; returns the time of that response."""
+    index = None
+    while not is_done((response := client.get(path, index=index, wait="10s")).data):
         index = response.meta.index
+    return time.monotonic()
 
 
 def single(client: Client, runs: int) -> None:
-    """P6, P7: one job at a time on an idle cluster."""
+    """One job at a time on an idle cluster."""
     placed, started, completed = [], [], []
     for number in range(runs):
         began = time.monotonic()
         response = client.put("/v1/jobs", {"Job": job(f"one-{number}", kind="batch", command="/bin/true")}).data
-        wait_for(client, response["EvalID"])
-        placed.append(time.monotonic() - began)
-        completed.append(_until(client, f"one-{number}", {"complete"}) - began)
+        evaluation = f"/v1/evaluation/{response['EvalID']}"
+        placed.append(watch(client, evaluation, lambda found: found["Status"] != "pending") - began)
+        completed.append(_until(client, f"one-{number}", "complete") - began)
         began = time.monotonic()
         client.put("/v1/jobs", {"Job": job(f"long-{number}")})
-        started.append(_until(client, f"long-{number}", {"running"}) - began)
+        started.append(_until(client, f"long-{number}", "running") - began)
         client.delete(f"/v1/job/long-{number}", purge=True)
     spread("one_job.placed", placed, runs=runs)
     spread("one_job.started", started, runs=runs)
     spread("one_job.complete_visible", completed, runs=runs)
 
 
-def _until(client: Client, job_id: str, statuses: set[str]) -> float:
-    index = 0
-    while True:
-        response = client.get(f"/v1/job/{job_id}/allocations", index=index or None, wait="10s")
-        if any(alloc["ClientStatus"] in statuses for alloc in response.data):
-            return time.monotonic()
-        index = response.meta.index
+def _until(client: Client, job_id: str, status: str) -> float:
+    path = f"/v1/job/{job_id}/allocations"
+    return watch(client, path, lambda allocs: any(alloc["ClientStatus"] == status for alloc in allocs))
 
 
 def burst(client: Client, count: int, processor: Processor, rounds: int = 5) -> float:
-    """P8: one job of many short tasks, until the servers have all completions; CPU time of all processes."""
+    """One job of many short tasks, until the servers have all completions; CPU time of all processes."""
     small = {"Resources": {"CPU": 1, "MemoryMB": 10}, "LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1}}
     rates, spent = [], []
     for number in range(rounds):
         wanted = job(f"burst-{number}", kind="batch", command="/bin/true", count=count)
         wanted["TaskGroups"][0]["Tasks"][0] |= small
         wanted["TaskGroups"][0]["EphemeralDisk"] = {"SizeMB": 10}
-        began, used, index = time.monotonic(), processor.seconds(), 0
+        began, used = time.monotonic(), processor.seconds()
         client.put("/v1/jobs", {"Job": wanted})
-        while True:
-            response = client.get(f"/v1/job/burst-{number}/summary", index=index or None, wait="10s")
-            if response.data["Summary"].get("g", {}).get("Complete") == count:
-                break
-            index = response.meta.index
-        rates.append(count / (time.monotonic() - began))
+        summary = f"/v1/job/burst-{number}/summary"
+        ended = watch(client, summary, lambda found: found["Summary"].get("g", {}).get("Complete") == count)
+        rates.append(count / (ended - began))
         spent.append((processor.seconds() - used) / count)
         client.delete(f"/v1/job/burst-{number}", purge=True)
     report("burst.rate", max(rates), "tasks/s", tasks=count, rounds=rounds)
@@ -82,31 +72,22 @@ def burst(client: Client, count: int, processor: Processor, rounds: int = 5) -> 
 
 
 def command_line(address: str, runs: int = 10) -> None:
-    """P15: `orch status` as a whole process."""
-    program = str(Path(sys.executable).with_name("orch"))
-
-    def once() -> float:
-        began = time.monotonic()
-        subprocess.run([program, "status"], env={**os.environ, "ORCH_ADDR": address}, capture_output=True, check=True)
-        return time.monotonic() - began
-
-    spread("command.status", [once() for _ in range(runs)], runs=runs)
+    """`orch status` as a whole process."""
+    environment = {**os.environ, "ORCH_ADDR": address}
+    status = partial(subprocess.run, [ORCH, "status"], env=environment, capture_output=True, check=True)
+    spread("command.status", [seconds_of(status) for _ in range(runs)], runs=runs)
 
 
 def main() -> None:
     """Measure everything."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--single", type=int, default=50)
-    parser.add_argument("--burst", type=int, default=400)
-    wanted = parser.parse_args()
+    wanted = argument_parser(__doc__, single=50, burst=400).parse_args()
     processor = Processor()
     began = time.monotonic()
-    with cluster.dev(ClusterSettings(http_port=4793)) as running:
+    with dev_cluster() as client:
         report("dev.ready", time.monotonic() - began, "s")
-        client = Client(running.address)
         single(client, wanted.single)
         burst(client, wanted.burst, processor)
-        command_line(running.address)
+        command_line(client.address)
     processor.close()
 
 

@@ -12,7 +12,9 @@ TIMEOUT = 120.0
 """Timeout in seconds for steps that should take about one second; generous, so that a busy machine fails no test."""
 
 
-def wait_until(condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT) -> T:
+def wait_until(
+    condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT, interval: float = 0.005
+) -> T:
     """Poll until `condition` returns a truthy value, and return that value; fail after `timeout` seconds."""
     deadline = time.monotonic() + timeout
     while True:
@@ -20,4 +22,4 @@ def wait_until(condition: Callable[[], T], what: str = "the condition", timeout:
         if value:
             return value
         assert time.monotonic() < deadline, f"waited {timeout} s in vain for {what}"
-        time.sleep(0.005)
+        time.sleep(interval)
