@@ -44,6 +44,7 @@ setup_commands:
     RAY_health_check_timeout_ms=900000
     RAY_grpc_client_keepalive_time_ms=2147483647
     RAY_grpc_client_keepalive_timeout_ms=900000
+    RAY_subscriber_timeout_ms=900000
     RAY_USAGE_STATS_ENABLED=0
     > /opt/orch/ray.env
 

@@ -32,6 +32,10 @@ def cluster_problem(hosts: Hosts) -> str:
                 return f"the {program} of host {host} belongs to an earlier Ray"
         if hosts.request(host, "var/probe", {"Items": {"v": "1"}}, timeout=2).status != 200:
             return f"host {host} accepts no write"
+        status, body = hosts.request(host, "agent/members", timeout=2)
+        members = [one for one in body["Members"] if one["Tags"]["region"] == REGION] if status == 200 else []
+        if sum(one["Status"] == "alive" for one in members) < len(HOSTS):
+            return f"the server of host {host} does not reach all servers"
     nodes = hosts.api("nodes") or ()
     if (ready := sorted(one["Name"] for one in nodes if one["Status"] == "ready")) != list(HOSTS):
         return f"the ready nodes are {ready}"

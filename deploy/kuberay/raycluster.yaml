@@ -32,6 +32,7 @@ spec:
               - { name: RAY_health_check_timeout_ms, value: "10000" }
               - { name: RAY_grpc_client_keepalive_time_ms, value: "300000" }
               - { name: RAY_grpc_client_keepalive_timeout_ms, value: "120000" }
+              - { name: RAY_subscriber_timeout_ms, value: "300000" }
               - { name: RAY_USAGE_STATS_ENABLED, value: "0" }
               - name: RAY_AUTH_TOKEN
                 valueFrom:

@@ -23,8 +23,10 @@ SHORT_LIMITS: Final[Mapping[str, int]] = {
     "health_check_timeout_ms": 10_000,
     "grpc_client_keepalive_time_ms": 300_000,
     "grpc_client_keepalive_timeout_ms": 120_000,
+    "subscriber_timeout_ms": 300_000,
 }
-"""Ray's defaults. The keepalive limits count because checks fail at once when gRPC has closed the connection."""
+"""Ray's defaults. The keepalive limits count because checks fail at once when gRPC has closed the connection. After the
+subscriber timeout, the head never again tells a process the address of a restarted actor."""
 GRPC_INFINITE: Final = 2**31 - 1
 LONG_LIMITS: Final[Mapping[str, int]] = {
     **dict.fromkeys(SHORT_LIMITS, LONG_MS),

@@ -34,6 +34,9 @@ LIVENESS_METHOD: Final = "pulse"
 HEAD_THREADS: Final = 4
 """Maximum concurrent queries to Ray's head. Each may block for a minute while the head is unreachable."""
 HEAD_SECONDS: Final = 10.0
+PROBE_NAME: Final = "probe"
+"""No actor has this name."""
+PROBE_PAUSE: Final = 2.0
 EXIT_CHECK_SECONDS: Final = 0.1
 """How often a process with open calls checks for exited peers. Ray itself fails such calls only after 1 to 2 s."""
 
@@ -153,6 +156,7 @@ class RayPeers:
         self._links: dict[str, Link] = {}
         self._exit_check: asyncio.TimerHandle | None = None
         self._reconnector = Reconnector()
+        self._head_probe: asyncio.Task[None] | None = None
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
         deadline = asyncio.get_running_loop().time() + min(timeout, MAX_CALL_SECONDS)
@@ -164,7 +168,7 @@ class RayPeers:
             else:
                 response = await self._link(target, handle).call(method, payload, deadline=deadline)
         except TimeoutError as error:
-            self._reconnector.watch()
+            self._after_failure()
             raise Timeout(f"{target} did not respond to {method} within {timeout:g} s") from error
         except Exception as error:
             from ray.exceptions import ActorDiedError, RayError
@@ -174,8 +178,23 @@ class RayPeers:
             if isinstance(error, ActorDiedError) and self._handles.get(target) is handle:
                 del self._handles[target]
                 self._links.pop(target, None)
+            self._after_failure()
             raise Timeout(f"{target} disconnected during {method}; the outcome is unknown") from error
         return open_envelope(response)
+
+    def _after_failure(self) -> None:
+        self._reconnector.watch()
+        if self._head_probe is None or self._head_probe.done():
+            self._head_probe = asyncio.create_task(self._probe_head())
+
+    async def _probe_head(self) -> None:
+        """Send anything to Ray's head, which closes its side of a connection during a partition.
+
+        A process that only listens would never notice that, and never learn the address of a restarted actor.
+        """
+        with suppress(Exception):  # the lookup always fails; only its packets matter
+            await asyncio.get_running_loop().run_in_executor(self._head, self._find, PROBE_NAME)
+        await asyncio.sleep(PROBE_PAUSE)
 
     def _link(self, target: str, handle: Any) -> Link:
         link = self._links.get(target)

@@ -14,7 +14,7 @@ from ray.core.generated.gcs_pb2 import ActorTableData
 from ray.exceptions import ActorDiedError, ActorUnavailableError
 
 from orch.actors.rpc.batching import Sessions
-from orch.actors.rpc.transport import RayPeers
+from orch.actors.rpc.transport import PROBE_NAME, RayPeers
 from orch.model.errors import NotFound, Timeout
 from tests.support.cluster import until
 
@@ -104,7 +104,22 @@ def test_a_handle_is_cached_until_its_actor_dies(head: Head, fate: Exception, as
             await peers.call("server-2", "ping")
         head.fate = None
         assert await peers.call("server-2", "ping") == b"ping"
-        assert len(head.asked) == asked
+        assert head.asked.count("server-2") == asked
+
+    asyncio.run(story())
+
+
+def test_failed_calls_send_one_request_to_the_head_to_reveal_a_closed_connection(head: Head) -> None:
+    async def story() -> None:
+        peers = RayPeers(head.find)
+        await peers.call("server-2", "ping")
+        assert head.asked == ["server-2"]
+        head.here.clear()
+        head.fate = ActorUnavailableError("its old address refuses connections", None)
+        for _ in range(5):
+            with pytest.raises(Timeout):
+                await peers.call("server-2", "ping")
+        await until(lambda: head.asked == ["server-2", PROBE_NAME])
 
     asyncio.run(story())
 
