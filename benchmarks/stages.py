@@ -38,6 +38,7 @@ from orch.broker.queues import LeaderQueues
 from orch.broker.session import FencedBroker
 from orch.lifecycle.fake_nodes import FakeNodes
 from orch.raft.core import RaftCore
+from orch.requests import Operation
 from orch.state import store
 from orch.state.reservations import Reservations
 from orch.state.store import StateStore
@@ -46,7 +47,7 @@ from orch.watch import clients
 
 CLIENTS: Final = 16
 STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
-    "server: prepare jobs": ((server, "execute"),),
+    "server: prepare jobs": ((Operation, "execute"),),
     "server: encode and decode messages": ((server, "pack"), (server, "unpack")),
     "server: encode and decode log entries": ((replica, "encode_command"), (large_entries, "decode_command")),
     "server: raft and log": (

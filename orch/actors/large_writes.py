@@ -4,53 +4,50 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final
+
+import msgspec
 
 from orch.actors.messages import Ask
 from orch.model.codec import pack, unpack, unpack_in_pieces
 from orch.model.command import Command, JobRegister
-from orch.model.job import Job
 from orch.requests import Context
-from orch.requests.jobs import CheckedJob, Comparison, check_large, server_settings
-from orch.requests.versions import check_version
+from orch.requests.base import Operation, operation_type
+from orch.requests.jobs import RegisterJob, check_large
+from orch.requests.scaling import ScaleJob
+from orch.requests.versions import RevertJob, check_version
 from orch.requests.weight import is_heavy, is_large
 from orch.state.snapshot import Snapshot
 
 MANY_BYTES: Final = 256 << 10
 
 
-async def arguments_of(request: Ask) -> dict[str, Any]:
-    """The decoded arguments."""
-    if len(request.arguments) < MANY_BYTES:
-        return unpack(request.arguments, dict[str, Any])
-    decoded: dict[str, Any] = await asyncio.to_thread(unpack_in_pieces, request.arguments)
-    return decoded
+async def request_of(message: Ask) -> Operation[Any]:
+    """The decoded request. Raises: NotFound for an unknown operation."""
+    kind = operation_type(message.operation)
+    if len(message.arguments) < MANY_BYTES:
+        return unpack(message.arguments, kind)
+    return await asyncio.to_thread(lambda: msgspec.convert(unpack_in_pieces(message.arguments), kind))
 
 
-async def validated(operation: str, arguments: dict[str, Any], state: Snapshot, context: Context) -> dict[str, Any]:
-    """The arguments with the validation of the large job that the operation stores, if there is such a job."""
-    if operation == "job.register" and is_heavy(arguments["Job"]):
-        settings = server_settings(state, context)
-        stored = state.job(arguments.get("Namespace", ""), arguments.get("JobID", ""))
-        checked = await asyncio.to_thread(check_large, arguments["Job"], settings)
-        return {**arguments, "Job": checked, "Comparison": await _compared(stored, checked)}
-    if operation == "job.revert":
-        old = state.job_version(arguments["Namespace"], arguments["JobID"], arguments.get("JobVersion") or 0)
-        if old is not None and is_large(old):
-            settings = server_settings(state, context)
-            stored = state.job(old.namespace, old.id)
-            checked = await asyncio.to_thread(check_version, old, settings)
-            return {**arguments, "Checked": checked, "Comparison": await _compared(stored, checked)}
-    return arguments
+async def with_checked_job(request: Operation[Any], state: Snapshot, context: Context) -> Context:
+    """The context with the validation of the large job that the operation stores, if there is such a job."""
+    if isinstance(request, RegisterJob) and is_heavy(request.job):
+        check = partial(check_large, request.job)
+    elif isinstance(request, RevertJob) and (old := request.target(state)) is not None and is_large(old):
+        check = partial(check_version, old)
+    else:
+        return context
+    stored = state.job(request.namespace, request.job_id)
+    checked = await asyncio.to_thread(check, context.job_settings(state))
+    is_same = stored is not None and await asyncio.to_thread(stored.asks_same, checked.prepared.job)
+    return replace(context, checked=checked._replace(stored=stored, is_same=is_same))
 
 
-async def _compared(stored: Job | None, checked: CheckedJob) -> Comparison | None:
-    job = checked.prepared.job
-    return None if stored is None else Comparison(stored, job, await asyncio.to_thread(stored.asks_same, job))
-
-
-async def encode_ahead(operation: str, commands: Iterable[Command]) -> None:
+async def encode_ahead(request: Operation[Any], commands: Iterable[Command]) -> None:
     """Fill the codec's cache for a large job whose groups the operation has changed."""
-    for command in commands if operation in ("job.revert", "job.scale") else ():
+    for command in commands if isinstance(request, RevertJob | ScaleJob) else ():
         if isinstance(command, JobRegister) and is_large(command.job):
             await asyncio.to_thread(pack, command.job)

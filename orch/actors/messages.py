@@ -257,7 +257,7 @@ class AllocPlace(Record):
 
 
 class Ask(Record):
-    """A user's request to the leader: the operation's name, and its `arguments` as msgpack of plain data."""
+    """A user's request to the leader: the name of an operation of `requests/`, and the packed operation."""
 
     operation: str
     arguments: bytes = b""

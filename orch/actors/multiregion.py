@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar, final
@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol, TypeVar, final
 from msgspec.structs import replace
 
 from orch.actors.blobs import Blobs
-from orch.actors.clock import Clock, Ids
+from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
 from orch.actors.regions.wire import Reply
 from orch.actors.tasks import drop_tasks
@@ -24,10 +24,11 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader, NotFound, OrchError, SystemFailure
 from orch.model.federation import UnknownRegion
 from orch.model.values import SECOND
-from orch.requests import Context
+from orch.requests import Context, Settings
+from orch.requests.base import Operation, R
 from orch.requests.multiregion import documents, driver, offers, parts, status
 from orch.requests.multiregion.driver import Driver, Task
-from orch.requests.multiregion.messages import UNKNOWN_REGION, Call, Conversation, Message, Report, arguments_of
+from orch.requests.multiregion.messages import UNKNOWN_REGION, Call, Conversation, Message, Report, region_operation
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot
 
@@ -61,9 +62,8 @@ class Federation(Protocol):
 class Owner(Protocol):
     """The server that runs the conversations."""
 
-    settings: Mapping[str, Any]
+    operation_settings: Settings
     clock: Clock
-    ids: Ids
     replica: Replica
     blobs: Blobs
 
@@ -72,7 +72,9 @@ class Owner(Protocol):
 
     def state(self) -> Snapshot: ...
 
-    async def ask(self, operation: str, arguments: Mapping[str, Any], *, request_id: str = "") -> Any: ...
+    def context(self) -> Context: ...
+
+    async def execute(self, request: Operation[R], *, request_id: str = "") -> R: ...
 
     async def handle(self, method: str, payload: bytes) -> bytes: ...
 
@@ -83,7 +85,7 @@ class Multiregion:
 
     def __init__(self, server: Owner) -> None:
         self._server = server
-        self.region = str(server.settings["region"])
+        self.region = server.operation_settings.region
         self._driver: Driver | None = None
         self._index = 0
         self._changed = asyncio.Event()
@@ -224,7 +226,7 @@ class Multiregion:
             return Report()
         if operation in (offers.PROBE, offers.OFFER):
             return unpack(await server.handle("overflow.measure", pack(replace(message, goal=operation))), Report)
-        return unpack(await server.ask(operation, arguments_of(message), request_id=request_id), Report)
+        return await server.execute(region_operation(operation, message), request_id=request_id)
 
     async def measure(self, message: Message) -> Report:
         """On the leader: respond to the probe or offer that `message.goal` names.
@@ -236,8 +238,7 @@ class Multiregion:
             fit = await self._fit(message)
             if message.goal == offers.PROBE:
                 return fit
-            arguments = arguments_of(replace(message, report=fit))
-            report = unpack(await self._server.ask(offers.OFFER, arguments), Report)
+            report = await self._server.execute(region_operation(offers.OFFER, replace(message, report=fit)))
             self._last_eval = report.eval_id
             return report
 
@@ -258,7 +259,7 @@ class Multiregion:
             for part in server.replica.store.view_parts():
                 view.apply(part)
                 await asyncio.sleep(0)
-        context = Context(now=server.clock.now(), ids=server.ids, settings=server.settings)
+        context = server.context()
         fit = offers.measure_begin(server.state(), message, context)
         if not isinstance(fit, Report):
             view.apply(server.replica.store.view_delta(view.index))

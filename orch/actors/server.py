@@ -13,6 +13,7 @@ from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, Final
 
+from msgspec import Raw
 from msgspec.structs import replace
 
 from orch.acl.principals import is_on
@@ -64,19 +65,17 @@ from orch.actors.tasks import end_tasks
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, encrypt_reply
 from orch.broker.stats import Delivery
 from orch.model.codec import pack, together, unpack
-from orch.model.command import (
-    Command,
-    Event,
-)
+from orch.model.command import Command, Event
 from orch.model.command_base import IdempotencyRecord
-from orch.model.errors import NoLeader, NotFound, OrchError, Timeout, UserError
+from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.model.run_data import CacheSum
 from orch.raft.membership import members
-from orch.requests import Context, execute, subject
+from orch.requests import Context, Operation, Settings
+from orch.requests.base import R, from_arguments, operation_type
 from orch.requests.bootstrap import bootstrap
 from orch.requests.multiregion.messages import Message
-from orch.requests.replies import recorded_reply
+from orch.requests.stored import recorded_response
 from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import open_audit_log
 from orch.storage.keyring import Keyring
@@ -111,6 +110,7 @@ class Server:
     ) -> None:
         self.id = server_id
         self.settings = settings
+        self.operation_settings = Settings.of(settings)
         sources = sources or Sources()
         self.clock, self.ids, self._sources = sources.clock, sources.ids, sources
         self.secrets = Secrets(
@@ -146,7 +146,7 @@ class Server:
             ENCRYPTED: (EncryptedCall, self._handle_encrypted),
             "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
-            "ask": (Ask, self._execute),
+            "ask": (Ask, self._decide),
             "tell": (LeaderOperation, lambda m: self._leader_state.operate(m)),
             "group.change": (MembershipChange, lambda m: self._leading.membership.change(m)),
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
@@ -221,13 +221,21 @@ class Server:
         """Subscribe to every applied command: its index and events."""
         self._observers.append(observer)
 
-    async def ask(self, operation: str, arguments: Mapping[str, Any], *, request_id: str = "") -> Any:
-        """Have the leader execute a user's request; the response is plain data.
+    def context(self) -> Context:
+        """The inputs of an operation that is decided now."""
+        return Context(now=self.clock.now(), ids=self.ids, settings=self.operation_settings)
 
-        Raises: UserError, NoLeader, Timeout.
-        """
-        request = Ask(operation=operation, arguments=pack(arguments), request_id=request_id or self.ids())
-        return unpack(await self.handle("ask", pack(request)), Any)
+    async def execute(self, request: Operation[R], *, request_id: str = "") -> R:
+        """Have the leader execute an operation. Raises: UserError, NoLeader, Timeout."""
+        return request.unpack_response(await self._send(request, request_id))
+
+    async def ask(self, operation: str, arguments: Mapping[str, object], *, request_id: str = "") -> Any:
+        """`execute` as release 0.1.0 offered it: the request and the response are plain data."""
+        return unpack(await self._send(from_arguments(operation_type(operation), arguments), request_id), Any)
+
+    async def _send(self, request: Operation[R], request_id: str) -> bytes:
+        message = Ask(operation=request.NAME, arguments=pack(request), request_id=request_id or self.ids())
+        return await self.handle("ask", pack(message))
 
     async def ask_server(self, server_id: int, method: str, payload: bytes = b"", *, timeout: float = 2.0) -> bytes:
         """Call one server, possibly this server.
@@ -421,28 +429,27 @@ class Server:
         """The health of all servers, according to the leader. Raises: NoLeader."""
         return unpack(await self.handle("group.health", pack(Nothing())), GroupHealth)
 
-    async def _execute(self, request: Ask) -> Any:
+    async def _decide(self, message: Ask) -> Raw:
         """Decide on the current state and write the result. A repeated request gets its recorded response."""
-        arguments = await large_writes.arguments_of(request)
-        about = subject(request.operation, arguments)
-        async with self._write_locks.take(about) if any(about) else nullcontext():
-            if (known := self.state().receipt(request.request_id)) is not None:
-                return recorded_reply(known)
-            context = Context(now=self.clock.now(), ids=self.ids, settings=self.settings)
-            arguments = await large_writes.validated(request.operation, arguments, self.state(), context)
-            await settle(self.replica, arguments)
-            decision = execute(request.operation, self.state(), arguments, context)
-            if not decision.commands:
-                return decision.answer(self.state().index, self.state())
-            await large_writes.encode_ahead(request.operation, decision.commands)
+        request = await large_writes.request_of(message)
+        subject = request.subject()
+        async with self._write_locks.take(subject) if any(subject) else nullcontext():
+            if (known := self.state().receipt(message.request_id)) is not None:
+                return Raw(recorded_response(known))
+            context = await large_writes.with_checked_job(request, self.state(), self.context())
+            await settle(self.replica, request.guarded_object())
+            commands, respond = request.execute(self.state(), context)
+            if not commands:
+                return Raw(request.pack_response(respond(self.state().index)))
+            await large_writes.encode_ahead(request, commands)
             if self.replica.core.status().successor:
                 raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
-            response = pack(decision.answer(self.replica.next_index, self.state()))
-            record = IdempotencyRecord(request_id=request.request_id, answer=response) if request.request_id else None
-            await self.replica.propose(replace(together(decision.commands), receipt=record))
+            response = request.pack_response(respond(self.replica.next_index))
+            record = IdempotencyRecord(request_id=message.request_id, answer=response) if message.request_id else None
+            await self.replica.propose(replace(together(commands), receipt=record))
             # this write's record, or a concurrent duplicate's if the request was in flight twice
-            written = self.state().receipt(request.request_id)
-            return unpack(response, Any) if written is None else recorded_reply(written)
+            written = self.state().receipt(message.request_id)
+            return Raw(response if written is None else recorded_response(written))
 
     # --- replica callbacks --------------------------------------------------------------------------------------------
 
@@ -489,6 +496,3 @@ class Server:
 
 async def _done(value: Any) -> Any:
     return value
-
-
-__all__ = ["Server", "Timeout", "UserError"]

@@ -14,6 +14,7 @@ from orch.actors.telemetry import Telemetry
 from orch.model.codec import unpack
 from orch.model.command import Command, Event
 from orch.model.record import Record
+from orch.model.values import DEFAULT_NAMESPACE
 
 T = TypeVar("T")
 
@@ -63,7 +64,7 @@ def forwarded_write(request: Ask) -> str:
 
 class _Named(Record):
     job_id: Any = ""
-    namespace: Any = ""
+    namespace: Any = DEFAULT_NAMESPACE
     submitter: Any = ""
 
 

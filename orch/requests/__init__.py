@@ -1,13 +1,21 @@
 """The operations behind the HTTP API's writes: each turns a request into Raft commands.
 
-An operation is a pure function of the leader's state, plain arguments, and a `Context` with the time and new IDs. It
-returns a `Decision`: the commands to write, and the response to send once they are applied. Operations on one subject
-run one at a time on the newest state, so their checks still hold when the commands are written. An invalid request
-raises a `UserError`, whose text the user reads.
+An operation is a frozen record of a request's arguments. Its method `decide` is a pure function of the leader's state
+and a `Context` with the time and new IDs. It returns a `Decision`: the commands to write, and the response to send once
+they are applied. Operations on one subject run one at a time on the newest state, so their checks still hold when the
+commands are written. An invalid request raises a `UserError`, whose text the user reads.
 
-`OPERATIONS` maps a name such as `job.register` to its function; each module registers its own with `@operation`.
+    @operation("webhook.delete", lock="webhook")
+    class DeleteWebhook(Operation[WriteResponse]):
+        name: str
+
+        def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]: ...
+
+Only the servers of one cluster exchange operations, and they all run one release. Two things outlive a release: the
+encoded responses, which idempotency records store, and `RegisterJob`, which jobs that span regions store and send.
 """
 
-from orch.requests.base import OPERATIONS, Context, Decision, Subject, execute, operation, subject
+from orch.requests.base import Decision, Operation, Subject, execute, operation
+from orch.requests.context import Context, Settings
 
-__all__ = ["OPERATIONS", "Context", "Decision", "Subject", "execute", "operation", "subject"]
+__all__ = ["Context", "Decision", "Operation", "Settings", "Subject", "execute", "operation"]

@@ -4,27 +4,28 @@ from __future__ import annotations
 
 import re
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
 from orch.acl.policy import BadPolicy, read_policy
-from orch.model.codec import pack, unpack
+from orch.model.codec import pack
 from orch.model.command import ACLPolicyDelete, ACLPolicyUpsert, ACLTokenDelete, ACLTokenUpsert
 from orch.model.command_access import ACLTokenBootstrap, OneTimeTokenDelete, OneTimeTokenExpire, OneTimeTokenUpsert
 from orch.model.errors import BadRequest, Forbidden, UserError
 from orch.model.record import Record
 from orch.model.security import ACLPolicy, ACLToken, OneTimeToken
 from orch.model.values import HOUR, MINUTE, SECOND
-from orch.options.server import TOKEN_MAX_TTL, TOKEN_MIN_TTL
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
 from orch.requests.federation import leave_at_bootstrap
+from orch.requests.stored import RecordOperation, Stored, stored
 from orch.spec.durations import format_duration
 from orch.spec.faults import describe
 from orch.state.snapshot import Snapshot
-from orch.state.stamps import stamped
 
 R = TypeVar("R", bound=Record)
 
@@ -46,7 +47,7 @@ def reject(what: str, problems: Iterable[str]) -> None:
 
 
 def with_hash(record: R) -> R:
-    """The record with `hash` set to the hash of its content."""
+    """The record with `hash` set to the hash of its content, which replication between regions compares."""
     plain = replace(record, hash="", create_index=0, modify_index=0)
     return replace(record, hash=b64encode(sha256(pack(plain)).digest()).decode())
 
@@ -55,63 +56,67 @@ def with_hash(record: R) -> R:
 
 
 @operation("acl.bootstrap")
-def bootstrap(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create the first management token. Arguments: `Secret` to choose the secret; `ResetIndex` to bootstrap again."""
-    secret, done = arguments["Secret"], snapshot.acl_bootstrap_index()
-    if secret and not UUID.fullmatch(secret):
-        raise BadRequest("invalid acl token")
-    if done and arguments["ResetIndex"] != done:
-        raise BadRequest(f"ACL bootstrap already done (reset index: {done})")
-    token = ACLToken(
-        accessor_id=context.ids(),
-        secret_id=secret or context.ids(),
-        name="Bootstrap Token",
-        type="management",
-        is_global=True,
-        create_time=context.now,
-    )
-    command = ACLTokenBootstrap(token=with_hash(token), reset_index=arguments["ResetIndex"])
-    return Decision((command, *leave_at_bootstrap(snapshot, context)), written("Token", command.token))
+class BootstrapACL(RecordOperation[ACLToken]):
+    """Create the first management token. `secret` chooses its secret, and `reset_index` allows a second bootstrap."""
 
+    secret: str = ""
+    reset_index: int = 0
 
-def written(name: str, record: Any, existing: Any = None) -> Callable[[int, Snapshot], Any]:
-    """A response that has the record under `name`, as it is after replacing `existing`."""
-    return lambda index, _: {"Index": index, name: pack(stamped(record, existing, index))}
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLToken]]:
+        secret, done = self.secret, snapshot.acl_bootstrap_index()
+        if secret and not UUID.fullmatch(secret):
+            raise BadRequest("invalid acl token")
+        if done and self.reset_index != done:
+            raise BadRequest(f"ACL bootstrap already done (reset index: {done})")
+        token = ACLToken(
+            accessor_id=context.ids(),
+            secret_id=secret or context.ids(),
+            name="Bootstrap Token",
+            type="management",
+            is_global=True,
+            create_time=context.now,
+        )
+        command = ACLTokenBootstrap(token=with_hash(token), reset_index=self.reset_index)
+        return Decision((command, *leave_at_bootstrap(snapshot, context)), stored(command.token))
 
 
 # --- tokens ----------------------------------------------------------------------------------------------------------
 
 
-@operation("acl.token.upsert")
-def upsert_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create or update a token. Arguments: `Token`: the packed record.
+@operation("acl.token.upsert", lock="acl.token")
+class UpsertToken(RecordOperation[ACLToken]):
+    """Create or update a token.
 
     An unknown accessor ID with a secret ID uploads a client token that was created elsewhere.
     """
-    wanted = unpack(arguments["Token"], ACLToken)
-    existing = snapshot.acl_token(wanted.accessor_id) if wanted.accessor_id else None
-    is_upload = bool(wanted.accessor_id) and existing is None
-    if is_upload and not wanted.secret_id:
-        raise BadRequest(
-            f"ACL token {wanted.accessor_id} does not exist: see `orch acl token list`, "
-            "or add the missing secret ID to upload the token"
-        )
-    if is_upload:
-        reject("token", _upload_problems(wanted, snapshot))
-    if existing is not None:
-        reject("token", _update_problems(wanted, existing))
-    token = replace(wanted, roles=tuple(_roles(wanted, snapshot)), policies=tuple(dict.fromkeys(wanted.policies)))
-    if existing is not None:
-        kept = ("secret_id", "create_time", "expiration_time", "expiration_ttl", "is_global")
-        token = replace(token, **{name: getattr(existing, name) for name in kept})
-    reject("token", _token_problems(token, context, is_new=existing is None))
-    if existing is None:
-        token = new_token(token, context)
-    if is_upload:
-        token = replace(token, accessor_id=wanted.accessor_id, secret_id=wanted.secret_id)
-    token = with_hash(token)
-    commands = (*delete_expired(snapshot, context), ACLTokenUpsert(tokens=(token,)))
-    return Decision(commands, written("Token", token, existing))
+
+    token: ACLToken
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLToken]]:
+        wanted = self.token
+        existing = snapshot.acl_token(wanted.accessor_id) if wanted.accessor_id else None
+        is_upload = bool(wanted.accessor_id) and existing is None
+        if is_upload and not wanted.secret_id:
+            raise BadRequest(
+                f"ACL token {wanted.accessor_id} does not exist: see `orch acl token list`, "
+                "or add the missing secret ID to upload the token"
+            )
+        if is_upload:
+            reject("token", _upload_problems(wanted, snapshot))
+        if existing is not None:
+            reject("token", _update_problems(wanted, existing))
+        token = replace(wanted, roles=tuple(_roles(wanted, snapshot)), policies=tuple(dict.fromkeys(wanted.policies)))
+        if existing is not None:
+            kept = ("secret_id", "create_time", "expiration_time", "expiration_ttl", "is_global")
+            token = replace(token, **{name: getattr(existing, name) for name in kept})
+        reject("token", _token_problems(token, context, is_new=existing is None))
+        if existing is None:
+            token = new_token(token, context)
+        if is_upload:
+            token = replace(token, accessor_id=wanted.accessor_id, secret_id=wanted.secret_id)
+        token = with_hash(token)
+        commands = (*delete_expired(snapshot, context), ACLTokenUpsert(tokens=(token,)))
+        return Decision(commands, stored(token, existing))
 
 
 def _upload_problems(token: ACLToken, snapshot: Snapshot) -> Iterator[str]:
@@ -176,66 +181,76 @@ def _token_problems(token: ACLToken, context: Context, *, is_new: bool) -> Itera
     if not is_new or not (token.expiration_ttl or token.expiration_time):
         return
     lasts = token.expiration_time - context.now if token.expiration_time else token.expiration_ttl
-    least, most = TOKEN_MIN_TTL.of(context.settings), TOKEN_MAX_TTL.of(context.settings)
+    least, most = context.settings.token_min_ttl, context.settings.token_max_ttl
     if lasts < 0:
         yield "the token would already be expired"
     if lasts < least:
-        yield f"a token must last at least {_text(least)}, not {_text(lasts)}"
+        yield f"a token must last at least {format_duration(least)}, not {format_duration(lasts)}"
     if lasts > most:
-        yield f"a token may last at most {_text(most)}, not {_text(lasts)}"
+        yield f"a token may last at most {format_duration(most)}, not {format_duration(lasts)}"
 
 
-def _text(duration: int) -> str:
-    return format_duration(duration)
+@operation("acl.token.delete", lock="acl.token")
+class DeleteToken(Operation[WriteResponse]):
+    """Delete a token."""
 
+    accessor_id: str
 
-@operation("acl.token.delete")
-def delete_token(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a token. Arguments: `AccessorID`."""
-    accessor_id = arguments["AccessorID"]
-    if snapshot.acl_token(accessor_id) is None:
-        raise BadRequest(f"ACL token {accessor_id} does not exist: see `orch acl token list`")
-    return Decision((ACLTokenDelete(accessor_ids=(accessor_id,)),))
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        if snapshot.acl_token(self.accessor_id) is None:
+            raise BadRequest(f"ACL token {self.accessor_id} does not exist: see `orch acl token list`")
+        return write(ACLTokenDelete(accessor_ids=(self.accessor_id,)))
 
 
 # --- one-time tokens -------------------------------------------------------------------------------------------------
 
 
-@operation("acl.onetime.make")
-def make_one_time(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create a secret that can be exchanged once for a token. Arguments: `AccessorID` of the token."""
-    token = OneTimeToken(
-        one_time_secret_id=context.ids(), accessor_id=arguments["AccessorID"], expires_at=context.now + ONE_TIME
-    )
-    commands = (OneTimeTokenExpire(timestamp=context.now), OneTimeTokenUpsert(token=token))
-    return Decision(commands, written("OneTimeToken", token))
+@operation("acl.onetime.make", lock="acl.onetime")
+class CreateOneTimeToken(RecordOperation[OneTimeToken]):
+    """Create a secret that can be exchanged once for the token `accessor_id`."""
+
+    accessor_id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[OneTimeToken]]:
+        token = OneTimeToken(
+            one_time_secret_id=context.ids(), accessor_id=self.accessor_id, expires_at=context.now + ONE_TIME
+        )
+        commands = (OneTimeTokenExpire(timestamp=context.now), OneTimeTokenUpsert(token=token))
+        return Decision(commands, stored(token))
 
 
-@operation("acl.onetime.exchange")
-def exchange_one_time(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Exchange a one-time secret for its token. Arguments: `Secret`."""
-    secret = arguments["Secret"]
-    if not secret:
-        raise UserError("set OneTimeSecretID in the body")
-    found = next((one for one in snapshot.one_time_tokens() if one.one_time_secret_id == secret), None)
-    token = None if found is None else snapshot.acl_token(found.accessor_id)
-    if found is None or token is None or found.expires_at <= context.now:
-        raise Forbidden("Permission denied")
-    command = OneTimeTokenDelete(accessor_ids=(found.accessor_id,))
-    return Decision((command,), lambda index, _: {"Index": index, "Token": pack(token)})
+@operation("acl.onetime.exchange", lock="acl.onetime")
+class ExchangeOneTimeToken(RecordOperation[ACLToken]):
+    """Exchange a one-time secret for its token."""
+
+    secret: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLToken]]:
+        if not self.secret:
+            raise UserError("set OneTimeSecretID in the body")
+        found = next((one for one in snapshot.one_time_tokens() if one.one_time_secret_id == self.secret), None)
+        token = None if found is None else snapshot.acl_token(found.accessor_id)
+        if found is None or token is None or found.expires_at <= context.now:
+            raise Forbidden("Permission denied")
+        command = OneTimeTokenDelete(accessor_ids=(found.accessor_id,))
+        return Decision((command,), lambda index: Stored(index, token))
 
 
 # --- policies --------------------------------------------------------------------------------------------------------
 
 
 @operation("acl.policy.upsert")
-def upsert_policy(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create or update a policy. Arguments: `Policy`: the packed record."""
-    policy = unpack(arguments["Policy"], ACLPolicy)
-    reject("policy", _policy_problems(policy))
-    if policy.job_acl:  # clients send unset fields as empty strings, which must not change the hash
-        policy = replace(policy, job_acl={name: value for name, value in sorted(policy.job_acl.items()) if value})
-    return Decision((ACLPolicyUpsert(policies=(with_hash(policy),)),))
+class UpsertPolicy(Operation[WriteResponse]):
+    """Create or update a policy."""
+
+    policy: ACLPolicy
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        policy = self.policy
+        reject("policy", _policy_problems(policy))
+        if policy.job_acl:  # clients send unset fields as empty strings, which must not change the hash
+            policy = replace(policy, job_acl={name: value for name, value in sorted(policy.job_acl.items()) if value})
+        return write(ACLPolicyUpsert(policies=(with_hash(policy),)))
 
 
 def _policy_problems(policy: ACLPolicy) -> Iterator[str]:
@@ -257,6 +272,10 @@ def _policy_problems(policy: ACLPolicy) -> Iterator[str]:
 
 
 @operation("acl.policy.delete")
-def delete_policy(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a policy; succeeds if it does not exist. Arguments: `Name`."""
-    return Decision((ACLPolicyDelete(names=(arguments["Name"],)),))
+class DeletePolicy(Operation[WriteResponse]):
+    """Delete a policy; succeeds if it does not exist."""
+
+    name: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(ACLPolicyDelete(names=(self.name,)))

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from msgspec.structs import replace
 
 from orch.acl.grants import USUAL_NAME
-from orch.model.codec import unpack
 from orch.model.command import ACLTokenUpsert
 from orch.model.command_access import (
     ACLAuthMethodsDelete,
@@ -21,31 +20,37 @@ from orch.model.command_access import (
 from orch.model.errors import BadRequest, UserError
 from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLRole, ACLToken
 from orch.model.values import SECOND
-from orch.options.server import TOKEN_MAX_TTL, TOKEN_MIN_TTL
-from orch.requests.acl import MAX_DESCRIPTION, NAME, delete_expired, new_token, reject, with_hash, written
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WriteResponse
+from orch.requests.acl import MAX_DESCRIPTION, NAME, delete_expired, new_token, reject, with_hash
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
+from orch.requests.stored import RecordOperation, Stored, stored
 from orch.spec.durations import format_duration
 from orch.state.snapshot import Snapshot
 
 BINDS: Final = ("role", "policy", "management")
 
 
-@operation("acl.role.upsert")
-def upsert_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create or update a role. Arguments: `Role`: the packed record; with an ID, the role must exist."""
-    role = unpack(arguments["Role"], ACLRole)
-    if role.id and snapshot.acl_role(role.id) is None:
-        raise BadRequest(f"ACL role {role.id} does not exist: see `orch acl role list`")
-    reject("role", _role_problems(role))
-    for link in role.policies:
-        if snapshot.acl_policy(link.get("Name", "")) is None:
-            raise BadRequest(f"ACL policy {link.get('Name', '')} does not exist: see `orch acl policy list`")
-    namesake = snapshot.acl_role_by_name(role.name)
-    if namesake is not None and namesake.id != role.id:
-        raise BadRequest(f"another ACL role is named {role.name}: choose another name")
-    existing = snapshot.acl_role(role.id)
-    role = with_hash(replace(role, id=role.id or context.ids()))
-    return Decision((ACLRolesUpsert(acl_roles=(role,)),), written("Role", role, existing))
+@operation("acl.role.upsert", lock="acl.role")
+class UpsertRole(RecordOperation[ACLRole]):
+    """Create or update a role. A role with an ID must exist."""
+
+    role: ACLRole
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLRole]]:
+        role = self.role
+        if role.id and snapshot.acl_role(role.id) is None:
+            raise BadRequest(f"ACL role {role.id} does not exist: see `orch acl role list`")
+        reject("role", _role_problems(role))
+        for link in role.policies:
+            if snapshot.acl_policy(link.get("Name", "")) is None:
+                raise BadRequest(f"ACL policy {link.get('Name', '')} does not exist: see `orch acl policy list`")
+        namesake = snapshot.acl_role_by_name(role.name)
+        if namesake is not None and namesake.id != role.id:
+            raise BadRequest(f"another ACL role is named {role.name}: choose another name")
+        existing = snapshot.acl_role(role.id)
+        role = with_hash(replace(role, id=role.id or context.ids()))
+        return Decision((ACLRolesUpsert(acl_roles=(role,)),), stored(role, existing))
 
 
 def _role_problems(role: ACLRole) -> Iterator[str]:
@@ -57,28 +62,36 @@ def _role_problems(role: ACLRole) -> Iterator[str]:
         yield "a role needs one or more policies"
 
 
-@operation("acl.role.delete")
-def delete_role(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a role. Arguments: `ID`."""
-    if snapshot.acl_role(arguments["ID"]) is None:
-        raise UserError("ACL role not found: see `orch acl role list`")
-    return Decision((ACLRolesDelete(acl_role_ids=(arguments["ID"],)),))
+@operation("acl.role.delete", lock="acl.role")
+class DeleteRole(Operation[WriteResponse]):
+    """Delete a role."""
+
+    id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        if snapshot.acl_role(self.id) is None:
+            raise UserError("ACL role not found: see `orch acl role list`")
+        return write(ACLRolesDelete(acl_role_ids=(self.id,)))
 
 
 # --- auth methods ----------------------------------------------------------------------------------------------------
 
 
-@operation("acl.method.upsert")
-def upsert_method(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create or update an auth method. Arguments: `Method`: the packed record."""
-    method = unpack(arguments["Method"], ACLAuthMethod)
-    reject("auth method", _method_problems(method, context))
-    existing = snapshot.acl_auth_method(method.name)
-    method = replace(method, token_name_format=method.token_name_format or USUAL_NAME)
-    method = with_hash(
-        replace(method, create_time=existing.create_time if existing else context.now, modify_time=context.now)
-    )
-    return Decision((ACLAuthMethodsUpsert(auth_methods=(method,)),), written("Method", method, existing))
+@operation("acl.method.upsert", lock="acl.method")
+class UpsertAuthMethod(RecordOperation[ACLAuthMethod]):
+    """Create or update an auth method."""
+
+    method: ACLAuthMethod
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLAuthMethod]]:
+        method = self.method
+        reject("auth method", _method_problems(method, context))
+        existing = snapshot.acl_auth_method(method.name)
+        method = replace(method, token_name_format=method.token_name_format or USUAL_NAME)
+        method = with_hash(
+            replace(method, create_time=existing.create_time if existing else context.now, modify_time=context.now)
+        )
+        return Decision((ACLAuthMethodsUpsert(auth_methods=(method,)),), stored(method, existing))
 
 
 def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
@@ -88,8 +101,8 @@ def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
         yield f'TokenLocality takes "local" or "global", not "{method.token_locality}"'
     if method.type not in ("JWT", "OIDC"):
         yield f'Type takes "OIDC" or "JWT", not "{method.type}"'
-    least = max(SECOND, TOKEN_MIN_TTL.of(context.settings))
-    most = TOKEN_MAX_TTL.of(context.settings)
+    least = max(SECOND, context.settings.token_min_ttl)
+    most = context.settings.token_max_ttl
     if not least <= method.max_token_ttl <= most:
         given, between = format_duration(method.max_token_ttl), f"{format_duration(least)} and {format_duration(most)}"
         yield f"MaxTokenTTL is {given}, but must be between {between}"
@@ -102,35 +115,43 @@ def _method_problems(method: ACLAuthMethod, context: Context) -> Iterator[str]:
         yield f"set {' and '.join(missing)} in Config"
 
 
-@operation("acl.method.delete")
-def delete_method(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete an auth method and its binding rules. Arguments: `Name`."""
-    if snapshot.acl_auth_method(arguments["Name"]) is None:
-        raise UserError("ACL auth method not found: see `orch acl auth-method list`")
-    return Decision((ACLAuthMethodsDelete(names=(arguments["Name"],)),))
+@operation("acl.method.delete", lock="acl.method")
+class DeleteAuthMethod(Operation[WriteResponse]):
+    """Delete an auth method and its binding rules."""
+
+    name: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        if snapshot.acl_auth_method(self.name) is None:
+            raise UserError("ACL auth method not found: see `orch acl auth-method list`")
+        return write(ACLAuthMethodsDelete(names=(self.name,)))
 
 
-@operation("acl.rule.upsert")
-def upsert_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create or update a binding rule. Arguments: `Rule`: the packed record; with an ID, the rule must exist."""
-    rule = unpack(arguments["Rule"], ACLBindingRule)
-    existing = snapshot.acl_binding_rule(rule.id) if rule.id else None
-    if rule.id and existing is None:
-        raise BadRequest(f"ACL binding rule {rule.id} does not exist: see `orch acl binding-rule list`")
-    if existing is not None and not rule.auth_method:
-        rule = replace(rule, auth_method=existing.auth_method)
-    reject("binding rule", _rule_problems(rule))
-    if snapshot.acl_auth_method(rule.auth_method) is None:
-        raise BadRequest(f"ACL auth method {rule.auth_method} not found")
-    rule = with_hash(
-        replace(
-            rule,
-            id=rule.id or context.ids(),
-            create_time=existing.create_time if existing else context.now,
-            modify_time=context.now,
+@operation("acl.rule.upsert", lock="acl.rule")
+class UpsertBindingRule(RecordOperation[ACLBindingRule]):
+    """Create or update a binding rule. A rule with an ID must exist."""
+
+    rule: ACLBindingRule
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLBindingRule]]:
+        rule = self.rule
+        existing = snapshot.acl_binding_rule(rule.id) if rule.id else None
+        if rule.id and existing is None:
+            raise BadRequest(f"ACL binding rule {rule.id} does not exist: see `orch acl binding-rule list`")
+        if existing is not None and not rule.auth_method:
+            rule = replace(rule, auth_method=existing.auth_method)
+        reject("binding rule", _rule_problems(rule))
+        if snapshot.acl_auth_method(rule.auth_method) is None:
+            raise BadRequest(f"ACL auth method {rule.auth_method} not found")
+        rule = with_hash(
+            replace(
+                rule,
+                id=rule.id or context.ids(),
+                create_time=existing.create_time if existing else context.now,
+                modify_time=context.now,
+            )
         )
-    )
-    return Decision((ACLBindingRulesUpsert(acl_binding_rules=(rule,)),), written("Rule", rule, existing))
+        return Decision((ACLBindingRulesUpsert(acl_binding_rules=(rule,)),), stored(rule, existing))
 
 
 def _rule_problems(rule: ACLBindingRule) -> Iterator[str]:
@@ -146,40 +167,52 @@ def _rule_problems(rule: ACLBindingRule) -> Iterator[str]:
         yield "the binding rule needs a BindName"
 
 
-@operation("acl.rule.delete")
-def delete_rule(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a binding rule. Arguments: `ID`."""
-    if snapshot.acl_binding_rule(arguments["ID"]) is None:
-        raise UserError("ACL binding rule not found: see `orch acl binding-rule list`")
-    return Decision((ACLBindingRulesDelete(acl_binding_rule_ids=(arguments["ID"],)),))
+@operation("acl.rule.delete", lock="acl.rule")
+class DeleteBindingRule(Operation[WriteResponse]):
+    """Delete a binding rule."""
+
+    id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        if snapshot.acl_binding_rule(self.id) is None:
+            raise UserError("ACL binding rule not found: see `orch acl binding-rule list`")
+        return write(ACLBindingRulesDelete(acl_binding_rule_ids=(self.id,)))
 
 
 # --- logging in ------------------------------------------------------------------------------------------------------
 
 
 @operation("acl.login")
-def log_in(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Create the token for a verified login. Arguments: `Method`, the token's `Name`, and the result of the binding
-    rules: `IsManagement`, `Roles`, `Policies`. Roles and policies that do not exist are dropped.
+class LogIn(RecordOperation[ACLToken]):
+    """Create the token `name` for a verified login, with what the binding rules grant.
+
+    Roles and policies that do not exist are dropped.
     """
-    method = snapshot.acl_auth_method(arguments["Method"])
-    if method is None:
-        raise BadRequest(f'ACL auth method "{arguments["Method"]}" not found: see `orch acl auth-method list`')
-    is_management = arguments["IsManagement"]
-    found = (snapshot.acl_role_by_name(name) for name in arguments["Roles"])
-    roles = tuple({"ID": role.id, "Name": role.name} for role in found if role is not None)
-    policies = tuple(name for name in arguments["Policies"] if snapshot.acl_policy(name) is not None)
-    if not (is_management or roles or policies):
-        missing = ", ".join((*arguments["Roles"], *arguments["Policies"]))
-        why = f": what the binding rules give does not exist ({missing})" if missing else ""
-        raise BadRequest(f"no binding rule grants this login a role or policy{why}")
-    token = ACLToken(
-        name=arguments["Name"],
-        type="management" if is_management else "client",
-        roles=() if is_management else roles,
-        policies=() if is_management else policies,
-        is_global=method.token_locality == "global",
-        expiration_ttl=method.max_token_ttl,
-    )
-    token = with_hash(new_token(token, context))
-    return Decision((*delete_expired(snapshot, context), ACLTokenUpsert(tokens=(token,))), written("Token", token))
+
+    method: str
+    name: str
+    is_management: bool = False
+    roles: tuple[str, ...] = ()
+    policies: tuple[str, ...] = ()
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[ACLToken]]:
+        method = snapshot.acl_auth_method(self.method)
+        if method is None:
+            raise BadRequest(f'ACL auth method "{self.method}" not found: see `orch acl auth-method list`')
+        found = (snapshot.acl_role_by_name(name) for name in self.roles)
+        roles = tuple({"ID": role.id, "Name": role.name} for role in found if role is not None)
+        policies = tuple(name for name in self.policies if snapshot.acl_policy(name) is not None)
+        if not (self.is_management or roles or policies):
+            missing = ", ".join((*self.roles, *self.policies))
+            why = f": what the binding rules give does not exist ({missing})" if missing else ""
+            raise BadRequest(f"no binding rule grants this login a role or policy{why}")
+        token = ACLToken(
+            name=self.name,
+            type="management" if self.is_management else "client",
+            roles=() if self.is_management else roles,
+            policies=() if self.is_management else policies,
+            is_global=method.token_locality == "global",
+            expiration_ttl=method.max_token_ttl,
+        )
+        token = with_hash(new_token(token, context))
+        return Decision((*delete_expired(snapshot, context), ACLTokenUpsert(tokens=(token,))), stored(token))

@@ -3,72 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar, cast
 
+from msgspec.structs import replace
+
+from orch.model.codec import from_json, pack, unpack
 from orch.model.command import Command
 from orch.model.errors import NotFound
+from orch.model.record import Record
+from orch.model.values import DEFAULT_NAMESPACE
+from orch.model.write_responses import WriteResponse
 from orch.requests import preconditions
+from orch.requests.context import Context
+from orch.requests.preconditions import Precondition
 from orch.state.snapshot import Snapshot
 
-
-@dataclass(frozen=True, slots=True)
-class Context:
-    """The inputs that keep an operation pure: the time in ns, new IDs, and the cluster's settings."""
-
-    now: int
-    ids: Callable[[], str]
-    settings: Mapping[str, Any] = field(default_factory=dict)
+R = TypeVar("R")
 
 
-def _just_index(index: int, snapshot: Snapshot) -> dict[str, Any]:
-    return {"Index": index}
-
-
-@dataclass(frozen=True, slots=True)
-class Decision:
-    """Commands to apply atomically in this order, and the response, built from their index and the previous state.
+class Decision(NamedTuple, Generic[R]):
+    """Commands to apply atomically in this order, and the response, built from their index.
 
     The response is computed before the commands are written, and is stored with them in the log. A response that
-    depends on the state therefore needs a lock (`subject`), or the command's result (`state/results.py`).
+    depends on the state therefore needs a lock (`Operation.subject`), or the command's result (`state/results.py`).
     """
 
-    commands: tuple[Command, ...] = ()
-    answer: Callable[[int, Snapshot], Any] = _just_index
+    commands: tuple[Command, ...]
+    respond: Callable[[int], R]
 
 
-Operation: TypeAlias = Callable[[Snapshot, Mapping[str, Any], Context], Decision]
-
-OPERATIONS: Final[dict[str, Operation]] = {}
-_MODULES: Final = (
-    "jobs", "versions", "children", "scaling", "deployments", "evals", "nodes", "namespaces", "system", "variables",
-    "volumes", "csi", "quotas", "acl", "auth_methods", "federation", "webhooks",
-)  # fmt: skip
-"""Modules of this package that hold operations."""
-_SERIALIZED: Final = frozenset(
-    {"scheduler", "autopilot", "acl.token", "acl.onetime", "acl.role", "acl.method", "acl.rule", "webhook"}
-)
-"""Kinds of rare operations that share one lock for each kind: their checks and responses depend on the state."""
-
-
-def operation(name: str) -> Callable[[Operation], Operation]:
-    """Register an operation under the name that the API uses for it."""
-
-    def register(function: Operation) -> Operation:
-        assert name not in OPERATIONS, f"two operations are named {name}"
-        OPERATIONS[name] = function
-        return function
-
-    return register
-
-
-@cache
-def _load() -> None:
-    """Import all modules, which registers their operations."""
-    for module in _MODULES:
-        import_module(f"orch.requests.{module}")
+def write(*commands: Command) -> Decision[WriteResponse]:
+    """Write the commands, and respond with their index."""
+    return Decision(commands, lambda index: {"Index": index})
 
 
 class Subject(NamedTuple):
@@ -78,40 +46,115 @@ class Subject(NamedTuple):
     beside: str = ""
 
 
-def subject(name: str, arguments: Mapping[str, Any]) -> Subject:
-    """The locks that a request needs.
+class Operation(Record, Generic[R], kw_only=True):
+    """A request to the leader, with a response of type `R`."""
 
-    Requests for the same object are serialized, each on the state that the previous request left, so an operation's
-    checks still hold when its commands are written.
+    NAME: ClassVar[str]
+    """The name in messages between servers, and a part of every idempotency key."""
+    LOCK: ClassVar[str]
 
-    A dispatch only reads its job and takes a shared lock, so that dispatches run concurrently. Dispatches with the same
-    idempotency token are serialized, and only the first launches a child job.
-    """
-    if (kind := name.rpartition(".")[0]) in _SERIALIZED:
-        return Subject(kind)
-    if arguments.get("JobID"):
-        job = f"job {arguments.get('Namespace')} {arguments['JobID']}"
-        if name != "job.dispatch":
-            return Subject(job)
-        token = arguments.get("IdempotencyToken")
-        return Subject(f"{job} {token}" if token else "", beside=job)
-    return Subject(str(arguments.get("DeploymentID") or arguments.get("NodeID") or ""))
+    if_match: Precondition | None = None
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[R]:
+        """The commands and the response. Raises: UserError if the request is invalid."""
+        raise NotImplementedError
+
+    def subject(self) -> Subject:
+        """The locks that the request needs.
+
+        Requests for the same object are serialized, each on the state that the previous request left, so an operation's
+        checks still hold when its commands are written.
+        """
+        return Subject(self.LOCK)
+
+    def guarded_object(self) -> tuple[str, str] | None:
+        """The kind and ID of the object whose version the request checks."""
+        return None if self.if_match is None else (self.if_match.kind, self.if_match.id)
+
+    def execute(self, snapshot: Snapshot, context: Context) -> Decision[R]:
+        """Check the precondition, and decide. Raises: PreconditionFailed, UserError."""
+        if self.if_match is not None:
+            preconditions.check(snapshot, self.if_match)
+        return self.decide(snapshot, context)
+
+    @classmethod
+    def pack_response(cls, response: R) -> bytes:
+        """The response as idempotency records store it. Later releases must be able to read this format."""
+        return pack(response)
+
+    @classmethod
+    def unpack_response(cls, data: bytes) -> R:
+        """The inverse of `pack_response`. Plain data is not validated: a retry gets what an earlier release stored."""
+        return cast(R, unpack(data, Any))
 
 
-def execute(name: str, snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Decide one request.
+class JobOperation(Operation[R], kw_only=True):
+    """An operation on one job. `submitter` is the caller's accessor ID, and `is_manager` its management privilege."""
 
-    Raises: UserError if the request is invalid, or its precondition does not hold.
-    """
-    _load()
-    function = OPERATIONS.get(name)
-    if function is None:
+    namespace: str = DEFAULT_NAMESPACE
+    job_id: str = ""
+    submitter: str = ""
+    is_manager: bool = False
+
+    def subject(self) -> Subject:
+        return Subject(f"job {self.namespace} {self.job_id}" if self.job_id else "")
+
+
+K = TypeVar("K", bound=type[Operation[Any]])
+
+_OPERATIONS: Final[dict[str, type[Operation[Any]]]] = {}
+_MODULES: Final = (
+    "jobs", "versions", "children", "scaling", "deployments", "evals", "nodes", "namespaces", "system", "variables",
+    "volumes", "csi", "quotas", "acl", "auth_methods", "federation", "webhooks",
+)  # fmt: skip
+"""Modules of this package that hold operations."""
+_PACKED: Final = frozenset({"Token", "Policy", "Role", "Method", "Rule", "Var", "Key", "Regions", "Message"})
+"""Arguments that callers of the released `Server.ask` pass as packed records."""
+
+
+def operation(name: str, *, lock: str = "") -> Callable[[K], K]:
+    """Register an operation. Rare operations whose checks and responses depend on the state share a `lock`."""
+
+    def register(kind: K) -> K:
+        assert name not in _OPERATIONS, f"two operations are named {name}"
+        kind.NAME, kind.LOCK = name, lock
+        _OPERATIONS[name] = kind
+        return kind
+
+    return register
+
+
+@cache
+def operation_type(name: str) -> type[Operation[Any]]:
+    """The operation with this name. Raises: NotFound."""
+    for module in _MODULES:
+        import_module(f"orch.requests.{module}")
+    if name not in _OPERATIONS:
         raise NotFound(f"unknown operation {name!r}")
-    preconditions.check(snapshot, arguments)
-    return function(snapshot, arguments, context)
+    return _OPERATIONS[name]
+
+
+Op = TypeVar("Op", bound=Operation[Any])
+
+
+def from_arguments(kind: type[Op], arguments: Mapping[str, object]) -> Op:
+    """An operation from plain data with Nomad's field names. Null means absent, except inside a job's document."""
+    plain = {
+        name: unpack(value, Any) if name in _PACKED and isinstance(value, bytes) else value
+        for name, value in arguments.items()
+    }
+    job = plain.pop("Job", None)
+    return from_json(plain, kind) if job is None else replace(from_json(plain, kind), job=job)
+
+
+def execute(name: str, snapshot: Snapshot, arguments: Mapping[str, object], context: Context) -> Decision[Any]:
+    """`Operation.execute` for a request that is given as a name and plain data."""
+    return from_arguments(operation_type(name), arguments).execute(snapshot, context)
 
 
 @operation("precondition.check")
-def check_only(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
+class CheckPrecondition(Operation[WriteResponse]):
     """Write nothing: the request only has its precondition checked."""
-    return Decision()
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write()

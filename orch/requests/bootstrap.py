@@ -10,7 +10,7 @@ from orch.model.command_access import AutopilotConfigUpdate
 from orch.model.evaluation import PreemptionConfig, SchedulerConfig
 from orch.model.history import AutopilotConfig
 from orch.model.values import DEFAULT_NAMESPACE
-from orch.requests.namespaces import with_hash
+from orch.requests.acl import with_hash
 from orch.state.snapshot import Snapshot
 
 FIRST_CONFIG: Final = SchedulerConfig(

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Iterator
 
 from msgspec.structs import replace
 
 from orch.acl.redaction import REDACTED, is_mount_flags
-from orch.model.codec import from_json
 from orch.model.command_csi import CSIVolumeClaim, CSIVolumeClaimBatch, CSIVolumeDeregister, CSIVolumeRegister
 from orch.model.csi import ACCESS_MODES, BLOCK_DEVICE, FILE_SYSTEM, mount_options
 from orch.model.errors import NotFound, UserError
 from orch.model.volume import CSIControllerInfo, CSIPlugin, CSIVolume
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
+from orch.requests.stored import ResultResponse
 from orch.state.snapshot import Snapshot
 from orch.watch.volumes import claims_of, controller, has_ended
-
-HIDDEN: Final = REDACTED
 
 
 def check_volume(volume: CSIVolume, *, is_new: bool) -> None:
@@ -79,10 +78,10 @@ def with_known_secrets(snapshot: Snapshot, volume: CSIVolume) -> CSIVolume:
     known = snapshot.csi_volume(volume.namespace, volume.id)
     if known is None:
         return volume
-    sent = {name: known.secrets.get(name, "") if value == HIDDEN else value for name, value in volume.secrets.items()}
+    sent = {name: known.secrets.get(name, "") if value == REDACTED else value for name, value in volume.secrets.items()}
     flags = list(mount_options(known.mount_options)[1])
     options = volume.mount_options and {
-        key: flags if is_mount_flags(key) and value == [HIDDEN] else value
+        key: flags if is_mount_flags(key) and value == [REDACTED] else value
         for key, value in volume.mount_options.items()
     }
     return replace(volume, secrets=sent or known.secrets, mount_options=options)
@@ -130,48 +129,60 @@ def needs_expansion(volume: CSIVolume) -> bool:
 
 
 @operation("csi.register")
-def register(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Register volumes that already exist in their storage providers. Arguments: `Volumes`."""
-    volumes = from_json(arguments["Volumes"], tuple[CSIVolume, ...])
-    known = {volume.id: snapshot.csi_volume(volume.namespace, volume.id) for volume in volumes}
-    stamped = (
-        replace(
-            with_known_secrets(snapshot, volume),
-            create_time=context.now if (old := known[volume.id]) is None else old.create_time,
-            modify_time=context.now,
+class RegisterCSIVolumes(Operation[ResultResponse]):
+    """Register volumes that already exist in their storage providers."""
+
+    volumes: tuple[CSIVolume, ...]
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[ResultResponse]:
+        known = {volume.id: snapshot.csi_volume(volume.namespace, volume.id) for volume in self.volumes}
+        stamped = (
+            replace(
+                with_known_secrets(snapshot, volume),
+                create_time=context.now if (old := known[volume.id]) is None else old.create_time,
+                modify_time=context.now,
+            )
+            for volume in self.volumes
         )
-        for volume in volumes
-    )
-    return Decision((CSIVolumeRegister(volumes=tuple(stamped)),))
+        return Decision((CSIVolumeRegister(volumes=tuple(stamped)),), lambda index: {"Index": index})
 
 
 @operation("csi.detach")
-def detach(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Detach an unused volume from a node. Arguments: `Namespace`, `ID`, `Node` (an ID prefix)."""
-    volume = snapshot.csi_volume(arguments["Namespace"], arguments["ID"])
-    if volume is None:
-        raise NotFound(f'volume "{arguments["ID"]}" not found: see `orch volume status`')
-    left = [
-        claim
-        for claim in claims_of(volume)
-        if claim.node_id.startswith(arguments["Node"]) and claim.state == "taken" and has_ended(snapshot, claim)
-    ]
-    claims = (
-        CSIVolumeClaim(
-            volume_id=volume.id,
-            namespace=volume.namespace,
-            claim=replace(claim, state="unpublishing"),
-            modify_time=context.now,
+class DetachCSIVolume(Operation[WriteResponse]):
+    """Detach an unused volume from the node whose ID starts with `node`."""
+
+    namespace: str
+    id: str
+    node: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        volume = snapshot.csi_volume(self.namespace, self.id)
+        if volume is None:
+            raise NotFound(f'volume "{self.id}" not found: see `orch volume status`')
+        left = [
+            claim
+            for claim in claims_of(volume)
+            if claim.node_id.startswith(self.node) and claim.state == "taken" and has_ended(snapshot, claim)
+        ]
+        claims = (
+            CSIVolumeClaim(
+                volume_id=volume.id,
+                namespace=volume.namespace,
+                claim=replace(claim, state="unpublishing"),
+                modify_time=context.now,
+            )
+            for claim in left
         )
-        for claim in left
-    )
-    return Decision((CSIVolumeClaimBatch(claims=tuple(claims)),) if left else ())
+        return write(CSIVolumeClaimBatch(claims=tuple(claims))) if left else write()
 
 
 @operation("csi.deregister")
-def deregister(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Deregister a volume; the provider keeps the data. Arguments: `Namespace`, `ID`, `Force` (even if in use)."""
-    command = CSIVolumeDeregister(
-        volume_ids=(arguments["ID"],), namespace=arguments["Namespace"], force=bool(arguments.get("Force"))
-    )
-    return Decision((command,))
+class DeregisterCSIVolume(Operation[WriteResponse]):
+    """Deregister a volume, with `force` even if it is in use. The provider keeps the data."""
+
+    namespace: str
+    id: str
+    force: bool = False
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(CSIVolumeDeregister(volume_ids=(self.id,), namespace=self.namespace, force=self.force))

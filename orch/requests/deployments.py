@@ -2,86 +2,111 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from orch.model.command import Command
 from orch.model.deployment import BLOCKED, Deployment
 from orch.model.errors import Conflict, NotFound, UserError
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import DeploymentUpdateResponse
+from orch.requests.base import Decision, Operation, Subject, operation
+from orch.requests.context import Context
 from orch.state.snapshot import Snapshot
 from orch.watch import deployment_calls as calls
 
 
-def _active(snapshot: Snapshot, arguments: Mapping[str, Any], what: str) -> Deployment:
-    """The deployment of a request. Raises: NotFound, Conflict when the deployment is terminal."""
-    found = snapshot.deployment(arguments["DeploymentID"])
-    if found is None:
-        raise NotFound("deployment not found: see `orch deployment list`")
-    if not found.is_active:
-        raise Conflict(f"can't {what} terminal deployment")
-    return found
+class DeploymentOperation(Operation[DeploymentUpdateResponse]):
+    """An operation on one deployment."""
+
+    deployment_id: str
+
+    def subject(self) -> Subject:
+        return Subject(self.deployment_id)
+
+    def active(self, snapshot: Snapshot, what: str) -> Deployment:
+        """The deployment. Raises: NotFound, Conflict when the deployment is terminal."""
+        found = snapshot.deployment(self.deployment_id)
+        if found is None:
+            raise NotFound("deployment not found: see `orch deployment list`")
+        if not found.is_active:
+            raise Conflict(f"can't {what} terminal deployment")
+        return found
 
 
-def _decided(command: Command, evaluation: Evaluation | None, reverted: Job | None = None) -> Decision:
-    return Decision(
-        (command,),
-        lambda index, _: {
-            "EvalID": evaluation.id if evaluation else "",
-            "EvalCreateIndex": index if evaluation else 0,
-            "DeploymentModifyIndex": index,
-            "RevertedJobVersion": reverted.version if reverted else None,
-            "Index": index,
-        },
-    )
+def _decided(
+    command: Command, evaluation: Evaluation | None, reverted: Job | None = None
+) -> Decision[DeploymentUpdateResponse]:
+    return Decision((command,), lambda index: _response(index, evaluation, reverted))
+
+
+def _response(index: int, evaluation: Evaluation | None, reverted: Job | None) -> DeploymentUpdateResponse:
+    return {
+        "EvalID": evaluation.id if evaluation else "",
+        "EvalCreateIndex": index if evaluation else 0,
+        "DeploymentModifyIndex": index,
+        "RevertedJobVersion": reverted.version if reverted else None,
+        "Index": index,
+    }
 
 
 @operation("deployment.promote")
-def promote(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Promote canaries. Arguments: `DeploymentID`, `Groups`, `All`."""
-    found = _active(snapshot, arguments, "promote")
-    groups = None if arguments.get("All") else arguments.get("Groups") or ()
-    command = calls.promote(snapshot, found.id, groups, now=context.now, ids=context.ids)
-    return _decided(command, command.eval)
+class PromoteDeployment(DeploymentOperation):
+    """Promote the canaries of some groups, or of all."""
+
+    groups: tuple[str, ...] = ()
+    all: bool = False
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[DeploymentUpdateResponse]:
+        found = self.active(snapshot, "promote")
+        groups = None if self.all else self.groups
+        command = calls.promote(snapshot, found.id, groups, now=context.now, ids=context.ids)
+        return _decided(command, command.eval)
 
 
 @operation("deployment.pause")
-def pause(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Pause or resume a deployment. Arguments: `DeploymentID`, `Pause`."""
-    is_paused = bool(arguments.get("Pause"))
-    found = _active(snapshot, arguments, "pause" if is_paused else "resume")
-    command = calls.pause(snapshot, found.id, is_paused, now=context.now, ids=context.ids)
-    return _decided(command, command.eval)
+class PauseDeployment(DeploymentOperation):
+    """Pause or resume a deployment."""
+
+    pause: bool = False
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[DeploymentUpdateResponse]:
+        found = self.active(snapshot, "pause" if self.pause else "resume")
+        command = calls.pause(snapshot, found.id, self.pause, now=context.now, ids=context.ids)
+        return _decided(command, command.eval)
 
 
 @operation("deployment.fail")
-def fail(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Fail a deployment. Arguments: `DeploymentID`."""
-    found = _active(snapshot, arguments, "fail")
-    command = calls.fail(snapshot, found.id, now=context.now, ids=context.ids)
-    return _decided(command, command.eval, command.job)
+class FailDeployment(DeploymentOperation):
+    """Fail a deployment."""
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[DeploymentUpdateResponse]:
+        found = self.active(snapshot, "fail")
+        command = calls.fail(snapshot, found.id, now=context.now, ids=context.ids)
+        return _decided(command, command.eval, command.job)
 
 
 @operation("deployment.unblock")
-def unblock(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Mark a blocked deployment successful; as in Nomad, any other is unchanged. Arguments: `DeploymentID`."""
-    found = _active(snapshot, arguments, "unblock")
-    if found.status == BLOCKED:
-        return _decided(calls.unblock(snapshot, found.id, now=context.now), None)
-    nothing = {"EvalID": "", "EvalCreateIndex": 0, "DeploymentModifyIndex": 0, "RevertedJobVersion": None, "Index": 0}
-    return Decision((), lambda index, _: nothing)
+class UnblockDeployment(DeploymentOperation):
+    """Mark a blocked deployment successful; as in Nomad, any other is unchanged."""
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[DeploymentUpdateResponse]:
+        found = self.active(snapshot, "unblock")
+        if found.status == BLOCKED:
+            return _decided(calls.unblock(snapshot, found.id, now=context.now), None)
+        return Decision((), lambda index: _response(0, None, None))
 
 
 @operation("deployment.health")
-def health(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Set the health of allocations. Arguments: `DeploymentID`, `Healthy`, `Unhealthy` (lists of ids)."""
-    healthy, unhealthy = arguments.get("Healthy") or (), arguments.get("Unhealthy") or ()
-    if not healthy and not unhealthy:
-        raise UserError("the request lists no allocation as healthy or unhealthy")
-    found = _active(snapshot, arguments, "set health of allocations for a")
-    command = calls.set_health(
-        snapshot, found.id, healthy=healthy, unhealthy=unhealthy, now=context.now, ids=context.ids
-    )
-    return _decided(command, command.eval, command.job)
+class SetDeploymentHealth(DeploymentOperation):
+    """Set the health of allocations, by their IDs."""
+
+    healthy: tuple[str, ...] = ()
+    unhealthy: tuple[str, ...] = ()
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[DeploymentUpdateResponse]:
+        if not self.healthy and not self.unhealthy:
+            raise UserError("the request lists no allocation as healthy or unhealthy")
+        found = self.active(snapshot, "set health of allocations for a")
+        command = calls.set_health(
+            snapshot, found.id, healthy=self.healthy, unhealthy=self.unhealthy, now=context.now, ids=context.ids
+        )
+        return _decided(command, command.eval, command.job)

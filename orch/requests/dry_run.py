@@ -13,7 +13,7 @@ from orch.model import evaluation as words
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import DesiredUpdates, Evaluation, Plan, PlanResult
 from orch.model.job import Job
-from orch.requests.base import Context
+from orch.requests.context import Context
 from orch.requests.jobs import check_dependencies, name_policies
 from orch.requests.replies import evaluation_of
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator

@@ -2,43 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
-from orch.acl.principals import is_on
-from orch.model.codec import unpack
 from orch.model.federation import Region, RegionKeyCreate, RegionsMerge
-from orch.options.server import KEEP_REGIONS
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context, Settings
 from orch.state.snapshot import Snapshot
 
 
 @operation("federation.key")
-def create_key(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
+class CreateRegionKey(Operation[WriteResponse]):
     """Create the key with which this region authenticates to other regions."""
-    return Decision((RegionKeyCreate(key=context.ids() + context.ids()),))
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(RegionKeyCreate(key=context.ids() + context.ids()))
 
 
 @operation("federation.merge")
-def merge(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Store records of regions. Arguments: `Regions`, packed; `IsUnverified`."""
-    regions = unpack(arguments["Regions"], tuple[Region, ...])
-    return Decision(
-        (
-            RegionsMerge(
-                own=context.settings["region"], regions=regions, is_unverified=bool(arguments.get("IsUnverified"))
-            ),
-        )
-    )
+class MergeRegions(Operation[WriteResponse]):
+    """Store records of regions."""
+
+    regions: tuple[Region, ...]
+    is_unverified: bool = False
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(RegionsMerge(own=context.settings.region, regions=self.regions, is_unverified=self.is_unverified))
 
 
-def is_unverified(snapshot: Snapshot, settings: Mapping[str, Any]) -> bool:
+def is_unverified(snapshot: Snapshot, settings: Settings) -> bool:
     """Whether regions can join without a token, and therefore lose their membership at the ACL bootstrap."""
-    return is_on(settings) and not snapshot.acl_bootstrap_index() and not KEEP_REGIONS.of(settings)
+    return settings.has_acl and not snapshot.acl_bootstrap_index() and not settings.keeps_regions
 
 
 def leave_at_bootstrap(snapshot: Snapshot, context: Context) -> tuple[RegionsMerge, ...]:
     """The commands that accompany an ACL bootstrap. A member has management privileges, which no token granted."""
-    if not is_unverified(snapshot, context.settings) or "region" not in context.settings:
+    if not is_unverified(snapshot, context.settings):
         return ()
-    return (RegionsMerge(own=context.settings["region"], leaves=True),)
+    return (RegionsMerge(own=context.settings.region, leaves=True),)

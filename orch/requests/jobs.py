@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace as replace_fields
-from functools import lru_cache
 from hashlib import sha256
-from typing import Any, NamedTuple
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -16,82 +15,26 @@ from orch.model.codec import pack
 from orch.model.command import AllocUpdateDesiredTransition, EvalUpdate, JobDeregister, JobRegister
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, UserError
+from orch.model.history import JobSubmission
 from orch.model.holds import dependencies_of
 from orch.model.job import SERVICE, Job, Task, TaskGroup
 from orch.model.job_policies import ScalingPolicy
-from orch.model.service import Identity
-from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
-from orch.options.server import (
-    CONSUL_SERVICE_AUDIENCE,
-    CONSUL_SERVICE_TTL,
-    CONSUL_TASK_AUDIENCE,
-    CONSUL_TASK_TTL,
-    JOB_LIMITS,
-    VAULT_AUDIENCE,
-    VAULT_TTL,
-)
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import JobDeregisterResponse, JobRegisterResponse
+from orch.requests.base import Decision, JobOperation, operation
+from orch.requests.context import CheckedJob, Context
+from orch.requests.preconditions import JOB
 from orch.requests.replies import evaluation_of, job_reply
-from orch.requests.sources import source_of, source_warning
+from orch.requests.sources import source_warning
 from orch.requests.type_errors import first_type_error
 from orch.requests.vault_warning import vault_warning
 from orch.requests.webhooks import check_webhooks
 from orch.spec.diff import update_problem
 from orch.spec.faults import Fault
-from orch.spec.prepare import PreparedJob, prepare, prepare_job
+from orch.spec.prepare import PreparedJob, prepare
 from orch.spec.settings import ServerSettings
 from orch.state.holds import dependency_problem, unmet
 from orch.state.job_history import histories
 from orch.state.snapshot import Snapshot
-
-
-def server_settings(snapshot: Snapshot, context: Context) -> ServerSettings:
-    """The current settings that job validation depends on."""
-    options = context.settings
-    limits: dict[str, Any] = {option.name: option.of(options) for option in JOB_LIMITS}
-    return ServerSettings(
-        region=context.settings.get("region", DEFAULT_REGION),
-        namespaces={namespace.name: namespace for namespace in snapshot.namespaces()},
-        node_pools={pool.name: pool for pool in snapshot.node_pools()},
-        scheduler=snapshot.scheduler_config(),
-        vault_clusters=None,
-        vault_identity=_identity(VAULT_AUDIENCE.text(options), VAULT_TTL.of(options)),
-        consul_service_identity=_identity(CONSUL_SERVICE_AUDIENCE.of(options), CONSUL_SERVICE_TTL.of(options)),
-        consul_task_identity=_identity(CONSUL_TASK_AUDIENCE.of(options), CONSUL_TASK_TTL.of(options)),
-        **limits,
-    )
-
-
-@lru_cache(maxsize=8)
-def _identity(audience: str, ttl: int) -> Identity | None:
-    """The default identity with which tasks or services log in to Vault or Consul, if an audience is configured."""
-    names = tuple(name.strip() for name in audience.split(","))
-    return Identity.model_construct(audience=names, ttl=ttl) if audience else None
-
-
-class CheckedJob(NamedTuple):
-    """A job's JSON with the result of `prepare`, computed in advance.
-
-    Preparing a large job takes seconds, which must not block the leader.
-    """
-
-    document: Any
-    settings: ServerSettings
-    prepared: PreparedJob
-
-
-class Comparison(NamedTuple):
-    """The result of `stored.asks_same(job)`, computed in advance: comparing large jobs would block the leader."""
-
-    stored: Job
-    job: Job
-    is_same: bool
-
-
-def _asks_same(stored: Job, job: Job, known: object) -> bool:
-    if isinstance(known, Comparison) and known.stored is stored and known.job is job:
-        return known.is_same
-    return stored.asks_same(job)
 
 
 def check_ahead(document: Any, settings: ServerSettings) -> CheckedJob:
@@ -107,14 +50,12 @@ def check_large(document: Any, settings: ServerSettings) -> CheckedJob:
 
 
 def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
-    """The job as it would be stored. `document`: its JSON, or a `CheckedJob`.
+    """The job of a JSON document, as it would be stored.
 
     Raises: BadRequest when the document is no job or breaks a policy; UserError with all validation errors.
     """
-    settings = server_settings(snapshot, context)
-    checked = document if isinstance(document, CheckedJob) else check_ahead(document, settings)
-    document = checked.document
-    prepared = checked.prepared if checked.settings == settings else prepare(document, settings)
+    settings = context.job_settings(snapshot)
+    prepared = context.prepared(document, settings) or prepare(document, settings)
     if prepared.unreadable:
         raise BadRequest(first_type_error(document) or prepared.error)
     if not prepared.is_accepted:
@@ -123,10 +64,10 @@ def accept(document: Any, snapshot: Snapshot, context: Context) -> PreparedJob:
     return prepared
 
 
-def check_registration_open(snapshot: Snapshot, arguments: Mapping[str, Any]) -> None:
-    """Raises: Forbidden while `reject_job_registration` is set, unless the argument `IsManager` is true."""
+def check_registration_open(snapshot: Snapshot, request: JobOperation[Any]) -> None:
+    """Raises: Forbidden while `reject_job_registration` is set, unless the caller has a management token."""
     config = snapshot.scheduler_config()
-    if config is not None and config.reject_job_registration and not arguments.get("IsManager"):
+    if config is not None and config.reject_job_registration and not request.is_manager:
         raise Forbidden(
             "the scheduler configuration rejects new jobs, dispatches and scaling: see `orch operator scheduler "
             "get-config`"
@@ -134,25 +75,37 @@ def check_registration_open(snapshot: Snapshot, arguments: Mapping[str, Any]) ->
 
 
 @operation("job.register")
-def register(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Store a job and have it evaluated.
+class RegisterJob(JobOperation[JobRegisterResponse]):
+    """Store a job and have it evaluated. `job` is its JSON, not yet validated, and the options are Nomad's.
 
-    Arguments: `Job`; and as in Nomad `EnforceIndex`, `JobModifyIndex`, `PreserveCounts`, `PreserveResources`,
-    `EvalPriority`, `Submission`; `Submitter`, the caller's accessor ID; and `IdempotencyToken`: a request that is
-    repeated with the same token gets the first response and changes nothing.
+    A request that is repeated with the same `idempotency_token` gets the first response and changes nothing.
     """
-    check_registration_open(snapshot, arguments)
-    prepared = accept(arguments["Job"], snapshot, context)
-    if warning := source_warning(arguments.get("Submission")):
-        prepared = replace_fields(prepared, warned=(*prepared.warned, Fault(warning, "Submission")))
-    if warning := vault_warning(prepared.job, snapshot):
-        prepared = replace_fields(prepared, warned=(*prepared.warned, Fault(warning, "")))
-    if (done := _done_before(snapshot, prepared, arguments.get("IdempotencyToken") or "")) is not None:
-        return done
-    return store_job(snapshot, prepared.job, context, warnings=prepared.warnings, options=arguments)
+
+    job: Any = None
+    enforce_index: bool = False
+    job_modify_index: int = 0
+    preserve_counts: bool = False
+    preserve_resources: bool = False
+    eval_priority: int = 0
+    submission: JobSubmission | None = None
+    idempotency_token: str = ""
+
+    def guarded_object(self) -> tuple[str, str] | None:
+        return super().guarded_object() or ((JOB, self.job_id) if self.enforce_index else None)
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[JobRegisterResponse]:
+        check_registration_open(snapshot, self)
+        prepared = accept(self.job, snapshot, context)
+        if warning := source_warning(self.submission):
+            prepared = replace_fields(prepared, warned=(*prepared.warned, Fault(warning, "Submission")))
+        if warning := vault_warning(prepared.job, snapshot):
+            prepared = replace_fields(prepared, warned=(*prepared.warned, Fault(warning, "")))
+        if (done := _done_before(snapshot, prepared, self.idempotency_token)) is not None:
+            return done
+        return store_job(snapshot, prepared.job, context, warnings=prepared.warnings, options=self)
 
 
-def _done_before(snapshot: Snapshot, prepared: PreparedJob, token: str) -> Decision | None:
+def _done_before(snapshot: Snapshot, prepared: PreparedJob, token: str) -> Decision[JobRegisterResponse] | None:
     """The response to an earlier request with this token, until its evaluation is garbage-collected."""
     known = snapshot.eval(_eval_id(prepared.job, token)) if token else None
     if known is None:
@@ -161,7 +114,7 @@ def _done_before(snapshot: Snapshot, prepared: PreparedJob, token: str) -> Decis
     job_index = 0 if job is None else job.job_modify_index
     return Decision(
         (),
-        lambda index, _: job_reply(
+        lambda index: job_reply(
             index, known, job_index=job_index, eval_index=known.create_index, warnings=prepared.warnings
         ),
     )
@@ -174,36 +127,35 @@ def _eval_id(job: Job, token: str) -> str:
 
 
 def store_job(
-    snapshot: Snapshot, job: Job, context: Context, *, warnings: str = "", options: Mapping[str, Any] | None = None
-) -> Decision:
+    snapshot: Snapshot, job: Job, context: Context, *, warnings: str, options: RegisterJob
+) -> Decision[JobRegisterResponse]:
     """Write an accepted job with its evaluation; an unchanged job is only evaluated (R-106)."""
-    options = options or {}
     existing = snapshot.job(job.namespace, job.id)
-    if options.get("EnforceIndex"):
-        enforce_index(existing, options.get("JobModifyIndex") or 0)
+    if options.enforce_index:
+        enforce_index(existing, options.job_modify_index)
     if existing is not None and (problem := update_problem(existing, job)):
         raise Conflict(problem)
     job = name_policies(job, existing, context)
     hold = snapshot.job_hold(job.namespace, job.id)
-    is_same = existing is not None and _asks_same(existing, job, options.get("Comparison"))
+    is_same = existing is not None and context.asks_same(existing, job)
     is_unchanged = is_same and not (hold and hold.failure and not job.stop)
     if not is_unchanged and not job.stop:
         check_dependencies(snapshot, job, existing)
-    priority = options.get("EvalPriority") or 0
+    priority = options.eval_priority
     evaluation = None if job.is_template else evaluation_of(job, words.JOB_REGISTER, context, priority=priority)
-    if evaluation is not None and (token := options.get("IdempotencyToken")):
-        evaluation = replace(evaluation, id=_eval_id(job, token))
+    if evaluation is not None and options.idempotency_token:
+        evaluation = replace(evaluation, id=_eval_id(job, options.idempotency_token))
     if existing is not None and is_unchanged:
         return _evaluate_unchanged(existing, evaluation, warnings)
     command = JobRegister(
-        job=job.changed(submit_time=context.now, nomad_token_id=options.get("Submitter") or ""),
+        job=job.changed(submit_time=context.now, nomad_token_id=options.submitter),
         namespace=job.namespace,
         eval=evaluation,
-        preserve_counts=bool(options.get("PreserveCounts")),
-        preserve_resources=bool(options.get("PreserveResources")),
-        submission=source_of(options.get("Submission")),
+        preserve_counts=options.preserve_counts,
+        preserve_resources=options.preserve_resources,
+        submission=None if source_warning(options.submission) else options.submission,
     )
-    return Decision((command,), lambda index, _: job_reply(index, evaluation, job_index=index, warnings=warnings))
+    return Decision((command,), lambda index: job_reply(index, evaluation, job_index=index, warnings=warnings))
 
 
 def check_dependencies(snapshot: Snapshot, job: Job, existing: Job | None) -> None:
@@ -219,11 +171,11 @@ def check_dependencies(snapshot: Snapshot, job: Job, existing: Job | None) -> No
         )
 
 
-def _evaluate_unchanged(job: Job, evaluation: words.Evaluation | None, warnings: str) -> Decision:
+def _evaluate_unchanged(job: Job, evaluation: words.Evaluation | None, warnings: str) -> Decision[JobRegisterResponse]:
     commands = () if evaluation is None else (EvalUpdate(evals=(evaluation,)),)
     return Decision(
         commands,
-        lambda index, _: job_reply(index, evaluation, job_index=job.modify_index, warnings=warnings),
+        lambda index: job_reply(index, evaluation, job_index=job.modify_index, warnings=warnings),
     )
 
 
@@ -272,65 +224,68 @@ def enforce_index(existing: Job | None, index: int) -> None:
 
 
 @operation("job.deregister")
-def deregister(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Stop or purge a job; an unknown job is not an error.
+class DeregisterJob(JobOperation[JobDeregisterResponse]):
+    """Stop or purge a job; an unknown job is not an error."""
 
-    Arguments: `Namespace`, `JobID`, `Purge`, `EvalPriority`, `NoShutdownDelay`.
-    """
-    namespace, job_id = arguments.get("Namespace") or DEFAULT_NAMESPACE, arguments["JobID"]
-    volume = {"VolumeEvalID": "", "VolumeEvalIndex": 0}
-    job = snapshot.job(namespace, job_id)
-    if job is None:
-        kept = tuple(key for key in histories(snapshot) if key[:2] == (namespace, job_id))
-        commands = (HistoryUpdate(purged=kept),) if kept and arguments.get("Purge") else ()
-        return Decision(commands, lambda index, _: _without_warnings(job_reply(0, None, job_index=0)) | volume)
-    evaluation = None
-    if not job.is_template:
-        priority = arguments.get("EvalPriority") or 0
-        evaluation = evaluation_of(job, words.JOB_DEREGISTER, context, priority=priority, kind=SERVICE)
-    command = JobDeregister(
-        namespace=namespace,
-        job_id=job_id,
-        purge=bool(arguments.get("Purge")),
-        eval=evaluation,
-        no_shutdown_delay=bool(arguments.get("NoShutdownDelay")),
-        submit_time=context.now,
-        awaits_nodes=bool(arguments.get("Purge")),
-    )
-    return Decision(
-        (command,),
-        lambda index, _: (
-            _without_warnings(job_reply(index, evaluation, job_index=index)) | volume | {"EvalCreateIndex": index}
-        ),
-    )
+    purge: bool = False
+    eval_priority: int = 0
+    no_shutdown_delay: bool = False
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[JobDeregisterResponse]:
+        job = snapshot.job(self.namespace, self.job_id)
+        if job is None:
+            kept = tuple(key for key in histories(snapshot) if key[:2] == (self.namespace, self.job_id))
+            commands = (HistoryUpdate(purged=kept),) if kept and self.purge else ()
+            return Decision(commands, lambda index: _stopped(0, ""))
+        evaluation = None
+        if not job.is_template:
+            evaluation = evaluation_of(job, words.JOB_DEREGISTER, context, priority=self.eval_priority, kind=SERVICE)
+        command = JobDeregister(
+            namespace=self.namespace,
+            job_id=self.job_id,
+            purge=self.purge,
+            eval=evaluation,
+            no_shutdown_delay=self.no_shutdown_delay,
+            submit_time=context.now,
+            awaits_nodes=self.purge,
+        )
+        return Decision((command,), lambda index: _stopped(index, evaluation.id if evaluation else ""))
 
 
-def _without_warnings(reply: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in reply.items() if name != "Warnings"}
+def _stopped(index: int, eval_id: str) -> JobDeregisterResponse:
+    return {
+        "EvalID": eval_id,
+        "EvalCreateIndex": index,
+        "JobModifyIndex": index,
+        "Index": index,
+        "LastContact": 0,
+        "KnownLeader": False,
+        "NextToken": "",
+        "VolumeEvalID": "",
+        "VolumeEvalIndex": 0,
+    }
 
 
 @operation("job.evaluate")
-def evaluate(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Re-evaluate a job. `ForceReschedule` retries its failed allocations regardless of the reschedule policy.
+class EvaluateJob(JobOperation[JobRegisterResponse]):
+    """Re-evaluate a job. `force_reschedule` retries its failed allocations regardless of the reschedule policy."""
 
-    Arguments: `Namespace`, `JobID`, `ForceReschedule`.
-    """
-    job = snapshot.job(arguments["Namespace"], arguments["JobID"])
-    if job is None:
-        raise NotFound("job not found")
-    for is_template, kind in ((job.is_periodic, "periodic"), (job.is_parameterized, "parameterized")):
-        if is_template:
-            raise UserError(f"a {kind} job has no evaluations of its own: evaluate one of its children")
-    evaluation = evaluation_of(job, words.JOB_REGISTER, context)
-    forced = {
-        alloc.id: DesiredTransition(force_reschedule=True)
-        for alloc in snapshot.allocs_by_job(job.namespace, job.id, any_create_index=False)
-        if arguments.get("ForceReschedule") and alloc.client_status == FAILED and not alloc.next_allocation
-    }
-    return Decision(
-        (AllocUpdateDesiredTransition(allocs=forced, evals=(evaluation,)),),
-        lambda index, _: job_reply(index, evaluation, job_index=job.modify_index),
-    )
+    force_reschedule: bool = False
 
-
-__all__ = ["accept", "enforce_index", "prepare_job", "server_settings", "store_job"]
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[JobRegisterResponse]:
+        job = snapshot.job(self.namespace, self.job_id)
+        if job is None:
+            raise NotFound("job not found")
+        for is_template, kind in ((job.is_periodic, "periodic"), (job.is_parameterized, "parameterized")):
+            if is_template:
+                raise UserError(f"a {kind} job has no evaluations of its own: evaluate one of its children")
+        evaluation = evaluation_of(job, words.JOB_REGISTER, context)
+        forced = {
+            alloc.id: DesiredTransition(force_reschedule=True)
+            for alloc in snapshot.allocs_by_job(job.namespace, job.id, any_create_index=False)
+            if self.force_reschedule and alloc.client_status == FAILED and not alloc.next_allocation
+        }
+        return Decision(
+            (AllocUpdateDesiredTransition(allocs=forced, evals=(evaluation,)),),
+            lambda index: job_reply(index, evaluation, job_index=job.modify_index),
+        )

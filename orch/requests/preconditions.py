@@ -1,6 +1,6 @@
 """Check-and-set: a write that is applied only if its object is still as the caller saw it.
 
-Any operation may carry a `Precondition` in its argument `IfMatch`. The leader first waits until no proposed command
+Any operation may carry a `Precondition` as its `if_match`. The leader first waits until no proposed command
 `may_change` the object, and then checks the precondition and proposes the write without yielding. No other write can
 therefore come between the check and the write, and the log needs no record of the check.
 """
@@ -8,10 +8,10 @@ therefore come between the check and the write, and the log needs no record of t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from orch.model import command as commands
-from orch.model.codec import from_json, parts_of
+from orch.model.codec import parts_of
 from orch.model.command import Command
 from orch.model.command_access import ACLRolesDelete, ACLRolesUpsert
 from orch.model.command_csi import CSIVolumeClaim, CSIVolumeClaimBatch, CSIVolumeDeregister, CSIVolumeRegister
@@ -20,7 +20,6 @@ from orch.model.errors import PreconditionFailed
 from orch.model.record import Record
 from orch.state.snapshot import Snapshot
 
-ARGUMENT: Final = "IfMatch"
 ABSENT: Final = "none"
 """The expected value for an object that must not exist."""
 
@@ -67,11 +66,8 @@ KINDS: Final[Mapping[str, Kind]] = {
 }
 
 
-def check(snapshot: Snapshot, arguments: Mapping[str, Any]) -> None:
-    """Raises: PreconditionFailed if the arguments have a precondition that does not hold."""
-    if ARGUMENT not in arguments:
-        return
-    wanted = from_json(arguments[ARGUMENT], Precondition)
+def check(snapshot: Snapshot, wanted: Precondition) -> None:
+    """Raises: PreconditionFailed if the precondition does not hold."""
     kind = KINDS[wanted.kind]
     found = kind.find(snapshot, wanted.namespace, wanted.id)
     current = ABSENT if found is None else str(getattr(found, kind.attribute))
@@ -84,14 +80,6 @@ def check(snapshot: Snapshot, arguments: Mapping[str, Any]) -> None:
     else:
         problem = f"has changed: its {kind.field} is {current}, not {wanted.expected}"
     raise PreconditionFailed(f'{wanted.kind} "{wanted.id}" {problem}. Nothing was written')
-
-
-def guarded_object(arguments: Mapping[str, Any]) -> tuple[str, str] | None:
-    """The kind and ID of the object that a request checks, by a precondition or by Nomad's `EnforceIndex`."""
-    if ARGUMENT in arguments:
-        wanted = from_json(arguments[ARGUMENT], Precondition)
-        return wanted.kind, wanted.id
-    return (JOB, arguments.get("JobID", "")) if arguments.get("EnforceIndex") else None
 
 
 def may_change(command: Command, guarded: tuple[str, str]) -> bool:

@@ -2,28 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from orch.model import evaluation as words
-from orch.model.codec import unpack
-from orch.model.command_base import IdempotencyRecord
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job
-from orch.requests.base import Context
+from orch.model.write_responses import JobRegisterResponse, QueryMeta
+from orch.requests.context import Context
 
-ASKED: Final = {"LastContact": 0, "KnownLeader": False, "NextToken": ""}
+ASKED: Final[QueryMeta] = {"LastContact": 0, "KnownLeader": False, "NextToken": ""}
 """The query metadata that every Nomad response carries, though only reads fill it in."""
-
-
-def recorded_reply(record: IdempotencyRecord) -> Any:
-    """The response to an applied write, with what the write stored (`state/results.py`) as `Result`."""
-    reply: Any = unpack(record.answer, Any)
-    return {**reply, "Result": record.result} if record.result else reply
 
 
 def job_reply(
     index: int, evaluation: Evaluation | None, *, job_index: int, eval_index: int | None = None, warnings: str = ""
-) -> dict[str, Any]:
+) -> JobRegisterResponse:
     """The response to an operation that evaluates a job. `index` is the write's index, or 0 if nothing was written."""
     return {
         "EvalID": evaluation.id if evaluation else "",

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.model.history import JobSubmission
 
@@ -11,24 +10,11 @@ MAX_SOURCE: Final = 1_000_000
 """Maximum bytes of source text and variables stored per job version (Nomad: `job_max_source_size`)."""
 
 
-def source_of(given: Mapping[str, Any] | None) -> JobSubmission | None:
-    """The submission to store for a job."""
-    if not given or source_warning(given):
-        return None
-    return JobSubmission(
-        source=given.get("Source") or "",
-        format=given.get("Format") or "",
-        variable_flags=given.get("VariableFlags") or {},
-        variables=given.get("Variables") or "",
-    )
-
-
-def source_warning(given: Mapping[str, Any] | None) -> str:
+def source_warning(given: JobSubmission | None) -> str:
     """Why the source is not stored; empty if it is stored."""
-    if not given:
+    if given is None:
         return ""
-    flags = (given.get("VariableFlags") or {}).items()
-    strings = (given.get("Source") or "", given.get("Variables") or "", *(text for pair in flags for text in pair))
+    strings = (given.source, given.variables, *given.variable_flags, *given.variable_flags.values())
     size = sum(len(text.encode()) for text in strings)
     if size <= MAX_SOURCE:
         return ""

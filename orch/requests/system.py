@@ -2,67 +2,92 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+import msgspec
+from msgspec.structs import replace
 
-from orch.model.codec import from_json, to_json
 from orch.model.command import ReconcileJobSummaries, SchedulerConfigUpdate, ServiceRegistrationDeleteByID
 from orch.model.command_access import AutopilotConfigUpdate
 from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import BadRequest, NotFound
 from orch.model.evaluation import ALGORITHMS, SchedulerConfig
 from orch.model.history import AutopilotConfig
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import SchedulerSetConfigurationResponse, WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
 from orch.state.snapshot import Snapshot
 
 
-@operation("scheduler.configure")
-def configure_schedulers(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Set the scheduler configuration. Arguments: `Config`, `CAS` (None, or the expected modify index)."""
-    config = from_json(arguments["Config"], SchedulerConfig)
-    if config.scheduler_algorithm not in ("", *ALGORITHMS):
-        raise BadRequest(f'the scheduler algorithm is "binpack" or "spread", not "{config.scheduler_algorithm}"')
-    config = from_json(
-        {**to_json(config), "SchedulerAlgorithm": config.scheduler_algorithm or ALGORITHMS[0]}, SchedulerConfig
-    )
-    known = snapshot.scheduler_config()
-    if arguments["CAS"] is not None and arguments["CAS"] != (known.modify_index if known else 0):
-        return Decision((), lambda index, _: {"Updated": False, "Index": index})
-    return Decision((SchedulerConfigUpdate(config=config),), lambda index, _: {"Updated": True, "Index": index})
+@operation("scheduler.configure", lock="scheduler")
+class ConfigureSchedulers(Operation[SchedulerSetConfigurationResponse]):
+    """Set the scheduler configuration; with `cas`, only if that is its modify index."""
+
+    config: SchedulerConfig
+    cas: int | None = msgspec.field(default=None, name="CAS")
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[SchedulerSetConfigurationResponse]:
+        config = self.config
+        if config.scheduler_algorithm not in ("", *ALGORITHMS):
+            raise BadRequest(f'the scheduler algorithm is "binpack" or "spread", not "{config.scheduler_algorithm}"')
+        config = replace(config, scheduler_algorithm=config.scheduler_algorithm or ALGORITHMS[0])
+        known = snapshot.scheduler_config()
+        if self.cas not in (None, known.modify_index if known else 0):
+            return Decision((), lambda index: {"Updated": False, "Index": index})
+        return Decision((SchedulerConfigUpdate(config=config),), lambda index: {"Updated": True, "Index": index})
 
 
-@operation("autopilot.configure")
-def configure_autopilot(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Update the autopilot configuration; the response is whether it was applied. Arguments: `Config`, `CAS`."""
-    config = from_json(arguments["Config"], AutopilotConfig)
-    known = snapshot.autopilot_config()
-    if arguments["CAS"] is not None and arguments["CAS"] != (known.modify_index if known else 0):
-        return Decision((), lambda index, _: False)
-    return Decision((AutopilotConfigUpdate(config=config),), lambda index, _: True)
+@operation("autopilot.configure", lock="autopilot")
+class ConfigureAutopilot(Operation[bool]):
+    """Update the autopilot configuration; the response is whether it was applied."""
+
+    config: AutopilotConfig
+    cas: int | None = msgspec.field(default=None, name="CAS")
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[bool]:
+        known = snapshot.autopilot_config()
+        if self.cas not in (None, known.modify_index if known else 0):
+            return Decision((), lambda index: False)
+        return Decision((AutopilotConfigUpdate(config=self.config),), lambda index: True)
 
 
 @operation("snapshot.upload")
-def upload_part(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Replicate one chunk of a snapshot to all servers. Arguments: `UploadID`, `Number` (from 0), `Data` (bytes)."""
-    upload, number, data = arguments["UploadID"], arguments["Number"], arguments["Data"]
-    return Decision((RestorePartUpload(upload_id=upload, number=number, data=data),))
+class UploadSnapshotPart(Operation[WriteResponse]):
+    """Replicate one chunk of a snapshot to all servers. `number` counts from 0."""
+
+    upload_id: str
+    number: int
+    data: bytes
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(RestorePartUpload(upload_id=self.upload_id, number=self.number, data=self.data))
 
 
 @operation("snapshot.restore")
-def restore_state(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Replace the state with the uploaded snapshot. Arguments: `UploadID`, `Parts` (0: discard the upload)."""
-    return Decision((StateRestore(upload_id=arguments["UploadID"], parts=arguments["Parts"]),))
+class RestoreSnapshot(Operation[WriteResponse]):
+    """Replace the state with the uploaded snapshot. With 0 `parts`, discard the upload."""
+
+    upload_id: str
+    parts: int
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(StateRestore(upload_id=self.upload_id, parts=self.parts))
 
 
 @operation("system.reconcile_summaries")
-def reconcile_summaries(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
+class ReconcileSummaries(Operation[WriteResponse]):
     """Recompute the summaries of all jobs."""
-    return Decision((ReconcileJobSummaries(),))
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(ReconcileJobSummaries())
 
 
 @operation("service.delete")
-def delete_service(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a service registration. Arguments: `Namespace`, `ID`."""
-    if snapshot.service(arguments["Namespace"], arguments["ID"]) is None:
-        raise NotFound("service registration not found: see `orch service info`")
-    return Decision((ServiceRegistrationDeleteByID(namespace=arguments["Namespace"], id=arguments["ID"]),))
+class DeleteService(Operation[WriteResponse]):
+    """Delete a service registration."""
+
+    namespace: str
+    id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        if snapshot.service(self.namespace, self.id) is None:
+            raise NotFound("service registration not found: see `orch service info`")
+        return write(ServiceRegistrationDeleteByID(namespace=self.namespace, id=self.id))

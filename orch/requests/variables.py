@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
-from orch.model.codec import pack, unpack
 from orch.model.command import VarApplyState
 from orch.model.command_access import RootKeyDelete, RootKeyUpsert
 from orch.model.errors import BadRequest, NotFound, UserError
 from orch.model.security import RootKey, StoredVariable, VariableLock
 from orch.model.values import HOUR, SECOND
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
+from orch.requests.stored import RecordOperation, ResultResponse, Stored
 from orch.spec.durations import parse_duration
 from orch.state.snapshot import Snapshot
 
@@ -68,29 +70,41 @@ def new_lock(lock_id: str, ttl: str, lock_delay: str) -> VariableLock:
 
 
 @operation("variable.apply")
-def apply(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Set, delete, lock or unlock a variable. Arguments: `Op` as in `VarApplyState`, `Var`: the packed record."""
-    variable = unpack(arguments["Var"], StoredVariable)
-    stamped = replace(variable, create_time=context.now, modify_time=context.now)
-    return Decision((VarApplyState(op=arguments["Op"], var=stamped),))
+class ApplyVariable(Operation[ResultResponse]):
+    """Set, delete, lock or unlock a variable. `op` is as in `VarApplyState`."""
+
+    op: str
+    var: StoredVariable
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[ResultResponse]:
+        stamped = replace(self.var, create_time=context.now, modify_time=context.now)
+        return Decision((VarApplyState(op=self.op, var=stamped),), lambda index: {"Index": index})
 
 
 @operation("keyring.rotate")
-def rotate(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Store an active or prepublished root key. Arguments: `Key`, packed. The response omits the key material."""
-    key = unpack(arguments["Key"], RootKey)
-    shown = pack(replace(key, wrapped_keys=()))
-    return Decision((RootKeyUpsert(root_key=key),), lambda index, _: {"Key": shown, "Index": index})
+class RotateRootKey(RecordOperation[RootKey]):
+    """Store an active or prepublished root key. The response omits the key material."""
+
+    key: RootKey
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[Stored[RootKey]]:
+        return Decision(
+            (RootKeyUpsert(root_key=self.key),), lambda index: Stored(index, replace(self.key, wrapped_keys=()))
+        )
 
 
 @operation("keyring.delete")
-def delete_key(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a root key. Arguments: `KeyID`."""
-    key = snapshot.root_key(arguments["KeyID"])
-    if key is None:
-        raise NotFound("root key not found: see `orch operator root keyring list`")
-    if key.state == "active":
-        raise UserError("this root key is the active key: run `orch operator root keyring rotate` first")
-    if any(variable.key_id == key.key_id for variable in snapshot.variables()):
-        raise UserError("variables are still encrypted with this root key: rotate with -full to re-encrypt them")
-    return Decision((RootKeyDelete(key_id=key.key_id),))
+class DeleteRootKey(Operation[WriteResponse]):
+    """Delete a root key."""
+
+    key_id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        key = snapshot.root_key(self.key_id)
+        if key is None:
+            raise NotFound("root key not found: see `orch operator root keyring list`")
+        if key.state == "active":
+            raise UserError("this root key is the active key: run `orch operator root keyring rotate` first")
+        if any(variable.key_id == key.key_id for variable in snapshot.variables()):
+            raise UserError("variables are still encrypted with this root key: rotate with -full to re-encrypt them")
+        return write(RootKeyDelete(key_id=key.key_id))

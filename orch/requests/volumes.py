@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 
 from msgspec.structs import replace
 
-from orch.model.codec import from_json
+from orch.model.codec import unpack
 from orch.model.command import HostVolumeDelete, HostVolumeRegister
 from orch.model.command_access import HostVolumeClaimDelete
 from orch.model.constraint import Constraint
 from orch.model.errors import NotFound, UserError
 from orch.model.node import READY, Node
+from orch.model.record import Record
 from orch.model.values import ALL_NODE_POOLS
 from orch.model.volume import HostVolume, VolumeCapability
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
 from orch.scheduling.feasibility.feasible import unmet_constraints
 from orch.state.snapshot import Snapshot
 
@@ -125,22 +128,45 @@ def volume_users(snapshot: Snapshot, volume: HostVolume) -> tuple[str, ...]:
     return tuple(users)
 
 
+class RegisteredVolume(Record):
+    """The index of a registration, and its volume. The responses that earlier releases stored lack the volume."""
+
+    index: int
+    volume: HostVolume | None = None
+
+
 @operation("volume.register")
-def register(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Register a volume that its node has created. Arguments: `Volume`."""
-    command = HostVolumeRegister(volume=from_json(arguments["Volume"], HostVolume))
-    return Decision((command,), lambda index, _: {"Volume": arguments["Volume"], "Index": index})
+class RegisterHostVolume(Operation[RegisteredVolume]):
+    """Register a volume that its node has created."""
+
+    volume: HostVolume
+
+    @classmethod
+    def unpack_response(cls, data: bytes) -> RegisteredVolume:
+        return unpack(data, RegisteredVolume)
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[RegisteredVolume]:
+        return Decision((HostVolumeRegister(volume=self.volume),), lambda index: RegisteredVolume(index, self.volume))
 
 
 @operation("volume.delete")
-def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete the record of an unused volume. Arguments: `Namespace`, `ID`."""
-    return Decision((HostVolumeDelete(namespace=arguments["Namespace"], volume_id=arguments["ID"]),))
+class DeleteHostVolume(Operation[WriteResponse]):
+    """Delete the record of an unused volume."""
+
+    namespace: str
+    id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        return write(HostVolumeDelete(namespace=self.namespace, volume_id=self.id))
 
 
 @operation("volume.delete_claim")
-def delete_claim(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Delete a sticky claim, so that another node's volume can be used. Arguments: `ID`."""
-    if arguments["ID"] not in snapshot.rows("task_volume"):
-        raise NotFound("volume claim not found: see `orch volume claim list`")
-    return Decision((HostVolumeClaimDelete(claim_id=arguments["ID"]),))
+class DeleteVolumeClaim(Operation[WriteResponse]):
+    """Delete a sticky claim, so that another node's volume can be used."""
+
+    id: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        if self.id not in snapshot.rows("task_volume"):
+            raise NotFound("volume claim not found: see `orch volume claim list`")
+        return write(HostVolumeClaimDelete(claim_id=self.id))

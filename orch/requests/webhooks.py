@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from orch.model.command_history import WebhookDelete, WebhookUpsert
 from orch.model.errors import BadRequest
 from orch.model.job import Job
 from orch.model.webhook import FORMATS, NAME, WEBHOOKS, Webhook, subscriptions
-from orch.requests.base import Context, Decision, operation
+from orch.model.write_responses import WebhookResponse, WriteResponse
+from orch.requests.base import Decision, Operation, operation, write
+from orch.requests.context import Context
 from orch.state.snapshot import Snapshot
 
 MAX_URL: Final = 2048
@@ -19,28 +20,39 @@ MAX_WEBHOOKS: Final = 100
 """In one namespace."""
 
 
-@operation("webhook.upsert")
-def upsert(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Arguments: `Namespace`, `Name`, `URL`, `Format`, `Secret`, and `NewSecret` for a new webhook without `Secret`."""
-    namespace, name = arguments["Namespace"], arguments["Name"]
-    if not NAME.fullmatch(name):
-        raise BadRequest("a webhook's name has up to 64 letters, digits, dashes and underscores")
-    if snapshot.namespace(namespace) is None:
-        raise BadRequest(f'namespace "{namespace}" not found: see `orch namespace list`')
-    known = snapshot.rows(WEBHOOKS).get((namespace, name))
-    if known is None and len(_names(snapshot, namespace)) >= MAX_WEBHOOKS:
-        raise BadRequest(f'namespace "{namespace}" has {MAX_WEBHOOKS} webhooks, which is the limit')
-    base = known or Webhook(namespace=namespace, name=name, secret=arguments["NewSecret"])
-    hook = Webhook(
-        namespace=namespace,
-        name=name,
-        url=arguments["URL"] or base.url,
-        format=arguments["Format"] or base.format,
-        secret=arguments["Secret"] or base.secret,
-    )
-    _check(hook)
-    shown = {"Secret": hook.secret} if known is None and not arguments["Secret"] else {}
-    return Decision((WebhookUpsert(webhook=hook),), lambda index, _: {"Index": index, **shown})
+@operation("webhook.upsert", lock="webhook")
+class UpsertWebhook(Operation[WebhookResponse]):
+    """Create or change a webhook. An empty field keeps its value; a new webhook without `secret` gets `new_secret`."""
+
+    namespace: str
+    name: str
+    new_secret: str
+    url: str = ""
+    format: str = ""
+    secret: str = ""
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WebhookResponse]:
+        namespace, name = self.namespace, self.name
+        if not NAME.fullmatch(name):
+            raise BadRequest("a webhook's name has up to 64 letters, digits, dashes and underscores")
+        if snapshot.namespace(namespace) is None:
+            raise BadRequest(f'namespace "{namespace}" not found: see `orch namespace list`')
+        known = snapshot.rows(WEBHOOKS).get((namespace, name))
+        if known is None and len(_names(snapshot, namespace)) >= MAX_WEBHOOKS:
+            raise BadRequest(f'namespace "{namespace}" has {MAX_WEBHOOKS} webhooks, which is the limit')
+        base = known or Webhook(namespace=namespace, name=name, secret=self.new_secret)
+        hook = Webhook(
+            namespace=namespace,
+            name=name,
+            url=self.url or base.url,
+            format=self.format or base.format,
+            secret=self.secret or base.secret,
+        )
+        _check(hook)
+        commands = (WebhookUpsert(webhook=hook),)
+        if known is None and not self.secret:
+            return Decision(commands, lambda index: {"Index": index, "Secret": hook.secret})
+        return Decision(commands, lambda index: {"Index": index})
 
 
 def _check(hook: Webhook) -> None:
@@ -65,13 +77,18 @@ def _check(hook: Webhook) -> None:
         raise BadRequest("a webhook's secret is whsec_ and then 24 to 64 bytes in base64")
 
 
-@operation("webhook.delete")
-def delete(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-    """Arguments: `Namespace`, `Name`."""
-    namespace, name = arguments["Namespace"], arguments["Name"]
-    if (namespace, name) not in snapshot.rows(WEBHOOKS):
-        raise BadRequest(f'namespace "{namespace}" has no webhook "{name}": see `orch webhook list`')
-    return Decision((WebhookDelete(namespace=namespace, name=name),))
+@operation("webhook.delete", lock="webhook")
+class DeleteWebhook(Operation[WriteResponse]):
+    """Delete a webhook."""
+
+    namespace: str
+    name: str
+
+    def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
+        namespace, name = self.namespace, self.name
+        if (namespace, name) not in snapshot.rows(WEBHOOKS):
+            raise BadRequest(f'namespace "{namespace}" has no webhook "{name}": see `orch webhook list`')
+        return write(WebhookDelete(namespace=namespace, name=name))
 
 
 def check_webhooks(snapshot: Snapshot, job: Job) -> None:

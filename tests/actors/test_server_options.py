@@ -16,15 +16,12 @@ from orch.actors.server_options import (
 from orch.model.errors import UserError
 from orch.model.values import HOUR, MINUTE, SECOND
 from orch.options.server import GC_INTERVAL, JOB_LIMITS
-from orch.requests.base import Context
-from orch.requests.jobs import server_settings
-from orch.state.store import StateStore
+from orch.requests import Settings
 
 
 def policies(options: dict[str, str]) -> dict[str, Any]:
     """Return every leader setting that the options control, by field."""
-    context = Context(now=0, ids=str, settings=options)
-    jobs = server_settings(StateStore().snapshot(), context)
+    jobs = Settings.of(options).jobs
     return {
         "gc_interval": GC_INTERVAL.of(options),
         **asdict(thresholds(options)),

@@ -15,9 +15,9 @@ import aiohttp
 import pytest
 
 from orch.client.sync_client import Client
-from orch.model.codec import pack, unpack
+from orch.model.codec import pack
 from orch.model.errors import BadRequest, Conflict, OrchError
-from orch.model.security import StoredVariable
+from orch.requests.variables import ApplyVariable
 from tests.support.cluster import local_cluster, until
 
 
@@ -58,15 +58,15 @@ async def test_a_full_rotation_leaves_no_variable_with_an_old_key(tmp_path: Path
         for number in range(3):
             await asyncio.to_thread(client.put, f"/v1/var/v{number}", {"Items": {"n": str(number)}})
         locked = await asyncio.to_thread(client.put, "/v1/var/v1?lock-acquire", {"Items": {"n": "1"}, "Lock": {}})
-        ask, releases = server.ask, [{"Lock": locked.data["Lock"]}]
+        execute, releases = server.execute, [{"Lock": locked.data["Lock"]}]
 
-        async def release_first(operation: str, arguments: Any, **more: Any) -> Any:
+        async def release_first(request: Any, **more: Any) -> Any:
             """A released lock changes the variable's index, and keeps its key."""
-            if arguments.get("Op") == "cas" and unpack(arguments["Var"], StoredVariable).lock and releases:
+            if isinstance(request, ApplyVariable) and request.op == "cas" and request.var.lock and releases:
                 await asyncio.to_thread(client.put, "/v1/var/v1?lock-release", releases.pop())
-            return await ask(operation, arguments, **more)
+            return await execute(request, **more)
 
-        server.ask = release_first
+        server.execute = release_first
         async with aiohttp.ClientSession(headers={"Idempotency-Key": "same"}) as session:
             for _ in range(2):
                 async with session.put(f"{cluster.address}/v1/operator/keyring/rotate?full=true") as response:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from orch.model.codec import together
 from orch.requests import Context, execute
 from orch.state.store import StateStore
 
@@ -25,13 +26,10 @@ class Endpoint:
         self.now += 1_000_000_000
         context = Context(now=self.now, ids=lambda: f"{next(self._ids):08d}-0000-0000-0000-000000000000")
         decision = execute(operation, self.store.snapshot(), arguments, context)
-        for command in decision.commands[:-1]:
-            self.store.apply(self.store.index + 1, command)
-        response = decision.answer(self.store.index + bool(decision.commands), self.store.snapshot())
-        for command in decision.commands[-1:]:
-            self.store.apply(self.store.index + 1, command)
+        if decision.commands:
+            self.store.apply(self.store.index + 1, together(decision.commands))
         self.store.validate()
-        return response
+        return decision.respond(self.store.index)
 
     def register(self, job_id: str = "web", **fields: Any) -> Any:
         """Register a job that sleeps."""

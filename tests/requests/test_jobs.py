@@ -6,7 +6,8 @@ import pytest
 
 from orch.model.errors import BadRequest, Conflict, NotFound, UserError
 from orch.model.security import Namespace
-from orch.requests.jobs import check_ahead
+from orch.requests import Context
+from orch.requests.jobs import RegisterJob, check_ahead
 from orch.spec.settings import ServerSettings
 from tests.requests.conftest import Endpoint, job
 
@@ -100,7 +101,7 @@ def test_a_prevalidated_job_is_validated_again_if_the_cluster_has_changed(endpoi
     checked = check_ahead(job(Namespace="prod"), ServerSettings(namespaces={"prod": Namespace(name="prod")}))
     assert checked.prepared.is_accepted
     with pytest.raises(UserError, match='namespace "prod" of job "web" does not exist'):
-        endpoint.ask("job.register", Job=checked)
+        RegisterJob(checked.document).execute(endpoint.store.snapshot(), Context(now=0, ids=str, checked=checked))
 
 
 @pytest.mark.parametrize("target", ["${arch}", "${ attr.cpu.arch }", "${node.name}", "${NOMAD_META_rack}"])

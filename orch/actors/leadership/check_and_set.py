@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.actors.consensus.replica import Replica
 from orch.model.errors import SystemFailure
-from orch.requests.preconditions import guarded_object, may_change
+from orch.requests.preconditions import may_change
 
 SETTLE_SECONDS: Final = 10.0
 
 
-async def settle(replica: Replica, arguments: Mapping[str, Any]) -> None:
-    """Wait until the state has every proposed write to the object that a request checks.
+async def settle(replica: Replica, guarded: tuple[str, str] | None) -> None:
+    """Wait until the state has every proposed write to the object that a request checks, given by kind and ID.
 
     The caller must decide and propose before its next await. Raises: SystemFailure.
     """
-    guarded = guarded_object(arguments)
     if guarded is None:
         return
     loop = asyncio.get_running_loop()

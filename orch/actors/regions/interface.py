@@ -12,6 +12,8 @@ from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.regions.links import Links
 from orch.actors.regions.wire import Caller, Stream
 from orch.model.federation import Region, RegionServer
+from orch.requests import Settings
+from orch.requests.base import Operation, R
 from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import AuditLog
 
@@ -20,13 +22,14 @@ class Owner(Protocol):
     """The server; see `actors.server.Server`."""
 
     settings: Mapping[str, Any]
+    operation_settings: Settings
     replica: Replica
     clock: Clock
     audit: AuditLog | None
 
     def state(self) -> Snapshot: ...
 
-    async def ask(self, operation: str, arguments: Mapping[str, Any], *, request_id: str = "") -> Any: ...
+    async def execute(self, request: Operation[R], *, request_id: str = "") -> R: ...
 
     async def facts_of(self, server_id: int) -> ServerFacts: ...
 

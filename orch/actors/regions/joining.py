@@ -21,6 +21,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, Forbidden, OrchError, Timeout, UserError
 from orch.model.federation import PROTOCOL, Region, RegionUnreachable
 from orch.model.record import Record
+from orch.requests.federation import CreateRegionKey
 from orch.state.apply_federation import federation_state
 from orch.storage.audit_log import outcome_of
 
@@ -124,7 +125,7 @@ async def _check_reachable(regions: LocalRegion, theirs: Region) -> None:
 
 async def _create_key(regions: LocalRegion) -> None:
     if not regions.key:
-        await regions.server.ask("federation.key", {})
+        await regions.server.execute(CreateRegionKey())
         await regions.server.replica.read_barrier()
 
 

@@ -26,7 +26,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import Forbidden, NotFound, Timeout
 from orch.model.federation import PROTOCOL, Region, RegionServer, RegionUnreachable, UnknownRegion
 from orch.raft.membership import members
-from orch.requests.federation import is_unverified
+from orch.requests.federation import MergeRegions, is_unverified
 from orch.state.apply_federation import federation_state, used_by
 
 Gateway = Callable[[str, HTTPRequest, Stream], Awaitable[None]]
@@ -68,7 +68,7 @@ class Regions:
     @property
     def is_unverified(self) -> bool:
         """Whether the members have no privileges, and lose their membership at the ACL bootstrap."""
-        return is_unverified(self.server.state(), self.server.settings)
+        return is_unverified(self.server.state(), self.server.operation_settings)
 
     def names(self) -> tuple[str, ...]:
         """The sorted names of all regions, including this region."""
@@ -96,7 +96,7 @@ class Regions:
         `was_unverified`: `is_unverified` when the sender was admitted. Raises: Forbidden, NoLeader, Timeout.
         """
         if newer := membership.newer(self.server.state().rows("regions"), records):
-            await self.server.ask("federation.merge", {"Regions": pack(newer), "IsUnverified": was_unverified})
+            await self.server.execute(MergeRegions(regions=newer, is_unverified=was_unverified))
             await self.server.replica.read_barrier()
             self.duties.wake()
 

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from orch.acl.policy import BadPolicy, Rule, read_policy
 from orch.api.encoding.wire import ZERO_TIME, full, rfc3339, time_or_null
-from orch.model.codec import unpack
 from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLPolicy, ACLToken, OneTimeToken
 from orch.spec.durations import format_duration
 
@@ -37,9 +36,8 @@ def token_stub(token: ACLToken) -> Json:
     }
 
 
-def one_time_json(data: bytes) -> Json:
-    """The JSON of a packed one-time token."""
-    token = unpack(data, OneTimeToken)
+def one_time_json(token: OneTimeToken) -> Json:
+    """The JSON of a one-time token."""
     return {**full(token), "ExpiresAt": rfc3339(token.expires_at)}
 
 

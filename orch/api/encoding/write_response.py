@@ -1,13 +1,19 @@
-"""Responses to writes that return only their index."""
+"""Responses to writes whose index is only in a header."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable
 
 from orch.api.server.routes import ApiResponse
+from orch.model.write_responses import WriteResponse
+from orch.requests.stored import Stored, T
 
 
-def written(reply: Mapping[str, Any]) -> ApiResponse:
-    """An empty response with the write's index in its header."""
-    return ApiResponse(headers={"X-Nomad-Index": str(reply["Index"])})
+def written(response: WriteResponse) -> ApiResponse:
+    """An empty response with the write's index."""
+    return ApiResponse(headers={"X-Nomad-Index": str(response["Index"])})
+
+
+def with_record(response: Stored[T], show: Callable[[T], object]) -> ApiResponse:
+    """The record that an operation wrote, with the write's index."""
+    return ApiResponse(show(response.record), headers={"X-Nomad-Index": str(response.write_index)})

@@ -16,7 +16,7 @@ from orch.actors.server import Server
 from orch.api.encoding.acl_json import one_time_json, policy_json, policy_stub, token_json, token_stub
 from orch.api.encoding.bodies import Duration
 from orch.api.encoding.wire import ZERO_TIME, full
-from orch.api.encoding.write_response import written
+from orch.api.encoding.write_response import with_record, written
 from orch.api.server.idempotency import bind_to
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.pagination import Order, page
@@ -24,10 +24,19 @@ from orch.api.server.permissions import MANAGEMENT, OPEN, PUBLIC, SELF
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest
 from orch.model.record import Record
 from orch.model.security import ACLPolicy, ACLRole, ACLToken
+from orch.requests.acl import (
+    BootstrapACL,
+    CreateOneTimeToken,
+    DeletePolicy,
+    DeleteToken,
+    ExchangeOneTimeToken,
+    UpsertPolicy,
+    UpsertToken,
+)
+from orch.requests.auth_methods import DeleteRole, UpsertRole
 from orch.requests.preconditions import POLICY, ROLE, TOKEN
 from orch.state.prefixes import ID_LENGTH
 from orch.state.snapshot import Snapshot
@@ -43,11 +52,6 @@ log: Final = logging.getLogger("orch.api")
 
 RESET_FILE: Final = "acl-bootstrap-reset"
 """A file with this name in a server's data directory, containing the last bootstrap's index, allows a new bootstrap."""
-
-
-def stored(reply: Mapping[str, Any], name: str, kind: type[R], show: Callable[[R], Any]) -> ApiResponse:
-    """The record that an operation wrote, with the write's index."""
-    return ApiResponse(show(unpack(reply[name], kind)), headers={"X-Nomad-Index": str(reply["Index"])})
 
 
 def one_of(found: R | None, missing: str, table_index: int, show: Callable[[R], Any]) -> Found:
@@ -73,18 +77,17 @@ class BootstrapRequest(Record):
 
 
 @call("/v1/acl/bootstrap", needs=PUBLIC, gives=objects.ACLToken, takes=BootstrapRequest)
-async def bootstrap(server: Server, query: Query) -> Any:
+async def bootstrap(server: Server, query: Query) -> ApiResponse:
     """Create the first management token."""
     secret = query.read(BootstrapRequest, optional=True).bootstrap_secret
     bind_to(secret)
-    arguments = {"Secret": secret, "ResetIndex": _reset_index(server)}
     members = ", ".join(server.regions.peers()) if server.regions.is_unverified else ""
-    reply = await ask(server, "acl.bootstrap", arguments)
+    reply = await ask(server, BootstrapACL(secret=secret, reset_index=_reset_index(server)))
     if members:
         log.warning(
             "left the federation with %s, which was joined before the ACL bootstrap: run `orch server join`", members
         )
-    return stored(reply, "Token", ACLToken, token_json)
+    return with_record(reply, token_json)
 
 
 def _reset_index(server: Server) -> int:
@@ -148,13 +151,13 @@ def one_token(state: Snapshot, query: Query) -> Found:
     takes=TokenRequest,
     params=if_match_param(TOKEN),
 )
-async def upsert_token(server: Server, query: Query) -> Any:
+async def upsert_token(server: Server, query: Query) -> ApiResponse:
     """Create or update a token."""
     request = query.read(TokenRequest)
     check_path(query, "accessor_id", request.accessor_id, "token accessor")
     token = ACLToken(**{**asdict(request), "expiration_time": _moment(request.expiration_time)})
-    arguments = {"Token": pack(token), **if_match(query, TOKEN, token.accessor_id)}
-    return stored(await ask(server, "acl.token.upsert", arguments), "Token", ACLToken, token_json)
+    upsert = UpsertToken(token, if_match=if_match(query, TOKEN, token.accessor_id))
+    return with_record(await ask(server, upsert), token_json)
 
 
 def _moment(text: str) -> int:
@@ -169,11 +172,10 @@ def _moment(text: str) -> int:
 
 
 @call("/v1/acl/token/{accessor_id}", methods=("DELETE",), needs=MANAGEMENT, gives=None, params=if_match_param(TOKEN))
-async def delete_token(server: Server, query: Query) -> Any:
+async def delete_token(server: Server, query: Query) -> ApiResponse:
     """Delete a token, which revokes it at once."""
     accessor_id = query.path["accessor_id"]
-    arguments = {"AccessorID": accessor_id, **if_match(query, TOKEN, accessor_id)}
-    return written(await ask(server, "acl.token.delete", arguments))
+    return written(await ask(server, DeleteToken(accessor_id, if_match=if_match(query, TOKEN, accessor_id))))
 
 
 class ExchangeRequest(Record):
@@ -188,8 +190,8 @@ async def make_one_time(server: Server, query: Query) -> Any:
     token = query.principal.token
     if token is None or token is ANONYMOUS:
         raise Rejected("the request has no token: send its secret ID in the X-Nomad-Token header")
-    reply = await ask(server, "acl.onetime.make", {"AccessorID": token.accessor_id})
-    return {"Index": reply["Index"], "OneTimeToken": one_time_json(reply["OneTimeToken"])}
+    reply = await ask(server, CreateOneTimeToken(token.accessor_id))
+    return {"Index": reply.write_index, "OneTimeToken": one_time_json(reply.record)}
 
 
 @call("/v1/acl/token/onetime/exchange", needs=PUBLIC, gives=objects.OneTimeTokenExchangeResponse, takes=ExchangeRequest)
@@ -197,8 +199,8 @@ async def exchange_one_time(server: Server, query: Query) -> Any:
     """Exchange a one-time token for its ACL token."""
     secret = query.read(ExchangeRequest, optional=True).one_time_secret_id
     bind_to(secret)
-    reply = await ask(server, "acl.onetime.exchange", {"Secret": secret})
-    return {"Index": reply["Index"], "Token": token_json(unpack(reply["Token"], ACLToken))}
+    reply = await ask(server, ExchangeOneTimeToken(secret))
+    return {"Index": reply.write_index, "Token": token_json(reply.record)}
 
 
 # --- policies --------------------------------------------------------------------------------------------------------
@@ -247,20 +249,19 @@ def one_policy(state: Snapshot, query: Query) -> Found:
 
 
 @call("/v1/acl/policy/{name}", needs=MANAGEMENT, gives=None, takes=PolicyRequest, params=if_match_param(POLICY))
-async def upsert_policy(server: Server, query: Query) -> Any:
+async def upsert_policy(server: Server, query: Query) -> ApiResponse:
     """Create or update a policy."""
     request = query.read(PolicyRequest)
     check_path(query, "name", request.name, "policy name")
     policy = ACLPolicy(**asdict(request))
-    arguments = {"Policy": pack(policy), **if_match(query, POLICY, policy.name)}
-    return written(await ask(server, "acl.policy.upsert", arguments))
+    return written(await ask(server, UpsertPolicy(policy, if_match=if_match(query, POLICY, policy.name))))
 
 
 @call("/v1/acl/policy/{name}", methods=("DELETE",), needs=MANAGEMENT, gives=None, params=if_match_param(POLICY))
-async def delete_policy(server: Server, query: Query) -> Any:
+async def delete_policy(server: Server, query: Query) -> ApiResponse:
     """Delete a policy."""
     name = query.path["name"]
-    return written(await ask(server, "acl.policy.delete", {"Name": name, **if_match(query, POLICY, name)}))
+    return written(await ask(server, DeletePolicy(name, if_match=if_match(query, POLICY, name))))
 
 
 # --- roles -----------------------------------------------------------------------------------------------------------
@@ -305,17 +306,16 @@ def one_role(state: Snapshot, query: Query) -> Found:
     takes=RoleRequest,
     params=if_match_param(ROLE),
 )
-async def upsert_role(server: Server, query: Query) -> Any:
+async def upsert_role(server: Server, query: Query) -> ApiResponse:
     """Create or update a role."""
     request = query.read(RoleRequest)
     check_path(query, "id", request.id, "role ID")
     role = ACLRole(**asdict(request))
-    arguments = {"Role": pack(role), **if_match(query, ROLE, role.id)}
-    return stored(await ask(server, "acl.role.upsert", arguments), "Role", ACLRole, full)
+    return with_record(await ask(server, UpsertRole(role, if_match=if_match(query, ROLE, role.id))), full)
 
 
 @call("/v1/acl/role/{id}", methods=("DELETE",), needs=MANAGEMENT, gives=None, params=if_match_param(ROLE))
-async def delete_role(server: Server, query: Query) -> Any:
+async def delete_role(server: Server, query: Query) -> ApiResponse:
     """Delete a role; tokens that hold it lose its policies."""
     role_id = query.path["id"]
-    return written(await ask(server, "acl.role.delete", {"ID": role_id, **if_match(query, ROLE, role_id)}))
+    return written(await ask(server, DeleteRole(role_id, if_match=if_match(query, ROLE, role_id))))

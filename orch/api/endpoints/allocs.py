@@ -17,6 +17,9 @@ from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model.alloc import Allocation
+from orch.model.errors import NotFound
+from orch.model.write_responses import AllocStopResponse
+from orch.requests.evals import StopAlloc
 from orch.requests.preconditions import ALLOCATION
 from orch.state.prefixes import ID_LENGTH, find_by_prefix
 from orch.state.snapshot import Snapshot
@@ -82,24 +85,23 @@ def services(state: Snapshot, query: Query) -> Found:
 @call(
     "/v1/allocation/{alloc_id}/stop",
     needs=of_alloc("alloc-lifecycle"),
-    gives=objects.AllocStopResponse,
     params={"no_shutdown_delay": bool, "reschedule": bool, **if_match_param(ALLOCATION)},
 )
-async def stop(server: Server, query: Query) -> Any:
+async def stop(server: Server, query: Query) -> AllocStopResponse:
     """Stop an allocation; the scheduler replaces it as its job requires."""
     alloc_id = query.path["alloc_id"]
-    arguments = {
-        "AllocID": alloc_id,
-        "NoShutdownDelay": query.flag("no_shutdown_delay"),
-        "Reschedule": query.flag("reschedule"),
-        **if_match(query, ALLOCATION, alloc_id),
-    }
+    request = StopAlloc(
+        alloc_id,
+        no_shutdown_delay=query.flag("no_shutdown_delay"),
+        reschedule=query.flag("reschedule"),
+        if_match=if_match(query, ALLOCATION, alloc_id),
+    )
     check_id(alloc_id, "allocation")
-    if server.state().alloc(alloc_id) is None:
-        return await first_reply(server, "alloc.stop") or ApiResponse(
-            "allocation not found: check the ID; finished allocations are garbage-collected", status=404
-        )
-    return await ask(server, "alloc.stop", arguments)
+    if server.state().alloc(alloc_id) is not None:
+        return await ask(server, request)
+    if reply := await first_reply(server, StopAlloc):
+        return reply
+    raise NotFound("allocation not found: check the ID; finished allocations are garbage-collected")
 
 
 @call("/v1/allocation/{alloc_id}/{other:.*}", methods=ANY_METHOD, needs=PUBLIC)

@@ -12,17 +12,17 @@ from orch.acl.identities import read_settings
 from orch.actors.server import Server
 from orch.api.encoding.acl_json import CONFIG, HIDDEN, method_json, method_stub, rule_json, rule_stub
 from orch.api.encoding.bodies import Duration
-from orch.api.encoding.write_response import written
-from orch.api.endpoints.acl import check_path, one_of, stored
+from orch.api.encoding.write_response import with_record, written
+from orch.api.endpoints.acl import check_path, one_of
 from orch.api.filtering.evaluate import compile_filter
 from orch.api.server.permissions import MANAGEMENT, PUBLIC
 from orch.api.server.query import Query
-from orch.api.server.routes import Found, ask, call, read
+from orch.api.server.routes import ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import pack
 from orch.model.errors import BadRequest
 from orch.model.record import Record
 from orch.model.security import ACLAuthMethod, ACLBindingRule
+from orch.requests.auth_methods import DeleteAuthMethod, DeleteBindingRule, UpsertAuthMethod, UpsertBindingRule
 from orch.spec.faults import describe
 from orch.state.snapshot import Snapshot
 
@@ -66,7 +66,7 @@ def one_method(state: Snapshot, query: Query) -> Found:
     gives=objects.ACLAuthMethod,
     takes=MethodRequest,
 )
-async def upsert_method(server: Server, query: Query) -> Any:
+async def upsert_method(server: Server, query: Query) -> ApiResponse:
     """Create or update an auth method."""
     request = query.read(MethodRequest)
     check_path(query, "name", request.name, "auth-method name")
@@ -79,15 +79,13 @@ async def upsert_method(server: Server, query: Query) -> Any:
         before = server.state().acl_auth_method(request.name)
         config["OIDCClientSecret"] = ((before and before.config) or {}).get("OIDCClientSecret", "")
     method = ACLAuthMethod(**{**asdict(request), "config": config})
-    return stored(
-        await ask(server, "acl.method.upsert", {"Method": pack(method)}), "Method", ACLAuthMethod, method_json
-    )
+    return with_record(await ask(server, UpsertAuthMethod(method)), method_json)
 
 
 @call("/v1/acl/auth-method/{name}", methods=("DELETE",), needs=MANAGEMENT, gives=None)
-async def delete_method(server: Server, query: Query) -> Any:
+async def delete_method(server: Server, query: Query) -> ApiResponse:
     """Delete an auth method."""
-    return written(await ask(server, "acl.method.delete", {"Name": query.path["name"]}))
+    return written(await ask(server, DeleteAuthMethod(query.path["name"])))
 
 
 class RuleRequest(Record):
@@ -127,7 +125,7 @@ def one_rule(state: Snapshot, query: Query) -> Found:
     gives=objects.ACLBindingRule,
     takes=RuleRequest,
 )
-async def upsert_rule(server: Server, query: Query) -> Any:
+async def upsert_rule(server: Server, query: Query) -> ApiResponse:
     """Create or update a binding rule."""
     request = query.read(RuleRequest)
     check_path(query, "id", request.id, "binding rule ID")
@@ -136,11 +134,10 @@ async def upsert_rule(server: Server, query: Query) -> Any:
             compile_filter(request.selector)
     except BadRequest as error:
         raise BadRequest(f"the binding rule is invalid: {describe([f'Selector is malformed: {error}'])}") from error
-    rule = ACLBindingRule(**asdict(request))
-    return stored(await ask(server, "acl.rule.upsert", {"Rule": pack(rule)}), "Rule", ACLBindingRule, rule_json)
+    return with_record(await ask(server, UpsertBindingRule(ACLBindingRule(**asdict(request)))), rule_json)
 
 
 @call("/v1/acl/binding-rule/{id}", methods=("DELETE",), needs=MANAGEMENT, gives=None)
-async def delete_rule(server: Server, query: Query) -> Any:
+async def delete_rule(server: Server, query: Query) -> ApiResponse:
     """Delete a binding rule."""
-    return written(await ask(server, "acl.rule.delete", {"ID": query.path["id"]}))
+    return written(await ask(server, DeleteBindingRule(query.path["id"])))

@@ -11,7 +11,7 @@ from orch.actors.server import Server
 from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
 from orch.api.endpoints.rejections import as_rejection
-from orch.api.server.idempotency import first_reply, result_in
+from orch.api.server.idempotency import first_reply, kept
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import BY_ID, page
@@ -20,11 +20,15 @@ from orch.api.server.query import FALSE, TRUE, Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model import csi
-from orch.model.codec import pack, to_json, unpack
+from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, NotFound
 from orch.model.record import Record
 from orch.model.volume import CSIPlugin, CSIVolume, Topology, TopologyRequest, VolumeCapability
+from orch.model.write_responses import WriteResponse
 from orch.requests.csi import (
+    DeregisterCSIVolume,
+    DetachCSIVolume,
+    RegisterCSIVolumes,
     check_detachable,
     check_unclaimed,
     check_volume,
@@ -35,6 +39,7 @@ from orch.requests.csi import (
     with_known_secrets,
 )
 from orch.requests.preconditions import CSI_VOLUME
+from orch.requests.stored import ResultResponse
 from orch.state.results import PluginStatus, plugin_status
 from orch.state.snapshot import Snapshot
 from orch.watch.volumes import claims_of
@@ -181,13 +186,13 @@ def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
 
 
 async def _keep(server: Server, query: Query, volumes: Sequence[CSIVolume]) -> Any:
-    return _kept(query, await ask(server, "csi.register", {"Volumes": [to_json(one) for one in volumes]}))
+    return _registered(query, await ask(server, RegisterCSIVolumes(tuple(volumes))))
 
 
-def _kept(query: Query, reply: Mapping[str, Any]) -> Any:
+def _registered(query: Query, reply: ResultResponse) -> Any:
     """The response to a registration. It has the volumes' stored fields only for a caller who may read them."""
     shown = []
-    for stored, plugin in unpack(result_in(reply), list[tuple[CSIVolume, PluginStatus]]):
+    for stored, plugin in unpack(kept(reply.get("Result")), list[tuple[CSIVolume, PluginStatus]]):
         if not query.principal.acl.allows(stored.namespace, "csi-read-volume"):
             stored = replace(stored, context={}, parameters={}, read_allocs={}, write_allocs={})
         shown.append({**full(stored), **full(plugin)})
@@ -230,8 +235,8 @@ async def _ask_plugin(server: Server, plugin_id: str, method: str, request: csi.
 )
 async def register_csi(server: Server, query: Query) -> Any:
     """Register volumes that already exist in the storage system. Their plugin validates the requested capabilities."""
-    if reply := await first_reply(server, "csi.register"):
-        return _kept(query, reply)
+    if reply := await first_reply(server, RegisterCSIVolumes):
+        return _registered(query, reply)
     volumes = [await _as_wanted(server, volume) for volume in _defined(server, query, is_new=False)]
     for volume in volumes:
         if find_plugin(server.state(), volume.plugin_id).controller_required:
@@ -251,8 +256,8 @@ async def register_csi(server: Server, query: Query) -> Any:
 )
 async def create_csi(server: Server, query: Query) -> Any:
     """Create volumes through their plugins. Repeating a request returns the same volumes, expanded if necessary."""
-    if reply := await first_reply(server, "csi.register"):
-        return _kept(query, reply)
+    if reply := await first_reply(server, RegisterCSIVolumes):
+        return _registered(query, reply)
     made = []
     for volume in _defined(server, query, is_new=True):
         if server.state().csi_volume(volume.namespace, volume.id) is not None:
@@ -279,46 +284,40 @@ async def create_csi(server: Server, query: Query) -> Any:
     "/v1/volume/csi/{volume_id}",
     methods=("DELETE",),
     needs=spaces("csi-write-volume"),
-    gives=dict[str, Any],
     params={"force": bool, **if_match_param(CSI_VOLUME)},
 )
-async def deregister_csi(server: Server, query: Query) -> Any:
+async def deregister_csi(server: Server, query: Query) -> WriteResponse:
     """Deregister a volume; the storage provider keeps the data."""
     if query.text("force") not in {"", *TRUE, *FALSE}:
         raise BadRequest("the parameter force takes true or false")
-    if reply := await first_reply(server, "csi.deregister"):
+    if reply := await first_reply(server, DeregisterCSIVolume):
         return reply
     volume = _known(server.state(), query)
-    about = {"Namespace": volume.namespace, "ID": volume.id, "Force": query.is_set("force")}
-    return await ask(server, "csi.deregister", about | if_match(query, CSI_VOLUME, volume.id, volume.namespace))
+    precondition = if_match(query, CSI_VOLUME, volume.id, volume.namespace)
+    request = DeregisterCSIVolume(volume.namespace, volume.id, force=query.is_set("force"), if_match=precondition)
+    return await ask(server, request)
 
 
-@call("/v1/volume/csi/{volume_id}/delete", methods=("DELETE",), needs=spaces("csi-write-volume"), gives=dict[str, Any])
-async def delete_csi(server: Server, query: Query) -> Any:
+@call("/v1/volume/csi/{volume_id}/delete", methods=("DELETE",), needs=spaces("csi-write-volume"))
+async def delete_csi(server: Server, query: Query) -> WriteResponse:
     """Delete a volume and its data through its plugin."""
-    if reply := await first_reply(server, "csi.deregister"):
+    if reply := await first_reply(server, DeregisterCSIVolume):
         return reply
     volume = _known(server.state(), query)
     with as_rejection():
         check_unclaimed(volume)
     request = {"volume_id": volume.external_id, "secrets": {**volume.secrets, **query.plugin_secrets}}
     await _ask_plugin(server, volume.plugin_id, "DeleteVolume", request, "supports_create_delete")
-    return await ask(server, "csi.deregister", {"Namespace": volume.namespace, "ID": volume.id})
+    return await ask(server, DeregisterCSIVolume(volume.namespace, volume.id))
 
 
-@call(
-    "/v1/volume/csi/{volume_id}/detach",
-    methods=("DELETE",),
-    needs=spaces("csi-write-volume"),
-    gives=dict[str, Any],
-    params={"node": str},
-)
-async def detach_csi(server: Server, query: Query) -> Any:
+@call("/v1/volume/csi/{volume_id}/detach", methods=("DELETE",), needs=spaces("csi-write-volume"), params={"node": str})
+async def detach_csi(server: Server, query: Query) -> WriteResponse:
     """Detach a volume from a node that no longer uses it."""
     node = query.text("node")
     if not node:
         raise BadRequest("pass the node's ID as the parameter node")
-    if reply := await first_reply(server, "csi.detach"):
+    if reply := await first_reply(server, DetachCSIVolume):
         return reply
     state = server.state()
     volume = _find_writable(state, query)
@@ -326,7 +325,7 @@ async def detach_csi(server: Server, query: Query) -> Any:
         raise Rejected("volume not found: see `orch volume status`")
     with as_rejection():
         check_detachable(state, volume, node)
-    return await ask(server, "csi.detach", {"Namespace": volume.namespace, "ID": volume.id, "Node": node})
+    return await ask(server, DetachCSIVolume(volume.namespace, volume.id, node))
 
 
 # --- plugins and snapshots --------------------------------------------------------------------------------------------

@@ -18,7 +18,15 @@ from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
 from orch.model.record import Record
-from orch.requests.preconditions import DEPLOYMENT
+from orch.model.write_responses import DeploymentUpdateResponse
+from orch.requests.deployments import (
+    FailDeployment,
+    PauseDeployment,
+    PromoteDeployment,
+    SetDeploymentHealth,
+    UnblockDeployment,
+)
+from orch.requests.preconditions import DEPLOYMENT, Precondition
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
 
@@ -85,76 +93,65 @@ def _requested(query: Query) -> DeploymentRequest:
     return request
 
 
-def _checked(query: Query) -> dict[str, Any]:
-    """The deployment of the path and the request's precondition, as arguments of an operation."""
-    deployment_id = query.path["deployment_id"]
-    return {"DeploymentID": deployment_id, **if_match(query, DEPLOYMENT, deployment_id)}
+def _precondition(query: Query) -> Precondition | None:
+    return if_match(query, DEPLOYMENT, query.path["deployment_id"])
 
 
 @call(
     "/v1/deployment/promote/{deployment_id}",
     needs=of_deployment("submit-job", "promote-deployment"),
-    gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
     params=IF_MATCH,
 )
-async def promote(server: Server, query: Query) -> Any:
+async def promote(server: Server, query: Query) -> DeploymentUpdateResponse:
     """Promote the canaries of some or all groups."""
     request = _requested(query)
-    arguments = {**_checked(query), "All": request.all, "Groups": request.groups}
-    return await ask(server, "deployment.promote", arguments)
+    promotion = PromoteDeployment(request.deployment_id, request.groups, request.all, if_match=_precondition(query))
+    return await ask(server, promotion)
 
 
 @call(
     "/v1/deployment/pause/{deployment_id}",
     needs=of_deployment("submit-job", "pause-deployment"),
-    gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
     params=IF_MATCH,
 )
-async def pause(server: Server, query: Query) -> Any:
+async def pause(server: Server, query: Query) -> DeploymentUpdateResponse:
     """Pause or resume a deployment."""
     request = _requested(query)
-    return await ask(server, "deployment.pause", {**_checked(query), "Pause": request.pause})
+    return await ask(server, PauseDeployment(request.deployment_id, request.pause, if_match=_precondition(query)))
 
 
 @call(
     "/v1/deployment/fail/{deployment_id}",
     needs=of_deployment("submit-job", "fail-deployment"),
-    gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
     params=IF_MATCH,
 )
-async def fail(server: Server, query: Query) -> Any:
+async def fail(server: Server, query: Query) -> DeploymentUpdateResponse:
     """Fail a deployment. The body is ignored."""
     if not query.path["deployment_id"]:
         raise Rejected("add the deployment's ID to the path")
-    return await ask(server, "deployment.fail", _checked(query))
+    return await ask(server, FailDeployment(query.path["deployment_id"], if_match=_precondition(query)))
 
 
 @call(
     "/v1/deployment/unblock/{deployment_id}",
     needs=of_deployment("submit-job", "unblock-deployment"),
-    gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
 )
-async def unblock(server: Server, query: Query) -> Any:
+async def unblock(server: Server, query: Query) -> DeploymentUpdateResponse:
     """Mark a deployment successful that is blocked on other regions."""
-    return await ask(server, "deployment.unblock", {"DeploymentID": _requested(query).deployment_id})
+    return await ask(server, UnblockDeployment(_requested(query).deployment_id))
 
 
 @call(
     "/v1/deployment/allocation-health/{deployment_id}",
     needs=of_deployment("submit-job", "set-alloc-health-deployment"),
-    gives=objects.DeploymentUpdateResponse,
     takes=DeploymentRequest,
 )
-async def health(server: Server, query: Query) -> Any:
+async def health(server: Server, query: Query) -> DeploymentUpdateResponse:
     """Set the health of a deployment's allocations."""
     request = _requested(query)
-    arguments = {
-        "DeploymentID": request.deployment_id,
-        "Healthy": request.healthy_allocation_ids,
-        "Unhealthy": request.unhealthy_allocation_ids,
-    }
-    return await ask(server, "deployment.health", arguments)
+    healthy, unhealthy = request.healthy_allocation_ids, request.unhealthy_allocation_ids
+    return await ask(server, SetDeploymentHealth(request.deployment_id, healthy=healthy, unhealthy=unhealthy))

@@ -23,7 +23,9 @@ from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
 from orch.model.evaluation import Evaluation
 from orch.model.record import Record
+from orch.model.write_responses import EvalDeleteResponse
 from orch.requests.dry_run import with_queue
+from orch.requests.evals import DeleteEvals
 from orch.requests.replies import ASKED
 from orch.scheduling.evaluate import TRIES
 from orch.scheduling.explanation.explain import SHOWN_CANDIDATES
@@ -168,10 +170,8 @@ class EvalDeleteRequest(Record):
     filter: str = ""
 
 
-@call(
-    "/v1/evaluations", methods=("DELETE",), needs=MANAGEMENT, gives=objects.EvalDeleteResponse, takes=EvalDeleteRequest
-)
-async def delete(server: Server, query: Query) -> Any:
+@call("/v1/evaluations", methods=("DELETE",), needs=MANAGEMENT, takes=EvalDeleteRequest)
+async def delete(server: Server, query: Query) -> EvalDeleteResponse:
     """Delete evaluations. The eval broker must be paused."""
     request = query.read(EvalDeleteRequest)
     if request.eval_ids and request.filter:
@@ -183,4 +183,4 @@ async def delete(server: Server, query: Query) -> Any:
         matched = await in_time_slices(chosen(_evals(server.state(), query), _filter(request.filter)))
         state = server.state()
         ids = [one.id for one in matched if all(alloc.is_terminal for alloc in state.allocs_by_eval(one.id))]
-    return await ask(server, "eval.delete", {"EvalIDs": ids})
+    return await ask(server, DeleteEvals(tuple(ids)))

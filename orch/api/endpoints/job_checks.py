@@ -33,9 +33,8 @@ from orch.model.record import Record
 from orch.model.schedule import next_launch
 from orch.model.values import DEFAULT_NAMESPACE
 from orch.options.server import JOB_DEFAULT_PRIORITY
-from orch.requests import Context
 from orch.requests.dry_run import DryRun, prepare_run, run
-from orch.requests.jobs import accept, check_ahead, server_settings
+from orch.requests.jobs import accept, check_ahead
 from orch.scheduling.timing import timed_eval
 from orch.spec.prepare import prepare
 from orch.state.snapshot import Snapshot
@@ -62,21 +61,16 @@ class JobPlanRequest(Record):
 async def plan(server: Server, query: Query) -> Any:
     """Dry-run the registration of a job."""
     request = query.read(JobPlanRequest)
-    words = {
-        "no_id": "set the job's ID in the body",
-        "other_id": "the job's ID in the body differs from the path: make them equal",
-    }
-    read = partial(job_document, server, query, request.job, capability="plan-job", **words)
+    read = partial(job_document, server, query, request.job, "plan-job")
     document = local_copy(server, await off_loop(query, read), is_plan=True)
     if not server.replica.is_leader:
         await server.replica.read_barrier()
-    context = Context(now=server.clock.now(), ids=server.ids, settings=server.settings)
-    checked = await asyncio.to_thread(check_ahead, document, server_settings(server.state(), context))
+    checked = await asyncio.to_thread(check_ahead, document, server.context().job_settings(server.state()))
     async with dry_view(server, str(document["Namespace"])) as view:
-        state, now = server.state(), server.clock.now()
-        context = replace(context, now=now)
+        state, context = server.state(), replace(server.context(), checked=checked)
+        now = context.now
         try:
-            prepared = accept(checked, state, context)
+            prepared = accept(document, state, context)
             bundle = prepare_run(state, prepared.job, context)
         except BadRequest:
             raise
@@ -161,8 +155,7 @@ async def validate(server: Server, query: Query) -> Any:
         raise BadRequest('the body has no job: send {"Job": {...}}')
     await off_loop(query, partial(check_document, job))
     job = local_copy(server, await off_loop(query, partial(_in_readable_namespace, query, job)), is_plan=False)
-    context = Context(now=server.clock.now(), ids=server.ids, settings=server.settings)
-    settings = server_settings(server.state(), context)
+    settings = server.context().job_settings(server.state())
     if len(document := await off_loop(query, partial(pack, job))) <= LARGE_JOB:
         return validation_response(await asyncio.to_thread(prepare, job, settings))
     return msgspec.Raw(await run_in_worker("validate", ValidateRequest(document=document, settings=settings)))

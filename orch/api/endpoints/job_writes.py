@@ -5,27 +5,38 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypedDict, TypeVar
 
-import msgspec
+from msgspec.structs import asdict, replace
 
 from orch.acl.submitting import may_submit
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Blob, Unsigned
-from orch.api.encoding.wire import full
 from orch.api.endpoints import multiregion
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.permissions import STOP_JOB, somewhere, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ApiResponse, ask, call
-from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
+from orch.model.history import JobSubmission
 from orch.model.multiregion import StopOptions
 from orch.model.record import Record
 from orch.model.values import DEFAULT_NAMESPACE, DEFAULT_REGION
+from orch.model.write_responses import (
+    JobDeregisterResponse,
+    JobDispatchResponse,
+    JobRegisterResponse,
+    JobTagResponse,
+    PeriodicForceResponse,
+    WriteResponse,
+)
+from orch.requests.children import DispatchJob, ForcePeriodicJob
+from orch.requests.jobs import DeregisterJob, EvaluateJob, RegisterJob
 from orch.requests.multiregion.documents import spanning
-from orch.requests.preconditions import JOB
+from orch.requests.preconditions import JOB, Precondition
+from orch.requests.scaling import ScaleJob
 from orch.requests.type_errors import first_type_error
+from orch.requests.versions import MarkJobStable, RevertJob, TagJobVersion
 
 T = TypeVar("T")
 
@@ -33,16 +44,8 @@ MAX_TASKS: Final = 5_000
 """The limit on task blocks in a job, whatever their counts: validating a task takes half a millisecond."""
 DECIDED: Final = ("id", "region", "namespace")
 """Keys of a job that are written once, in one spelling, so that every later step reads the same value."""
+OTHER_ID: Final = "the job's ID in the body differs from the path: make them equal"
 IF_MATCH: Final = if_match_param(JOB)
-
-
-class JobSubmission(Record):
-    """The source text of a job."""
-
-    source: str = ""
-    format: str = ""
-    variable_flags: Mapping[str, str] = {}
-    variables: str = ""
 
 
 class JobRegisterRequest(Record):
@@ -57,15 +60,7 @@ class JobRegisterRequest(Record):
     submission: JobSubmission | None = None
 
 
-def job_document(
-    server: Server,
-    query: Query,
-    job: Any,
-    *,
-    no_id: str,
-    other_id: str,
-    capability: str = "register-job",
-) -> dict[str, Any]:
+def job_document(server: Server, query: Query, job: Any, capability: str) -> dict[str, Any]:
     """The job of a request body, in the request's region and namespace.
 
     Raises: BadRequest for an invalid document or another job than the path's, Rejected for another region, Forbidden
@@ -76,9 +71,9 @@ def job_document(
     check_document(job)
     known = {key.lower(): value for key, value in job.items()}
     if known.get("id") is None:
-        raise BadRequest(no_id)
+        raise BadRequest("set the job's ID in the body")
     if "job_id" in query.path and known["id"] != query.path["job_id"]:
-        raise BadRequest(other_id)
+        raise BadRequest(OTHER_ID)
     own = str(server.settings["region"])
     region = query.text("region") or known.get("region") or own
     if region not in (own, DEFAULT_REGION) and spanning(job) is None:
@@ -126,32 +121,26 @@ def check_document(job: Any) -> None:
     "/v1/jobs",
     "/v1/job/{job_id:.*}",
     needs=somewhere("submit-job", "register-job"),
-    gives=objects.JobRegisterResponse,
     takes=JobRegisterRequest,
     params={"idempotency_token": str},
 )
-async def register(server: Server, query: Query) -> Any:
+async def register(server: Server, query: Query) -> JobRegisterResponse:
     """Register a job, or a new job version."""
     request = query.read(JobRegisterRequest)
-    words = {
-        "no_id": "set the job's ID in the body",
-        "other_id": "the job's ID in the body differs from the path: make them equal",
-    }
-    job = await off_loop(query, partial(job_document, server, query, request.job, **words))
+    job = await off_loop(query, partial(job_document, server, query, request.job, "register-job"))
     check_priority(request.eval_priority)
-    job_id = job["ID"]
-    arguments = {
-        **full(msgspec.structs.replace(request, job=None)),
-        **_caller(query),
-        "Job": job,
-        "JobID": job_id,
-        "Namespace": job["Namespace"],
-        "IdempotencyToken": query.text("idempotency_token"),
-    }
+    registration = RegisterJob(
+        **asdict(request) | {"job": job},
+        namespace=job["Namespace"],
+        job_id=job["ID"],
+        submitter=query.principal.accessor,
+        is_manager=query.principal.acl.is_management,
+        idempotency_token=query.text("idempotency_token"),
+    )
     if (across := await off_loop(query, partial(spanning, job))) is not None:
-        return await multiregion.submit(server, across, arguments)
-    multiregion.check_not_away(server.state(), str(job["Namespace"]), str(job_id))
-    return await ask(server, "job.register", arguments)
+        return await multiregion.submit(server, replace(registration, job=across))
+    multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
+    return await ask(server, registration)
 
 
 async def off_loop(query: Query, work: Callable[[], T]) -> T:
@@ -165,28 +154,35 @@ def check_priority(priority: int) -> None:
         raise BadRequest("the evaluation's priority must be from 1 to 100")
 
 
-def job_of(query: Query) -> dict[str, Any]:
-    """The job of the path and the caller, as arguments of an operation."""
-    return {"Namespace": query.namespace, "JobID": query.path["job_id"], **_caller(query)}
+class JobScope(TypedDict):
+    """The fields of every `JobOperation`."""
+
+    namespace: str
+    job_id: str
+    submitter: str
+    is_manager: bool
+    if_match: Precondition | None
 
 
-def checked_job(query: Query) -> dict[str, Any]:
-    """`job_of`, with the request's precondition."""
-    return {**job_of(query), **if_match(query, JOB, query.path["job_id"], query.namespace)}
-
-
-def _caller(query: Query) -> dict[str, Any]:
-    return {"Submitter": query.principal.accessor, "IsManager": query.principal.acl.is_management}
+def scope_of(query: Query, *, is_checked: bool = True) -> JobScope:
+    """The job of the path and the caller. `is_checked`: the route takes a precondition."""
+    job_id = query.path["job_id"]
+    return {
+        "namespace": query.namespace,
+        "job_id": job_id,
+        "submitter": query.principal.accessor,
+        "is_manager": query.principal.acl.is_management,
+        "if_match": if_match(query, JOB, job_id, query.namespace) if is_checked else None,
+    }
 
 
 @call(
     "/v1/job/{job_id:.*}",
     methods=("DELETE",),
     needs=STOP_JOB,
-    gives=objects.JobDeregisterResponse,
     params={"eval_priority": int, "purge": bool, "no_shutdown_delay": bool, "global": bool, **IF_MATCH},
 )
-async def deregister(server: Server, query: Query) -> Any:
+async def deregister(server: Server, query: Query) -> JobDeregisterResponse:
     """Stop a job, or purge it. `global` stops a multi-region job in all of its regions."""
     is_global, priority = query.flag("global"), query.number("eval_priority") or 0
     check_priority(priority)
@@ -197,12 +193,13 @@ async def deregister(server: Server, query: Query) -> Any:
         eval_priority=priority,
     )
     key = query.namespace, query.path["job_id"]
-    arguments = {**checked_job(query), **full(options)}
-    is_checked = "if_match" in query.values
+    request = DeregisterJob(options.purge, priority, options.no_shutdown_delay, **scope_of(query))
+    is_checked = request.if_match is not None
     if (reply := await multiregion.stop(server, key, options, is_global=is_global, is_checked=is_checked)) is not None:
         return reply
     warning = multiregion.local_stop_warning(server, key)
-    return await ask(server, "job.deregister", arguments) | warning
+    stopped = await ask(server, request)
+    return {**stopped, "Warnings": warning} if warning else stopped
 
 
 class JobEvaluateOptions(Record):
@@ -218,33 +215,23 @@ class JobEvaluateRequest(Record):
     eval_options: JobEvaluateOptions = JobEvaluateOptions()
 
 
-@call(
-    "/v1/job/{job_id:.*}/evaluate",
-    needs=spaces("submit-job", "evaluate-job"),
-    gives=objects.JobRegisterResponse,
-    takes=JobEvaluateRequest,
-)
-async def evaluate(server: Server, query: Query) -> Any:
+@call("/v1/job/{job_id:.*}/evaluate", needs=spaces("submit-job", "evaluate-job"), takes=JobEvaluateRequest)
+async def evaluate(server: Server, query: Query) -> JobRegisterResponse:
     """Create a new evaluation for a job."""
     request = JobEvaluateRequest(job_id=query.path["job_id"])
     if query.body is not None:
         request = query.read(JobEvaluateRequest)
-        check_job_id(
-            query,
-            request.job_id,
-            missing="set JobID in the body",
-            other="the job's ID in the body differs from the path: make them equal",
-        )
+        check_job_id(query, request.job_id)
     force = request.eval_options.force_reschedule
-    return await ask(server, "job.evaluate", {**job_of(query), "ForceReschedule": force})
+    return await ask(server, EvaluateJob(force_reschedule=force, **scope_of(query, is_checked=False)))
 
 
-def check_job_id(query: Query, given: str, *, missing: str = "set JobID in the body", other: str = "") -> None:
+def check_job_id(query: Query, given: str) -> None:
     """Raises: BadRequest when the body's job ID is missing or differs from the path's."""
     if not given:
-        raise BadRequest(missing)
+        raise BadRequest("set JobID in the body")
     if given != query.path["job_id"]:
-        raise BadRequest(other or "the job's ID in the body differs from the path: make them equal")
+        raise BadRequest(OTHER_ID)
 
 
 # --- children, versions, scaling -------------------------------------------------------------------------------------
@@ -263,47 +250,46 @@ class JobDispatchRequest(Record):
 @call(
     "/v1/job/{job_id:.*}/dispatch",
     needs=spaces("dispatch-job"),
-    gives=objects.JobDispatchResponse,
     takes=JobDispatchRequest,
     params={"idempotency_token": str, **IF_MATCH},
 )
-async def dispatch(server: Server, query: Query) -> Any:
+async def dispatch(server: Server, query: Query) -> JobDispatchResponse:
     """Dispatch a parameterized job."""
     request = query.read(JobDispatchRequest)
     if request.job_id:
         check_job_id(query, request.job_id)
-    arguments = {
-        "Payload": request.payload,
-        "Meta": dict(request.meta),
-        "IdPrefixTemplate": request.id_prefix_template,
-        "Priority": request.priority,
-        "IdempotencyToken": query.text("idempotency_token"),
-    }
-    return await ask(server, "job.dispatch", {**checked_job(query), **arguments})
+    launch = DispatchJob(
+        payload=request.payload,
+        meta=request.meta,
+        id_prefix_template=request.id_prefix_template,
+        priority=request.priority,
+        idempotency_token=query.text("idempotency_token"),
+        **scope_of(query),
+    )
+    return await ask(server, launch)
 
 
 @call(
     "/v1/job/{job_id:.*}/dispatch/payload",
     needs=spaces("dispatch-job"),
     is_json=False,
-    gives=objects.JobDispatchResponse,
     params={"idempotency_token": str, **IF_MATCH},
 )
-async def dispatch_payload(server: Server, query: Query) -> Any:
+async def dispatch_payload(server: Server, query: Query) -> JobDispatchResponse:
     """Dispatch a parameterized job, with the request body as the payload."""
-    arguments = {"Payload": query.body or b"", "IdempotencyToken": query.text("idempotency_token")}
-    return await ask(server, "job.dispatch", {**checked_job(query), **arguments})
+    token = query.text("idempotency_token")
+    return await ask(server, DispatchJob(payload=query.body or b"", idempotency_token=token, **scope_of(query)))
 
 
 @call(
     "/v1/job/{job_id:.*}/periodic/force",
     needs=spaces("submit-job", "dispatch-job", "force-periodic-job"),
-    gives=objects.JobRegisterResponse,
+    gives=JobRegisterResponse,
     params=IF_MATCH,
 )
-async def force(server: Server, query: Query) -> Any:
+async def force(server: Server, query: Query) -> PeriodicForceResponse:
     """Launch a periodic job now."""
-    return await ask(server, "job.force", checked_job(query))
+    return await ask(server, ForcePeriodicJob(**scope_of(query)))
 
 
 class JobRevertRequest(Record):
@@ -317,11 +303,11 @@ class JobRevertRequest(Record):
 @call(
     "/v1/job/{job_id:.*}/revert",
     needs=spaces("submit-job", "revert-job"),
-    gives=objects.JobRegisterResponse,
+    gives=JobRegisterResponse,
     takes=JobRevertRequest,
     params=IF_MATCH,
 )
-async def revert(server: Server, query: Query) -> Any:
+async def revert(server: Server, query: Query) -> ApiResponse:
     """Register an older version again."""
     request = query.read(JobRevertRequest)
     check_job_id(query, request.job_id)
@@ -333,8 +319,7 @@ async def revert(server: Server, query: Query) -> Any:
             query.demand(
                 await asyncio.to_thread(may_submit, query.principal.acl, query.namespace, document, "revert-job")
             )
-    versions = {"JobVersion": request.job_version, "EnforcePriorVersion": request.enforce_prior_version}
-    reply = await ask(server, "job.revert", {**checked_job(query), **versions})
+    reply = await ask(server, RevertJob(request.job_version, request.enforce_prior_version, **scope_of(query)))
     return ApiResponse(reply, headers={"X-Nomad-KnownLeader": "false", "X-Nomad-LastContact": "0"})
 
 
@@ -346,18 +331,12 @@ class JobStabilityRequest(Record):
     stable: bool = False
 
 
-@call(
-    "/v1/job/{job_id:.*}/stable",
-    needs=spaces("submit-job", "stable-job"),
-    gives=objects.JobStabilityResponse,
-    takes=JobStabilityRequest,
-)
-async def stable(server: Server, query: Query) -> Any:
+@call("/v1/job/{job_id:.*}/stable", needs=spaces("submit-job", "stable-job"), takes=JobStabilityRequest)
+async def stable(server: Server, query: Query) -> WriteResponse:
     """Mark a job version as stable or unstable."""
     request = query.read(JobStabilityRequest)
     check_job_id(query, request.job_id)
-    marks = {"JobVersion": request.job_version, "Stable": request.stable}
-    return await ask(server, "job.stable", {**job_of(query), **marks})
+    return await ask(server, MarkJobStable(request.job_version, request.stable, **scope_of(query, is_checked=False)))
 
 
 class TagVersionRequest(Record):
@@ -372,20 +351,20 @@ class TagVersionRequest(Record):
     "/v1/job/{job_id:.*}/versions/{name}/tag",
     methods=("PUT", "POST", "DELETE"),
     needs=spaces("submit-job", "tag-job-version"),
-    gives=dict[str, Any],
+    gives=JobTagResponse,
     takes=TagVersionRequest,
 )
-async def tag(server: Server, query: Query) -> Any:
+async def tag(server: Server, query: Query) -> ApiResponse:
     """Tag a job version, or remove the tag."""
     request = TagVersionRequest() if query.method == "DELETE" else query.read(TagVersionRequest)
-    arguments = {
-        "Name": query.path["name"],
-        "Version": None if request.latest else request.version,
-        "Description": request.description,
-        "IsRemoved": query.method == "DELETE",
-    }
-    reply = await ask(server, "job.tag", {**job_of(query), **arguments})
-    return ApiResponse(reply, indexed=False)
+    tagging = TagJobVersion(
+        name=query.path["name"],
+        version=None if request.latest else request.version,
+        description=request.description,
+        is_removed=query.method == "DELETE",
+        **scope_of(query, is_checked=False),
+    )
+    return ApiResponse(await ask(server, tagging), indexed=False)
 
 
 class ScalingRequest(Record):
@@ -399,23 +378,25 @@ class ScalingRequest(Record):
     job_modify_index: Unsigned = 0
 
 
-@call(
-    "/v1/job/{job_id:.*}/scale",
-    needs=spaces("scale-job", "submit-job"),
-    gives=objects.JobRegisterResponse,
-    takes=ScalingRequest,
-    params=IF_MATCH,
-)
-async def scale(server: Server, query: Query) -> Any:
+@call("/v1/job/{job_id:.*}/scale", needs=spaces("scale-job", "submit-job"), takes=ScalingRequest, params=IF_MATCH)
+async def scale(server: Server, query: Query) -> JobRegisterResponse:
     """Set the count of a task group."""
     request = query.read(ScalingRequest)
     if not request.target.get("Group"):
         raise BadRequest("the scaling request has no Target.Group")
     if request.target.get("Job", query.path["job_id"]) != query.path["job_id"]:
         raise BadRequest("Target.Job names another job than the path")
-    arguments = {**checked_job(query), **full(request), "Group": request.target["Group"]}
+    scaling = ScaleJob(
+        group=request.target["Group"],
+        count=request.count,
+        message=request.message,
+        error=request.error,
+        meta=request.meta,
+        job_modify_index=request.job_modify_index,
+        **scope_of(query),
+    )
     try:
-        return await ask(server, "job.scale", arguments)
+        return await ask(server, scaling)
     except Rejected as error:
         if isinstance(error.__cause__, NotFound):
             raise error.__cause__ from None

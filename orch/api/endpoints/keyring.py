@@ -18,11 +18,11 @@ from orch.api.server.permissions import NODE_WRITE, PUBLIC, special
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, NotFound
 from orch.model.record import Record
 from orch.model.security import RootKey, StoredVariable
 from orch.model.values import DEFAULT_NODE_POOL, MINUTE
+from orch.requests.variables import ApplyVariable, DeleteRootKey, RotateRootKey
 from orch.state.snapshot import Snapshot
 
 AUDIENCE: Final = "nomadproject.io"
@@ -62,12 +62,12 @@ async def rotate(server: Server, query: Query) -> Any:
     made = await asyncio.to_thread(server.secrets.keyring.make, server.ids(), now=server.clock.now())
     if publish_time:
         made = replace(made, state="prepublished", publish_time=publish_time)
-    reply = await ask(server, "keyring.rotate", {"Key": pack(made)})
+    reply = await ask(server, RotateRootKey(made))
     await server.replica.read_barrier()
     if is_full:
         active = await server.secrets.key(server.replica)
         await _re_encrypt(server, active, {one.key_id for one in server.state().root_keys()} - {active.key_id})
-    return {"Key": _shown_key(unpack(reply["Key"], RootKey)), "Index": reply["Index"]}
+    return {"Key": _shown_key(reply.record), "Index": reply.write_index}
 
 
 async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
@@ -79,7 +79,7 @@ async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
         renewed = replace(variable, data=encrypted.data, key_id=key.key_id)
         with suppress(Conflict):  # changed in between: the next pass reads the variable again
             # Not under the request's idempotency key: a repeated request has other variables left to write.
-            await server.ask("variable.apply", {"Op": "cas", "Var": pack(renewed)})
+            await server.execute(ApplyVariable("cas", renewed))
 
     while True:
         await server.replica.read_barrier()
@@ -97,13 +97,13 @@ async def _re_encrypt(server: Server, key: RootKey, older: Set[str]) -> None:
     gives=None,
     params={"force": bool},
 )
-async def delete_key(server: Server, query: Query) -> Any:
+async def delete_key(server: Server, query: Query) -> ApiResponse:
     """Delete a root key that no longer encrypts anything. With `force`, first re-encrypt its variables."""
     if query.flag("force"):
         await server.replica.read_barrier()
         active = await server.secrets.key(server.replica)
         await _re_encrypt(server, active, {query.path["key_id"]} - {active.key_id})
-    return written(await ask(server, "keyring.delete", {"KeyID": query.path["key_id"]}))
+    return written(await ask(server, DeleteRootKey(query.path["key_id"])))
 
 
 @call("/v1/operator/keyring/{rest:.*}", methods=ANY_METHOD, needs=special("keyring-read"))

@@ -23,7 +23,7 @@ from orch.acl.grants import granted, token_name, traits_of
 from orch.acl.identities import LoginSettings, allows_redirect, check, read_head, read_settings
 from orch.actors.server import Server
 from orch.api.encoding.acl_json import token_json
-from orch.api.endpoints.acl import stored
+from orch.api.encoding.write_response import with_record
 from orch.api.filtering.evaluate import compile_filter
 from orch.api.server.idempotency import bind_to, first_reply
 from orch.api.server.permissions import PUBLIC
@@ -34,8 +34,9 @@ from orch.integrations import issuers
 from orch.integrations.issuers import Issuers
 from orch.model.errors import BadRequest, OrchError, Unauthorized
 from orch.model.record import Record
-from orch.model.security import ACLAuthMethod, ACLToken
+from orch.model.security import ACLAuthMethod
 from orch.model.values import MINUTE
+from orch.requests.auth_methods import LogIn
 from orch.spec.faults import describe
 
 log: Final = logging.getLogger("orch.login")
@@ -125,11 +126,8 @@ async def _token(server: Server, method: ACLAuthMethod, settings: LoginSettings,
     traits = traits_of(claims, settings)
     rules = sorted(server.state().acl_binding_rules(), key=lambda rule: rule.id)
     grant = granted((rule for rule in rules if rule.auth_method == method.name), traits, fits)
-    arguments = {
-        "Method": method.name, "Name": token_name(method, traits), "IsManagement": grant.is_management,
-        "Roles": list(grant.roles), "Policies": list(grant.policies),
-    }  # fmt: skip
-    return stored(await ask(server, "acl.login", arguments), "Token", ACLToken, token_json)
+    request = LogIn(method.name, token_name(method, traits), grant.is_management, grant.roles, grant.policies)
+    return with_record(await ask(server, request), token_json)
 
 
 def fits(selector: str, data: Mapping[str, Any]) -> bool:
@@ -255,8 +253,8 @@ async def complete_auth(server: Server, query: Query) -> Any:
         raise Unauthorized("the login was started by another client or for another auth method: log in again")
     method, settings = _method(server, request.auth_method_name, "OIDC")
     bind_to(f"{pending.verifier} {request.code}")
-    if reply := await first_reply(server, "acl.login"):  # the provider accepts a code only once
-        return stored(reply, "Token", ACLToken, token_json)
+    if reply := await first_reply(server, LogIn):  # the provider accepts a code only once
+        return with_record(reply, token_json)
     provider = await logins.issuers.provider(settings)
     if request.iss and request.iss != provider["issuer"]:
         raise Unauthorized(f"the response has the issuer {request.iss[:200]!r}, not {provider['issuer']}")

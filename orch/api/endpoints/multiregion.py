@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any, Final
+
+from msgspec.structs import replace
 
 from orch.actors.multiregion import FOR_PEERS, ROUTE
 from orch.actors.server import Server
@@ -22,6 +24,8 @@ from orch.model.errors import BadRequest, Forbidden, NotFound, UserError
 from orch.model.job import BATCH, DEAD, Job
 from orch.model.multiregion import Overflow, StopOptions
 from orch.model.record import Record
+from orch.model.write_responses import JobDeregisterResponse, JobRegisterResponse
+from orch.requests.jobs import RegisterJob
 from orch.requests.multiregion import documents, overflow, rollouts, status
 from orch.requests.multiregion.messages import Call, Conversation, Message, Report, attempt
 from orch.requests.replies import job_reply
@@ -96,7 +100,7 @@ async def _briefly(server: Server, is_done: Callable[[Snapshot], bool]) -> None:
                 await asyncio.sleep(0.02)
 
 
-def _reply(state: Snapshot, key: tuple[str, str], eval_id: str, warnings: str) -> dict[str, Any]:
+def _reply(state: Snapshot, key: tuple[str, str], eval_id: str, warnings: str) -> JobRegisterResponse:
     """Nomad's response. It names an evaluation only if this region has the evaluation."""
     evaluation, job = state.eval(eval_id), state.job(*key)
     index = 0 if evaluation is None or job is None else job.job_modify_index
@@ -104,15 +108,14 @@ def _reply(state: Snapshot, key: tuple[str, str], eval_id: str, warnings: str) -
     return job_reply(state.index, evaluation, job_index=index, eval_index=created, warnings=warnings)
 
 
-async def submit(server: Server, job: dict[str, Any], arguments: Mapping[str, Any]) -> dict[str, Any]:
-    """Register a job for which `documents.spanning` returned `job`. `arguments` are those of `job.register`."""
-    key = job["Namespace"], job["ID"]
+async def submit(server: Server, request: RegisterJob) -> JobRegisterResponse:
+    """Register a job whose document `documents.spanning` returned."""
+    key, job = (request.namespace, request.job_id), request.job
     if regions := documents.rollout_regions(job):
         check_not_away(server.state(), *key)
-        job = documents.delocalize(job, server.state(), server.multiregion.region)
-        message = _message(server, *key, request=pack({**arguments, "Job": job}), regions=regions)
-        return await _roll_out(server, message)
-    message = _message(server, *key, request=pack({**arguments, "Job": job}), regions=documents.overflow_regions(job))
+        request = replace(request, job=documents.delocalize(job, server.state(), server.multiregion.region))
+        return await _roll_out(server, _message(server, *key, request=pack(request), regions=regions))
+    message = _message(server, *key, request=pack(request), regions=documents.overflow_regions(job))
     report = await _converse(server, overflow.submit(message))
 
     def has_tried(state: Snapshot) -> bool:
@@ -124,7 +127,7 @@ async def submit(server: Server, job: dict[str, Any], arguments: Mapping[str, An
     return _reply(server.state(), key, "" if record is None else record.eval_id, report.description)
 
 
-async def _roll_out(server: Server, message: Message) -> dict[str, Any]:
+async def _roll_out(server: Server, message: Message) -> JobRegisterResponse:
     key = message.namespace, message.job_id
     report = await _converse(server, rollouts.submit(message))
 
@@ -149,7 +152,7 @@ def check_not_away(state: Snapshot, namespace: str, job_id: str) -> None:
 
 async def stop(
     server: Server, key: tuple[str, str], options: StopOptions, *, is_global: bool, is_checked: bool = False
-) -> dict[str, Any] | None:
+) -> JobDeregisterResponse | None:
     """Stop an overflow job wherever it is, or a multi-region job everywhere. None: the stop is for this region.
 
     Raises: BadRequest for a check-and-set request (`is_checked`) that would stop a job in another region.
@@ -165,18 +168,18 @@ async def stop(
         reply = await _roll_out(server, _message(server, *key, regions=known[1], stop=options))
     else:
         reply = await _stop_overflow(server, _message(server, *key, stop=options))
-    return reply | {"VolumeEvalID": "", "VolumeEvalIndex": 0}
+    return {**reply, "VolumeEvalID": "", "VolumeEvalIndex": 0}
 
 
-def local_stop_warning(server: Server, key: tuple[str, str]) -> dict[str, str]:
-    """What the response to a stop without `global` adds for a multi-region job."""
+def local_stop_warning(server: Server, key: tuple[str, str]) -> str:
+    """The warning about a stop without `global`; empty unless the job is a multi-region job."""
     if status.newest(server.state(), *key) is None:
-        return {}
+        return ""
     done = "Nothing was stopped" if server.state().job(*key) is None else "The job is stopped only"
-    return {"Warnings": f'{done} in region "{server.multiregion.region}". Use -global to stop the job in all regions.'}
+    return f'{done} in region "{server.multiregion.region}". Use -global to stop the job in all regions.'
 
 
-async def _stop_overflow(server: Server, message: Message) -> dict[str, Any]:
+async def _stop_overflow(server: Server, message: Message) -> JobRegisterResponse:
     key = message.namespace, message.job_id
     await server.multiregion.serve(overflow.STOP, message, name_of(overflow.STOP))
     await _briefly(server, lambda state: (found := overflow_of(state, *key)) is None or found.state != states.STOPPING)

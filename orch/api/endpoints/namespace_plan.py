@@ -7,13 +7,12 @@ from typing import Any, Final
 
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
-from orch.api.endpoints.namespaces import upsert_arguments
+from orch.api.endpoints.namespaces import upsert_request
 from orch.api.server.permissions import MANAGEMENT
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.model.record import Record
 from orch.model.security import Namespace
-from orch.requests.namespaces import requested
 from orch.spec.faults import Faults
 from orch.spec.policy import with_defaults
 from orch.spec.validate.cluster import check_namespace
@@ -39,10 +38,10 @@ class NamespacePlan(Record):
 @call("/v1/namespaces/plan", needs=MANAGEMENT, gives=NamespacePlan, takes=Namespace)
 async def plan_namespace(server: Server, query: Query) -> Any:
     """List the stored jobs that a namespace would reject. The body is that of an update, and nothing is written."""
-    arguments = upsert_arguments(query)
+    request = upsert_request(query)
     await server.replica.read_barrier()
     state = server.replica.store.snapshot()
-    namespace = requested(state, arguments)
+    namespace = request.requested(state)
     jobs, rejected = sorted(state.jobs(namespace.name), key=lambda job: job.id), []
     for number, job in enumerate(jobs, 1):
         found = Faults()

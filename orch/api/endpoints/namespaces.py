@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from msgspec.structs import replace
 
 from orch.actors.server import Server
@@ -12,11 +10,11 @@ from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
 from orch.api.server.permissions import MANAGEMENT, OPEN, READ_NAMESPACE
 from orch.api.server.query import Query
-from orch.api.server.routes import Found, ask, call, read
+from orch.api.server.routes import ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import to_json
 from orch.model.errors import BadRequest
 from orch.model.security import NO_POLICY, Namespace
+from orch.requests.namespaces import DeleteNamespaces, UpsertNamespace
 from orch.requests.policy_spec import read_policy, read_pools
 from orch.state.snapshot import Snapshot
 
@@ -53,13 +51,13 @@ def one_namespace(state: Snapshot, query: Query) -> Found:
 
 
 @call("/v1/namespace", "/v1/namespace/{name}", needs=MANAGEMENT, gives=None, takes=Namespace)
-async def upsert(server: Server, query: Query) -> Any:
+async def upsert(server: Server, query: Query) -> ApiResponse:
     """Create or update a namespace. `FairShareWeight` and `Policy` stay if omitted, as by Nomad's clients."""
-    return written(await ask(server, "namespace.upsert", upsert_arguments(query)))
+    return written(await ask(server, upsert_request(query)))
 
 
-def upsert_arguments(query: Query) -> dict[str, Any]:
-    """The arguments of `namespace.upsert` for a request's body. Raises: BadRequest."""
+def upsert_request(query: Query) -> UpsertNamespace:
+    """The operation for a request's body. Raises: BadRequest."""
     body = query.body if isinstance(query.body, dict) else {}
     given = {key.lower(): value for key, value in body.items() if value is not None}
     rest = {key: value for key, value in body.items() if key.lower() not in ("policy", "nodepoolconfiguration")}
@@ -71,10 +69,10 @@ def upsert_arguments(query: Query) -> dict[str, Any]:
         wanted = replace(wanted, policy=read_policy(given["policy"]))
     if "nodepoolconfiguration" in given:
         wanted = replace(wanted, node_pool_configuration=read_pools(given["nodepoolconfiguration"]))
-    return {"Namespace": to_json(wanted), "SetsWeight": "fairshareweight" in given, "SetsPolicy": "policy" in given}
+    return UpsertNamespace(wanted, sets_weight="fairshareweight" in given, sets_policy="policy" in given)
 
 
 @call("/v1/namespace/{name}", methods=("DELETE",), needs=MANAGEMENT, gives=None)
-async def delete(server: Server, query: Query) -> Any:
+async def delete(server: Server, query: Query) -> ApiResponse:
     """Delete a namespace."""
-    return written(await ask(server, "namespace.delete", {"Names": [query.path["name"]]}))
+    return written(await ask(server, DeleteNamespaces((query.path["name"],))))

@@ -8,7 +8,7 @@ from hashlib import sha256
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from orch.actors.server import Server
 from orch.api.encoding.bodies import Duration
@@ -23,15 +23,29 @@ from orch.api.server.members import members
 from orch.api.server.pagination import BY_ID, BY_NAME, Order, every, page
 from orch.api.server.permissions import NODE_READ, NODE_WRITE, OPEN, SOME_POOL, on_pool
 from orch.api.server.query import Query, Rejected
-from orch.api.server.routes import PAGED, Found, ask, call, read
+from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import pack, to_json
+from orch.model.codec import pack
 from orch.model.errors import BadRequest, NotFound
 from orch.model.job import Job
-from orch.model.node import Node, NodePool, PoolSchedulerConfig
+from orch.model.node import DrainStrategy, Node, NodePool, PoolSchedulerConfig
 from orch.model.record import Record
 from orch.model.values import ALL_NODE_POOLS
-from orch.requests.nodes import BUILT_IN_POOLS
+from orch.model.write_responses import (
+    NodeDrainUpdateResponse,
+    NodeEligibilityUpdateResponse,
+    NodeEvaluateResponse,
+    NodePurgeResponse,
+)
+from orch.requests.nodes import (
+    BUILT_IN_POOLS,
+    DeleteNodePools,
+    DrainNode,
+    EvaluateNode,
+    PurgeNode,
+    SetNodeEligibility,
+    UpsertNodePools,
+)
 from orch.requests.preconditions import NODE
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
@@ -110,44 +124,33 @@ class EligibilityRequest(Record):
     eligibility: str = ""
 
 
-@call(
-    "/v1/node/{node_id}/drain",
-    needs=NODE_WRITE,
-    gives=objects.NodeDrainUpdateResponse,
-    takes=DrainRequest,
-    params=if_match_param(NODE),
-)
-async def drain(server: Server, query: Query) -> Any:
+@call("/v1/node/{node_id}/drain", needs=NODE_WRITE, takes=DrainRequest, params=if_match_param(NODE))
+async def drain(server: Server, query: Query) -> NodeDrainUpdateResponse:
     """Drain a node, or cancel its drain."""
     wanted = query.read(DrainRequest)
-    spec = None if wanted.drain_spec is None else to_json(wanted.drain_spec)
-    arguments = {
-        "DrainSpec": spec,
-        "MarkEligible": wanted.mark_eligible,
-        "Meta": dict(wanted.meta),
-        "UpdatedBy": f"token:{query.principal.accessor or 'acls-disabled'}",
-    }
-    return await ask(server, "node.drain", {**_checked(query, wanted.node_id), **arguments})
+    request = DrainNode(
+        _node_id(query, wanted.node_id),
+        drain_spec=None if wanted.drain_spec is None else DrainStrategy(**asdict(wanted.drain_spec)),
+        mark_eligible=wanted.mark_eligible,
+        meta=wanted.meta,
+        updated_by=f"token:{query.principal.accessor or 'acls-disabled'}",
+        if_match=if_match(query, NODE, query.path["node_id"]),
+    )
+    return await ask(server, request)
 
 
-@call(
-    "/v1/node/{node_id}/eligibility",
-    needs=NODE_WRITE,
-    gives=objects.NodeEligibilityUpdateResponse,
-    takes=EligibilityRequest,
-    params=if_match_param(NODE),
-)
-async def eligibility(server: Server, query: Query) -> Any:
+@call("/v1/node/{node_id}/eligibility", needs=NODE_WRITE, takes=EligibilityRequest, params=if_match_param(NODE))
+async def eligibility(server: Server, query: Query) -> NodeEligibilityUpdateResponse:
     """Set whether a node may receive new allocations."""
     wanted = query.read(EligibilityRequest)
-    arguments = {**_checked(query, wanted.node_id), "Eligibility": wanted.eligibility}
-    return await ask(server, "node.eligibility", arguments)
+    node_id = _node_id(query, wanted.node_id)
+    return await ask(server, SetNodeEligibility(node_id, wanted.eligibility, if_match=if_match(query, NODE, node_id)))
 
 
-@call("/v1/node/{node_id}/evaluate", needs=NODE_WRITE, gives=dict[str, Any])
-async def evaluate(server: Server, query: Query) -> Any:
+@call("/v1/node/{node_id}/evaluate", needs=NODE_WRITE)
+async def evaluate(server: Server, query: Query) -> NodeEvaluateResponse:
     """Re-evaluate all jobs that concern the node. The response has the fields of Nomad's node update."""
-    reply = await ask(server, "node.evaluate", {"NodeID": query.path["node_id"]})
+    reply = await ask(server, EvaluateNode(query.path["node_id"]))
     known = [one for one in await members(server) if one.is_alive]
     return {
         **reply,
@@ -167,17 +170,17 @@ async def nothing(server: Server, query: Query) -> Any:
     raise NotFound("node not found: see `orch node status`")
 
 
-@call("/v1/node/{node_id}/purge", needs=NODE_WRITE, gives=objects.NodePurgeResponse)
-async def purge(server: Server, query: Query) -> Any:
+@call("/v1/node/{node_id}/purge", needs=NODE_WRITE)
+async def purge(server: Server, query: Query) -> NodePurgeResponse:
     """Remove a node from the state."""
-    return await ask(server, "node.purge", {"NodeID": query.path["node_id"]})
+    return await ask(server, PurgeNode(query.path["node_id"]))
 
 
-def _checked(query: Query, node_id: str) -> dict[str, Any]:
-    """The node of the path and the request's precondition. Raises: BadRequest if the body names another node."""
+def _node_id(query: Query, node_id: str) -> str:
+    """The node of the path. Raises: BadRequest if the body names another node."""
     if node_id not in ("", query.path["node_id"]):
         raise BadRequest("NodeID in the body differs from the path: make them equal")
-    return {"NodeID": query.path["node_id"], **if_match(query, NODE, query.path["node_id"])}
+    return query.path["node_id"]
 
 
 # --- pools -----------------------------------------------------------------------------------------------------------
@@ -250,17 +253,16 @@ def pool_jobs(state: Snapshot, query: Query) -> Found:
 
 @call("/v1/node/pool/{name:.*}", needs=on_pool("write"), gives=None, takes=PoolRequest)
 @call("/v1/node/pools", needs=SOME_POOL, gives=None, takes=PoolRequest)
-async def upsert_pool(server: Server, query: Query) -> Any:
+async def upsert_pool(server: Server, query: Query) -> ApiResponse:
     """Create or update a node pool."""
     sent, name = query.read(PoolRequest), query.path.get("name")
     if name and sent.name != name:
         raise BadRequest("Name in the body differs from the path: make them equal")
     query.demand(query.principal.acl.allows_pool(sent.name, "write"))
-    pool = NodePool(**{field: getattr(sent, field) for field in PoolRequest.__struct_fields__})
-    return written(await ask(server, "node_pool.upsert", {"NodePools": [to_json(pool)]}))
+    return written(await ask(server, UpsertNodePools((NodePool(**asdict(sent)),))))
 
 
 @call("/v1/node/pool/{name:.*}", methods=("DELETE",), needs=on_pool("delete"), gives=None)
-async def delete_pool(server: Server, query: Query) -> Any:
+async def delete_pool(server: Server, query: Query) -> ApiResponse:
     """Delete a node pool."""
-    return written(await ask(server, "node_pool.delete", {"Names": [query.path["name"]]}))
+    return written(await ask(server, DeleteNodePools((query.path["name"],))))

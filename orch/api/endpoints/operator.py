@@ -20,10 +20,12 @@ from orch.api.server.query import Query
 from orch.api.server.request_body import chunks
 from orch.api.server.routes import ApiResponse, Found, ask, call, raw, read
 from orch.client import objects
-from orch.model.codec import pack, to_json
+from orch.model.codec import pack
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
 from orch.model.evaluation import SchedulerConfig
+from orch.model.write_responses import SchedulerSetConfigurationResponse
 from orch.requests.replies import ASKED
+from orch.requests.system import ConfigureSchedulers, ReconcileSummaries, RestoreSnapshot, UploadSnapshotPart
 from orch.state.archive import load
 from orch.state.backup import unpack_snapshot
 from orch.state.snapshot import Snapshot
@@ -39,20 +41,14 @@ def scheduler_configuration(state: Snapshot, query: Query) -> Found:
     return Found({"SchedulerConfig": full(config), "Index": index, **ASKED, "KnownLeader": True}, index)
 
 
-@call(
-    "/v1/operator/scheduler/configuration",
-    needs=OPERATOR_WRITE,
-    gives=objects.SchedulerSetConfigurationResponse,
-    takes=SchedulerConfig,
-    params={"cas": int},
-)
-async def change_scheduler_configuration(server: Server, query: Query) -> Any:
+@call("/v1/operator/scheduler/configuration", needs=OPERATOR_WRITE, takes=SchedulerConfig, params={"cas": int})
+async def change_scheduler_configuration(server: Server, query: Query) -> SchedulerSetConfigurationResponse:
     """Update the configuration; with `cas`, only if its index still matches."""
     try:
         config = query.read(SchedulerConfig)
     except BadRequest as error:
         raise BadRequest(f"cannot read the scheduler configuration: {error}") from error
-    return await ask(server, "scheduler.configure", {"Config": to_json(config), "CAS": cas(query)})
+    return await ask(server, ConfigureSchedulers(config, cas=cas(query)))
 
 
 # --- snapshots, maintenance ------------------------------------------------------------------------------------------
@@ -94,11 +90,11 @@ async def restore_snapshot(server: Server, query: Query, request: web.Request) -
         upload, parts = server.ids(), 0
         try:
             while data := await asyncio.to_thread(file.read, RESTORE_PART):
-                await ask(server, "snapshot.upload", {"UploadID": upload, "Number": parts, "Data": data})
+                await ask(server, UploadSnapshotPart(upload, number=parts, data=data))
                 parts += 1
-            await ask(server, "snapshot.restore", {"UploadID": upload, "Parts": parts})
+            await ask(server, RestoreSnapshot(upload, parts=parts))
         except UserError:
-            await ask(server, "snapshot.restore", {"UploadID": upload, "Parts": 0})
+            await ask(server, RestoreSnapshot(upload, parts=0))
             raise
     return web.Response()
 
@@ -114,7 +110,7 @@ async def collect_garbage(server: Server, query: Query) -> None:
 @call("/v1/system/reconcile/summaries", methods=("PUT",), needs=MANAGEMENT, gives=None)
 async def reconcile(server: Server, query: Query) -> None:
     """Recompute all job summaries."""
-    await ask(server, "system.reconcile_summaries", {})
+    await ask(server, ReconcileSummaries())
 
 
 @read("/v1/operator/upgrade-check/{check}", needs=OPERATOR_READ, gives=dict[str, Any])

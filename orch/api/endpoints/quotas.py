@@ -11,9 +11,8 @@ from orch.actors.server import Server
 from orch.api.encoding.write_response import written
 from orch.api.server.permissions import READ_QUOTA, READ_SOME_QUOTA, level
 from orch.api.server.query import Query
-from orch.api.server.routes import Found, ask, call, read
+from orch.api.server.routes import ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import to_json
 from orch.model.errors import BadRequest
 from orch.model.quota import (
     CORES,
@@ -30,6 +29,7 @@ from orch.model.quota import (
     cards_in,
 )
 from orch.requests.quota_spec import read_quota
+from orch.requests.quotas import DeleteQuotas, UpsertQuota
 from orch.state.quotas import held_under, namespaces_of
 from orch.state.snapshot import Snapshot
 
@@ -144,15 +144,15 @@ def one_usage(state: Snapshot, query: Query) -> Found:
 
 
 @call("/v1/quota", "/v1/quota/{name}", needs=level("quota", "write"), gives=None, takes=QuotaSpec)
-async def upsert(server: Server, query: Query) -> Any:
+async def upsert(server: Server, query: Query) -> ApiResponse:
     """Create or update a quota. Lowering a limit stops no allocation."""
     quota, name = query.noted(read_quota(query.body)), query.path.get("name")
     if name and quota.name != name:
         raise BadRequest("Name in the body differs from the path: make them equal")
-    return written(await ask(server, "quota.upsert", {"Quota": to_json(quota)}))
+    return written(await ask(server, UpsertQuota(quota)))
 
 
 @call("/v1/quota/{name}", methods=("DELETE",), needs=level("quota", "write"), gives=None)
-async def delete(server: Server, query: Query) -> Any:
+async def delete(server: Server, query: Query) -> ApiResponse:
     """Delete a quota that no namespace uses."""
-    return written(await ask(server, "quota.delete", {"Names": [_name(query)]}))
+    return written(await ask(server, DeleteQuotas((_name(query),))))

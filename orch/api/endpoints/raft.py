@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from msgspec.structs import asdict
+
 from orch.actors.consensus.server_status import BUILD, GroupHealth
 from orch.actors.messages import MembershipChange
 from orch.actors.server import Server
@@ -18,6 +20,7 @@ from orch.client import objects
 from orch.model.errors import BadRequest, NotFound
 from orch.model.history import AutopilotConfig
 from orch.model.record import Record
+from orch.requests.system import ConfigureAutopilot
 from orch.spec.durations import format_duration
 
 SEE_PEERS: Final = "see `orch operator raft list-peers`"
@@ -154,16 +157,14 @@ async def autopilot(server: Server, query: Query) -> Any:
     takes=AutopilotConfiguration,
     params={"cas": int},
 )
-async def change_autopilot(server: Server, query: Query) -> Any:
+async def change_autopilot(server: Server, query: Query) -> bool:
     """Update the autopilot configuration. The response is whether the update was applied."""
     try:
         config = query.read(AutopilotConfiguration)
     except BadRequest as error:
         text = str(error).removeprefix(f"{TIMES[0]}: ").removeprefix(f"{TIMES[1]}: ")
         raise BadRequest(f"cannot read the autopilot configuration: {text}") from error
-    names = AutopilotConfiguration.__struct_fields__
-    complete = full(AutopilotConfig(**{name: getattr(config, name) for name in names}))
-    return await ask(server, "autopilot.configure", {"Config": complete, "CAS": cas(query)})
+    return await ask(server, ConfigureAutopilot(AutopilotConfig(**asdict(config)), cas=cas(query)))
 
 
 def cas(query: Query) -> int | None:

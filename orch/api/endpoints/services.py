@@ -16,6 +16,7 @@ from orch.api.server.routes import PAGED, Found, ask, call, read
 from orch.client import objects
 from orch.model.errors import BadRequest
 from orch.model.service import ServiceRegistration
+from orch.requests.system import DeleteService
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
 
@@ -96,4 +97,4 @@ def choose(found: Iterable[ServiceRegistration], selector: str) -> list[ServiceR
 )
 async def delete_instance(server: Server, query: Query) -> Any:
     """Delete a service registration, such as one whose node is permanently down."""
-    return written(await ask(server, "service.delete", {"Namespace": query.namespace, "ID": query.path["service_id"]}))
+    return written(await ask(server, DeleteService(query.namespace, query.path["service_id"])))

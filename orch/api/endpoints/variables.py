@@ -15,7 +15,7 @@ from orch.actors.messages import LeaderOperation
 from orch.actors.server import Server
 from orch.api.encoding.responses import GUESSED
 from orch.api.encoding.wire import full
-from orch.api.server.idempotency import name_of, result_in
+from orch.api.server.idempotency import kept, name_of
 from orch.api.server.pagination import Order, page
 from orch.api.server.permissions import OPEN, PUBLIC, on_variable
 from orch.api.server.query import Query, Rejected
@@ -25,7 +25,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, Conflict, NotFound
 from orch.model.record import Record
 from orch.model.security import StoredVariable, VariableLock
-from orch.requests.variables import check, check_write, new_lock
+from orch.requests.variables import ApplyVariable, check, check_write, new_lock
 from orch.spec.durations import format_duration
 from orch.state.apply_security import KEEPS_ITEMS
 from orch.state.snapshot import Snapshot
@@ -155,15 +155,13 @@ def _cas(query: Query) -> int | None:
 async def _apply(server: Server, query: Query, op: str, variable: StoredVariable) -> Any:
     """Write, and respond with the variable as this write left it, or with a conflict and the current variable."""
     try:
-        reply = await server.ask(
-            "variable.apply", {"Op": op, "Var": pack(variable)}, request_id=name_of("variable.apply")
-        )
+        reply = await server.execute(ApplyVariable(op, variable), request_id=name_of(ApplyVariable.NAME))
     except Conflict:
         return await _conflict(server, query, op, variable)
     index = {"X-Nomad-Index": str(reply["Index"])}
     if op in ("delete", "delete-cas"):
         return ApiResponse(status=204, headers=index)
-    stored = unpack(result_in(reply), StoredVariable)
+    stored = unpack(kept(reply.get("Result")), StoredVariable)
     if op == "lock-release":
         return ApiResponse(_about(stored, query), headers=index)
     if not stored.data:

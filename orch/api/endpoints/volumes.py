@@ -12,7 +12,7 @@ from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
 from orch.api.endpoints.csi import list_csi_volumes
 from orch.api.endpoints.rejections import as_rejection
-from orch.api.server.idempotency import first_reply, result_in
+from orch.api.server.idempotency import first_reply, kept
 from orch.api.server.if_match import check_first, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import Order, page
@@ -20,12 +20,22 @@ from orch.api.server.permissions import LIST_VOLUMES, of_claim, of_host_volume, 
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, ApiResponse, Found, ask, call, read
 from orch.client import objects
-from orch.model.codec import from_json, to_json
 from orch.model.errors import OrchError
 from orch.model.record import Record
 from orch.model.volume import HostVolume
+from orch.model.write_responses import WriteResponse
 from orch.requests.preconditions import HOST_VOLUME
-from orch.requests.volumes import check_registration, check_unused, pending_volume, place_volume, volume_users
+from orch.requests.volumes import (
+    DeleteHostVolume,
+    DeleteVolumeClaim,
+    RegisteredVolume,
+    RegisterHostVolume,
+    check_registration,
+    check_unused,
+    pending_volume,
+    place_volume,
+    volume_users,
+)
 from orch.state.snapshot import Snapshot
 
 BY_ID: Final = Order(lambda one: one.id, str, str)
@@ -119,13 +129,8 @@ def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
         return pending_volume(server.state(), replace(volume, namespace=namespace), server.ids, server.clock.now())
 
 
-async def _keep(server: Server, volume: HostVolume) -> Any:
-    return _kept(await ask(server, "volume.register", {"Volume": to_json(volume)}))
-
-
-def _kept(reply: Mapping[str, Any]) -> Any:
-    volume = from_json(result_in(reply, "Volume"), HostVolume)
-    return {"Volume": volume_json(volume), "Warnings": "", "Index": reply["Index"]}
+def _registered(reply: RegisteredVolume) -> Any:
+    return {"Volume": volume_json(kept(reply.volume)), "Warnings": "", "Index": reply.index}
 
 
 @call(
@@ -136,8 +141,8 @@ def _kept(reply: Mapping[str, Any]) -> Any:
 )
 async def create(server: Server, query: Query) -> Any:
     """Create a volume on a host."""
-    if reply := await first_reply(server, "volume.register"):
-        return _kept(reply)
+    if reply := await first_reply(server, RegisterHostVolume):
+        return _registered(reply)
     volume = _wanted(server, query, "host-volume-create")
     with as_rejection():
         node = place_volume(server.state(), volume)
@@ -157,7 +162,8 @@ async def create(server: Server, query: Query) -> Any:
         )
     except OrchError as error:
         raise Rejected(f"the node cannot create the volume: {error}") from error
-    return await _keep(server, replace(volume, node_id=node.id, node_pool=node.node_pool, host_path=path))
+    volume = replace(volume, node_id=node.id, node_pool=node.node_pool, host_path=path)
+    return _registered(await ask(server, RegisterHostVolume(volume)))
 
 
 @call(
@@ -168,8 +174,8 @@ async def create(server: Server, query: Query) -> Any:
 )
 async def register(server: Server, query: Query) -> Any:
     """Register an existing directory of a host as a volume."""
-    if reply := await first_reply(server, "volume.register"):
-        return _kept(reply)
+    if reply := await first_reply(server, RegisterHostVolume):
+        return _registered(reply)
     volume = _wanted(server, query, "host-volume-register")
     with as_rejection():
         check_registration(server.state(), volume)
@@ -178,7 +184,7 @@ async def register(server: Server, query: Query) -> Any:
         await ask_host(server, volume.node_id, "host.register_volume", **wanted)
     except OrchError as error:
         raise Rejected(f"the node cannot register the volume: {error}") from error
-    return await _keep(server, volume)
+    return _registered(await ask(server, RegisterHostVolume(volume)))
 
 
 @call(
@@ -186,12 +192,11 @@ async def register(server: Server, query: Query) -> Any:
     "/v1/volume/host/{volume_id}/delete",
     methods=("DELETE",),
     needs=of_host_volume("host-volume-delete"),
-    gives=dict[str, Any],
     params={"force": bool, **if_match_param(HOST_VOLUME)},
 )
-async def delete(server: Server, query: Query) -> Any:
+async def delete(server: Server, query: Query) -> WriteResponse:
     """Delete a volume and its data; with `force`, even if its host does not respond."""
-    if reply := await first_reply(server, "volume.delete"):
+    if reply := await first_reply(server, DeleteHostVolume):
         return reply
     state, volume_id = server.state(), query.path["volume_id"]
     volume = _find(state, query)
@@ -205,7 +210,7 @@ async def delete(server: Server, query: Query) -> Any:
     except OrchError:
         if not query.flag("force"):
             raise
-    return await ask(server, "volume.delete", {"Namespace": volume.namespace, "ID": volume_id})
+    return await ask(server, DeleteHostVolume(volume.namespace, volume_id))
 
 
 # --- claims ----------------------------------------------------------------------------------------------------------
@@ -231,7 +236,7 @@ def claims(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_ID, full), state.table_index("task_volume"))
 
 
-@call("/v1/volumes/claim/{claim_id}", methods=("DELETE",), needs=of_claim("host-volume-delete"), gives=dict[str, Any])
-async def delete_claim(server: Server, query: Query) -> Any:
+@call("/v1/volumes/claim/{claim_id}", methods=("DELETE",), needs=of_claim("host-volume-delete"))
+async def delete_claim(server: Server, query: Query) -> WriteResponse:
     """Delete a volume claim, so that the group's next allocation can use another volume."""
-    return await ask(server, "volume.delete_claim", {"ID": query.path["claim_id"]})
+    return await ask(server, DeleteVolumeClaim(query.path["claim_id"]))

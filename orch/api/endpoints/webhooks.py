@@ -9,6 +9,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec.structs import asdict
 
 from orch.actors.server import Server
 from orch.api.server.permissions import LIST_WEBHOOKS, OPERATOR_WRITE
@@ -16,6 +17,8 @@ from orch.api.server.query import Query
 from orch.api.server.routes import ask, call
 from orch.model.record import Record
 from orch.model.webhook import NOTIFICATIONS, WEBHOOKS
+from orch.model.write_responses import WebhookResponse, WriteResponse
+from orch.requests.webhooks import DeleteWebhook, UpsertWebhook
 
 SECRET_BYTES: Final = 32
 
@@ -65,16 +68,15 @@ async def list_webhooks(server: Server, query: Query) -> Any:
     return msgspec.to_builtins(found)
 
 
-@call("/v1/webhook/{name}", needs=OPERATOR_WRITE, gives=dict[str, Any], takes=WebhookRequest)
-async def apply_webhook(server: Server, query: Query) -> Any:
+@call("/v1/webhook/{name}", needs=OPERATOR_WRITE, takes=WebhookRequest)
+async def apply_webhook(server: Server, query: Query) -> WebhookResponse:
     """Create or change a webhook. The response has `Secret` if the server generated the secret."""
     wanted = query.read(WebhookRequest)
     generated = "whsec_" + base64.b64encode(secrets.token_bytes(SECRET_BYTES)).decode()
-    settings = {"URL": wanted.url, "Format": wanted.format, "Secret": wanted.secret, "NewSecret": generated}
-    return await ask(server, "webhook.upsert", {"Namespace": query.namespace, "Name": query.path["name"], **settings})
+    return await ask(server, UpsertWebhook(query.namespace, query.path["name"], new_secret=generated, **asdict(wanted)))
 
 
-@call("/v1/webhook/{name}", methods=("DELETE",), needs=OPERATOR_WRITE, gives=dict[str, Any])
-async def delete_webhook(server: Server, query: Query) -> Any:
+@call("/v1/webhook/{name}", methods=("DELETE",), needs=OPERATOR_WRITE)
+async def delete_webhook(server: Server, query: Query) -> WriteResponse:
     """Delete a webhook, with the notifications that wait for it."""
-    return await ask(server, "webhook.delete", {"Namespace": query.namespace, "Name": query.path["name"]})
+    return await ask(server, DeleteWebhook(query.namespace, query.path["name"]))

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Mapping
 from contextvars import ContextVar
-from typing import Any, Final
+from typing import Final
 
 from orch.actors.server import Server
 from orch.model.errors import Conflict
-from orch.requests.replies import recorded_reply
+from orch.requests.base import Operation, R
+from orch.requests.stored import recorded_response
 
 KEY_HEADER: Final = "Idempotency-Key"
 
@@ -58,7 +58,7 @@ def bind_to(credential: str) -> None:
         current.bind(credential)
 
 
-async def first_reply(server: Server, operation: str) -> Any:
+async def first_reply(server: Server, kind: type[Operation[R]]) -> R | None:
     """The leader's reply to an earlier attempt at this request; None if no attempt was applied.
 
     For handlers that check the state or call a node before they write: the earlier attempt may have changed both.
@@ -67,12 +67,12 @@ async def first_reply(server: Server, operation: str) -> Any:
     if current is None:
         return None
     await server.replica.read_barrier()
-    record = server.state().receipt(current.peek(operation))
-    return None if record is None else recorded_reply(record)
+    record = server.state().receipt(current.peek(kind.NAME))
+    return None if record is None else kind.unpack_response(recorded_response(record))
 
 
-def result_in(reply: Mapping[str, Any], name: str = "Result") -> Any:
+def kept(result: R | None) -> R:
     """What a write stored. Raises: Conflict for a retry of a write that a release without results has applied."""
-    if name not in reply:
+    if result is None:
         raise Conflict("this write was applied before orch was upgraded, and its result was not kept: read the object")
-    return reply[name]
+    return result

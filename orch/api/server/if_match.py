@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import msgspec
 
 from orch.actors.server import Server
 from orch.api.server.query import Query
 from orch.api.server.routes import Params, ask
-from orch.model.codec import to_json
 from orch.model.errors import BadRequest
-from orch.requests.preconditions import ABSENT, ARGUMENT, KINDS, Precondition
+from orch.requests.base import CheckPrecondition
+from orch.requests.preconditions import ABSENT, KINDS, Precondition
 
 NAME: Final = "if_match"
 
@@ -22,17 +22,17 @@ def if_match_param(kind: str) -> Params:
     return {NAME: Annotated[str, msgspec.Meta(min_length=1, description=text)]}
 
 
-def if_match(query: Query, kind: str, key: str, namespace: str = "") -> dict[str, Any]:
-    """The request's precondition as arguments of an operation; empty if it has none. Raises: BadRequest."""
+def if_match(query: Query, kind: str, key: str, namespace: str = "") -> Precondition | None:
+    """The request's precondition, if it has one. Raises: BadRequest."""
     if NAME not in query.values:
-        return {}
+        return None
     if not query.text(NAME):
         field = KINDS[kind].field
         raise BadRequest(f'{NAME} is empty: send the {field} of the {kind}, or "{ABSENT}" if it must not exist')
-    return {ARGUMENT: to_json(Precondition(kind=kind, id=key, namespace=namespace, expected=query.text(NAME)))}
+    return Precondition(kind=kind, id=key, namespace=namespace, expected=query.text(NAME))
 
 
 async def check_first(server: Server, query: Query, kind: str, key: str, namespace: str = "") -> None:
     """Have the leader check the precondition of an action that a node executes. Raises: PreconditionFailed."""
     if precondition := if_match(query, kind, key, namespace):
-        await ask(server, "precondition.check", precondition)
+        await ask(server, CheckPrecondition(if_match=precondition))

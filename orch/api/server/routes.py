@@ -4,14 +4,15 @@
     def list_jobs(state: Snapshot, query: Query) -> Found: ...          # pure; repeated by a blocking query
 
     @call("/v1/jobs", needs=somewhere("submit-job"))                    # PUT and POST, unless `methods` is given
-    async def register(server: Server, query: Query) -> Any: ...        # plain data is the JSON body; None: no body
+    async def register(server: Server, query: Query) -> JobRegisterResponse: ...
 
     @raw("GET", "/v1/event/stream", needs=EVENTS)
     async def stream(server: Server, query: Query, request: web.Request) -> web.StreamResponse: ...
 
 Every route `needs` a permission (`permissions.py`).
 A public handler also declares what it `gives` (its response type; None: no body), what it `takes` (its body's record)
-and its `params`. The OpenAPI document is generated from these, and omits handlers without `gives`.
+and its `params`. The OpenAPI document is generated from these, and omits handlers without `gives`. A call that
+returns a typed dict, such as the response of an operation, gives that type.
 
 In a path, `{name}` is one segment, possibly empty, and `{name:.*}` is any remainder, slashes included. Of the matching
 paths, the path with the most fixed text wins, whatever the order of registration: `/v1/job/{job_id:.*}/summary` before
@@ -23,7 +24,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, get_type_hints, is_typeddict
 
 from aiohttp import web
 
@@ -33,6 +34,7 @@ from orch.api.server.permissions import Need
 from orch.api.server.query import Query, Rejected
 from orch.model.errors import BadRequest, Forbidden, PreconditionFailed, UserError
 from orch.model.record import Record
+from orch.requests.base import Operation, R
 from orch.state.snapshot import Snapshot
 
 
@@ -150,10 +152,17 @@ def call(
     """
 
     def register(function: Call) -> Call:
-        ROUTES.extend(Route("call", methods, path, function, needs, is_json, gives, takes, params) for path in paths)
+        response = _returned(function) if gives is Undocumented else gives
+        ROUTES.extend(Route("call", methods, path, function, needs, is_json, response, takes, params) for path in paths)
         return function
 
     return register
+
+
+def _returned(handler: Call) -> Any:
+    """The response type of a handler that returns its body as a typed dict."""
+    kind = get_type_hints(handler)["return"]
+    return kind if is_typeddict(kind) else Undocumented
 
 
 def raw(
@@ -168,13 +177,13 @@ def raw(
     return register
 
 
-async def ask(server: Server, operation: str, arguments: Mapping[str, Any]) -> Any:
+async def ask(server: Server, request: Operation[R]) -> R:
     """Have the leader execute an operation of `requests/`.
 
     Raises: BadRequest, Forbidden and PreconditionFailed unchanged; any other rejection has status 500, as in Nomad.
     """
     try:
-        return await server.ask(operation, arguments, request_id=name_of(operation))
+        return await server.execute(request, request_id=name_of(request.NAME))
     except (BadRequest, Forbidden, PreconditionFailed):
         raise
     except UserError as error:

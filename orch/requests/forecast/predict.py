@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from orch.broker.order import list_queue
 from orch.model.alloc import Allocation
-from orch.model.codec import to_json
 from orch.model.errors import BadRequest
 from orch.model.forecast import (
     BEYOND_HORIZON,
@@ -24,9 +23,9 @@ from orch.model.forecast import (
 from orch.model.node import ELIGIBLE, INITIALIZING, Node
 from orch.model.quota import QuotaSpec
 from orch.model.values import HOUR
-from orch.requests.base import Context
+from orch.requests.context import Context, Settings
 from orch.requests.forecast.virtual import VirtualTime
-from orch.requests.quotas import upsert
+from orch.requests.quotas import UpsertQuota
 from orch.state.quotas import namespaces_of
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
@@ -106,8 +105,8 @@ def _set_quota(quota: QuotaSpec, region: str, *, into: _Future) -> str:
         raise BadRequest(
             f'no namespace uses the quota "{quota.name}", so it would change nothing: name a quota that is in use'
         )
-    context = Context(now=into.now, ids=into.ids, settings={"region": region})
-    into.write(upsert(into.state, {"Quota": to_json(quota)}, context).commands)
+    context = Context(now=into.now, ids=into.ids, settings=Settings.of({"region": region}))
+    into.write(UpsertQuota(quota).decide(into.state, context).commands)
     return f'The quota "{quota.name}" has the given limits from now on.'
 
 

@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from msgspec.structs import asdict, replace
+
 from orch.acl.submitting import may_submit
 from orch.model.codec import unpack
+from orch.model.command import Command
 from orch.model.errors import BadRequest, Forbidden, UserError
 from orch.model.multiregion import FAILED, StopOptions
-from orch.requests.base import Context, Decision
-from orch.requests.jobs import deregister, register
-from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles, own_region
+from orch.requests.base import from_arguments
+from orch.requests.context import Context
+from orch.requests.jobs import DeregisterJob, RegisterJob
+from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles
 from orch.spec.faults import Faults
 from orch.spec.read_json import read_job
 from orch.state.apply_multiregion import part_of
@@ -23,8 +27,6 @@ CHECK: Final = "multiregion.check"
 DENIED: Final = "denied"
 BAD_REQUEST: Final = "IsBadRequest"
 """The detail of a rejection that has status 400, as it would have in the region itself."""
-_OF_ORIGIN: Final = ("EnforceIndex", "JobModifyIndex", "IdempotencyToken")
-"""Arguments that apply once, in the region that receives the submission."""
 
 
 def spanning(document: Mapping[str, Any]) -> Json | None:
@@ -87,7 +89,7 @@ def delocalize(job: Json, snapshot: Snapshot, region: str) -> Json:
     part = part_of(snapshot, job["Namespace"], job["ID"])
     if part is None or not part.request or not job["CreateIndex"]:
         return job
-    original = request_of(part.request)["Job"]
+    original = request_of(part.request).job
     block = _block(original, region)
     if block is None:
         return job
@@ -105,49 +107,41 @@ def delocalize(job: Json, snapshot: Snapshot, region: str) -> Json:
     }
 
 
-def request_of(packed: bytes) -> Json:
-    """The arguments of `job.register` that a record or message carries."""
-    return unpack(packed, dict[str, Any])
+def request_of(packed: bytes) -> RegisterJob:
+    """The registration that a record or message carries. Earlier releases wrote null for its empty fields."""
+    return from_arguments(RegisterJob, unpack(packed, Json))
 
 
-def local_arguments(packed: bytes, context: Context) -> Json:
-    """The arguments of `job.register` for this region."""
-    request = {name: value for name, value in request_of(packed).items() if name not in _OF_ORIGIN}
-    return {**request, "Job": localize(request["Job"], own_region(context))}
+def local_request(packed: bytes, context: Context) -> RegisterJob:
+    """The registration for this region, without the options that apply once, in the region that received it."""
+    request = replace(request_of(packed), enforce_index=False, job_modify_index=0, idempotency_token="")
+    return replace(request, job=localize(request.job, context.settings.region))
 
 
-def authorized_arguments(snapshot: Snapshot, message: Message, context: Context) -> Json:
-    """As `local_arguments`, after the check of this region's ACLs. Raises: Forbidden."""
-    arguments = local_arguments(message.request, context)
-    if message.origin == own_region(context):
-        return arguments
-    acl = acl_of(snapshot, message.origin, arguments.get("Submitter") or "", context)
-    if not acl.is_management and not may_submit(acl, message.namespace, arguments["Job"], "register-job"):
+def authorized_request(snapshot: Snapshot, message: Message, context: Context) -> RegisterJob:
+    """As `local_request`, after the check of this region's ACLs. Raises: Forbidden."""
+    request = local_request(message.request, context)
+    if message.origin == context.settings.region:
+        return request
+    acl = acl_of(snapshot, message.origin, request.submitter, context)
+    if not acl.is_management and not may_submit(acl, message.namespace, request.job, "register-job"):
         raise Forbidden("Permission denied")
-    return {**arguments, "IsManager": acl.is_management}
+    return replace(request, is_manager=acl.is_management)
 
 
-def stopping(snapshot: Snapshot, message: Message, options: StopOptions, context: Context) -> Decision:
-    """Stop the job in this region. Raises: Forbidden."""
+def stopping(
+    snapshot: Snapshot, message: Message, options: StopOptions, context: Context
+) -> tuple[tuple[Command, ...], str]:
+    """The commands that stop the job in this region, and the ID of their evaluation. Raises: Forbidden."""
     acl = acl_of(snapshot, message.origin, options.submitter, context)
     if not acl.allows(message.namespace, "submit-job", "purge-job" if options.purge else "deregister-job"):
         raise Forbidden("Permission denied")
     job = snapshot.job(message.namespace, message.job_id)
     if job is not None and job.stop and not options.purge:
-        return Decision()
-    arguments = {
-        "Namespace": message.namespace,
-        "JobID": message.job_id,
-        "Purge": options.purge,
-        "EvalPriority": options.eval_priority,
-        "NoShutdownDelay": options.no_shutdown_delay,
-    }
-    return deregister(snapshot, arguments, context)
-
-
-def response_of(decision: Decision, snapshot: Snapshot) -> Json:
-    """The response of a registration or stop. Its `JobModifyIndex` is 0 if the decision writes the job."""
-    return dict(decision.answer(0, snapshot))
+        return (), ""
+    request = DeregisterJob(namespace=message.namespace, job_id=message.job_id, **asdict(options))
+    decision = request.decide(snapshot, context)
+    return decision.commands, decision.respond(0)["EvalID"]
 
 
 @handles(CHECK)
@@ -159,14 +153,14 @@ def check(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         if message.stop is not None:
             stopping(snapshot, message, message.stop, context)
             return Outcome(Report(stamp=stamp))
-        decision = register(snapshot, authorized_arguments(snapshot, message, context), context)
+        decision = authorized_request(snapshot, message, context).decide(snapshot, context)
     except UserError as error:
         state, details = (
             DENIED if isinstance(error, Forbidden) else FAILED,
             {BAD_REQUEST: isinstance(error, BadRequest)},
         )
         return Outcome(Report(state=state, description=str(error), details=details))
-    return Outcome(Report(stamp=stamp, description=response_of(decision, snapshot)["Warnings"]))
+    return Outcome(Report(stamp=stamp, description=decision.respond(0)["Warnings"]))
 
 
 def raise_rejection(region: str, report: Report) -> None:

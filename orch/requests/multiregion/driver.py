@@ -11,9 +11,9 @@ from orch.model.job import DEAD
 from orch.model.multiregion import JobRecord, JobRecordsDelete, Offer, Overflow, RegionRollout
 from orch.model.timer_heap import TimerHeap
 from orch.model.values import DAY, HOUR, MILLISECOND, SECOND
-from orch.requests.base import Context
+from orch.requests.context import Context
 from orch.requests.multiregion import overflow, rollouts, strategy
-from orch.requests.multiregion.messages import Call, Conversation, Message, Outcome, Report, handles, own_region
+from orch.requests.multiregion.messages import Call, Conversation, Message, Outcome, Report, handles
 from orch.state.apply_multiregion import overflow_of, rollout_of
 from orch.state.snapshot import Snapshot
 
@@ -168,5 +168,5 @@ def _has_expired(record: JobRecord, context: Context) -> bool:
         return False
     if isinstance(record, Offer) and record.eval_id and not record.is_acknowledged:
         # The home region may still repeat the offer, however long the partition lasts.
-        return record.stamp[1] == own_region(context) and age > KEEP_FENCES
+        return record.stamp[1] == context.settings.region and age > KEEP_FENCES
     return age > KEEP_FENCES

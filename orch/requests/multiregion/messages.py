@@ -8,14 +8,14 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 from msgspec.structs import replace
 
 from orch.acl.acl import ACL, MANAGEMENT
-from orch.acl.principals import ANONYMOUS, Expired, is_on, principal_of_secret
+from orch.acl.principals import ANONYMOUS, Expired, principal_of_secret
 from orch.model.codec import pack, unpack
 from orch.model.command import Command
 from orch.model.errors import Forbidden, OrchError
 from orch.model.multiregion import Overflow, Stamp, StopOptions
 from orch.model.record import Record
-from orch.model.values import DEFAULT_REGION
-from orch.requests.base import Context, Decision, operation
+from orch.requests.base import Decision, JobOperation, operation
+from orch.requests.context import Context
 from orch.state.snapshot import Snapshot
 
 T = TypeVar("T")
@@ -84,25 +84,43 @@ class Outcome(NamedTuple):
 Handler: TypeAlias = Callable[[Snapshot, Message, Context], Outcome]
 
 
+class RegionOperation(JobOperation[Report]):
+    """A message as an operation of this region. Naming the job serializes it with the job's other writes."""
+
+    message: Message
+
+    @classmethod
+    def pack_response(cls, response: Report) -> bytes:
+        return pack(pack(response))
+
+    @classmethod
+    def unpack_response(cls, data: bytes) -> Report:
+        return unpack(unpack(data, bytes), Report)
+
+
+_HANDLED: Final[dict[str, type[RegionOperation]]] = {}
+
+
 def handles(name: str) -> Callable[[Handler], Handler]:
-    """Register an operation that takes `arguments_of(message)`, and responds with a packed `Report`."""
+    """Register the handler of the messages that regions send under this name."""
 
     def register(handler: Handler) -> Handler:
-        def decide(snapshot: Snapshot, arguments: Mapping[str, Any], context: Context) -> Decision:
-            report, commands, is_written = handler(snapshot, unpack(arguments["Message"], Message), context)
-            return Decision(
-                commands, lambda index, _: pack(replace(report, job_modify_index=index) if is_written else report)
-            )
+        class Handled(RegionOperation):
+            def decide(self, snapshot: Snapshot, context: Context) -> Decision[Report]:
+                report, commands, is_written = handler(snapshot, self.message, context)
+                return Decision(
+                    commands, lambda index: replace(report, job_modify_index=index) if is_written else report
+                )
 
-        operation(name)(decide)
+        _HANDLED[name] = operation(name)(Handled)
         return handler
 
     return register
 
 
-def arguments_of(message: Message) -> dict[str, Any]:
-    """The message as arguments. Naming the job serializes the operation with the job's other writes."""
-    return {"Namespace": message.namespace, "JobID": message.job_id, "Message": pack(message)}
+def region_operation(name: str, message: Message) -> RegionOperation:
+    """The operation that handles a message."""
+    return _HANDLED[name](message, namespace=message.namespace, job_id=message.job_id)
 
 
 def attempt(call: Call) -> Conversation[Report]:
@@ -113,14 +131,9 @@ def attempt(call: Call) -> Conversation[Report]:
         return Report(state=UNREACHABLE, description=str(error))
 
 
-def own_region(context: Context) -> str:
-    """The name of the region that executes the operation."""
-    return str(context.settings.get("region", DEFAULT_REGION))
-
-
 def next_stamp(context: Context, *seen: Stamp) -> Stamp:
     """A stamp of this region that is newer than all `seen`, even if the clock is behind."""
-    return max([context.now, *(number + 1 for number, _ in seen)]), own_region(context)
+    return max([context.now, *(number + 1 for number, _ in seen)]), context.settings.region
 
 
 def acl_of(snapshot: Snapshot, origin: str, accessor: str, context: Context) -> ACL:
@@ -129,7 +142,7 @@ def acl_of(snapshot: Snapshot, origin: str, accessor: str, context: Context) -> 
     No secret is stored with a submission, so the token is named by its accessor ID. Only a global token counts: another
     region cannot authenticate a local token. The origin's own API has checked the request already. Raises: Forbidden.
     """
-    if origin == own_region(context) or not is_on(context.settings):
+    if origin == context.settings.region or not context.settings.has_acl:
         return MANAGEMENT
     if accessor in ("", ANONYMOUS.accessor_id):
         return principal_of_secret(snapshot, "", context.now).acl

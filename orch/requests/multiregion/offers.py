@@ -16,10 +16,10 @@ from orch.model.errors import Conflict, UserError
 from orch.model.job import DEAD, Job
 from orch.model.multiregion import Offer, OfferUpsert
 from orch.requests import dry_run
-from orch.requests.base import Context
-from orch.requests.jobs import accept, register
+from orch.requests.context import Context
+from orch.requests.jobs import accept
 from orch.requests.multiregion import documents
-from orch.requests.multiregion.messages import Message, Outcome, Report, handles, own_region
+from orch.requests.multiregion.messages import Message, Outcome, Report, handles
 from orch.scheduling.view import ClusterView
 from orch.state.apply_multiregion import offer_of
 from orch.state.snapshot import Snapshot
@@ -42,7 +42,7 @@ NO_FIT, PARTIAL_FIT, FULL_FIT, PRESENT = range(4)
 def measure_begin(snapshot: Snapshot, message: Message, context: Context) -> Report | EvalBundle:
     """The job's fit, or the input of the dry run that `measure` needs to find the fit."""
     try:
-        job = accept(documents.authorized_arguments(snapshot, message, context)["Job"], snapshot, context).job
+        job = accept(documents.authorized_request(snapshot, message, context).job, snapshot, context).job
         if _is_present(snapshot, job, message, context):
             return Report(fit=PRESENT)
     except UserError as error:
@@ -79,7 +79,7 @@ def _is_present(snapshot: Snapshot, job: Job, message: Message, context: Context
 
 
 def _is_from_origin(job: Job, message: Message, context: Context) -> bool:
-    return message.origin == own_region(context) or (job.orch is not None and bool(job.orch.regions))
+    return message.origin == context.settings.region or (job.orch is not None and bool(job.orch.regions))
 
 
 def _fence(known: Offer | None, message: Message, context: Context) -> Offer:
@@ -116,17 +116,17 @@ def offer(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     existing = snapshot.job(message.namespace, message.job_id)
     is_live = existing is not None and existing.status != DEAD and _is_from_origin(existing, message, context)
     try:
-        arguments = documents.authorized_arguments(snapshot, message, context)
-        is_present = _is_present(snapshot, accept(arguments["Job"], snapshot, context).job, message, context)
+        request = documents.authorized_request(snapshot, message, context)
+        is_present = _is_present(snapshot, accept(request.job, snapshot, context).job, message, context)
         if not is_present and min(message.report.fit, FULL_FIT) < message.need:
             raise Conflict(message.report.description or "the job is not running there")
-        decision = register(snapshot, arguments, context)
+        decision = request.decide(snapshot, context)
     except UserError as error:
         # If an earlier version is running here, this region stays the holder although it rejects the update.
         rejection = replace(record, description=str(error), is_accepted=is_live)
         report = Report(state=ACCEPTED if is_live else DECLINED, description=str(error))
         return Outcome(report, (OfferUpsert(record=rejection),))
-    response = documents.response_of(decision, snapshot)
+    response = decision.respond(0)  # `JobModifyIndex` is then 0 if the decision writes the job
     accepted = OfferUpsert(record=replace(record, is_accepted=True, eval_id=response["EvalID"]))
     report = Report(state=ACCEPTED, eval_id=response["EvalID"], job_modify_index=response["JobModifyIndex"])
     return Outcome(report, (accepted, *decision.commands), is_job_written=not response["JobModifyIndex"])
@@ -143,12 +143,12 @@ def revoke(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     if job is None or message.stop is None or not _is_from_origin(job, message, context):
         return Outcome(Report(state=ACCEPTED), (OfferUpsert(record=record),))
     try:
-        decision = documents.stopping(snapshot, message, message.stop, context)
+        commands, eval_id = documents.stopping(snapshot, message, message.stop, context)
     except UserError as error:
         rejection = replace(record, is_accepted=False, description=str(error))
         return Outcome(Report(state=DECLINED, description=str(error)), (OfferUpsert(record=rejection),))
-    record = replace(record, eval_id=documents.response_of(decision, snapshot).get("EvalID", ""))
-    return Outcome(Report(state=ACCEPTED, eval_id=record.eval_id), (OfferUpsert(record=record), *decision.commands))
+    record = replace(record, eval_id=eval_id)
+    return Outcome(Report(state=ACCEPTED, eval_id=record.eval_id), (OfferUpsert(record=record), *commands))
 
 
 @handles(POLL)

@@ -18,7 +18,7 @@ from orch.model import multiregion as states
 from orch.model.errors import Conflict, SystemFailure, UserError
 from orch.model.job import DEAD, PENDING
 from orch.model.multiregion import JobRecordsDelete, Overflow, OverflowUpsert
-from orch.requests.base import Context
+from orch.requests.context import Context
 from orch.requests.jobs import enforce_index
 from orch.requests.multiregion import documents, offers
 from orch.requests.multiregion.messages import (
@@ -32,7 +32,6 @@ from orch.requests.multiregion.messages import (
     attempt,
     handles,
     next_stamp,
-    own_region,
 )
 from orch.requests.multiregion.rollouts import is_retry
 from orch.state.apply_multiregion import overflow_of
@@ -87,10 +86,10 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
     if previous is not None and is_retry(previous.request, message.request):
         return Outcome(Report(stamp=previous.stamp))
     request = documents.request_of(message.request)
-    if request.get("EnforceIndex"):
+    if request.enforce_index:
         if away(snapshot, message.namespace, message.job_id) is not None:
-            raise Conflict(f"Enforcing job modify index {request.get('JobModifyIndex') or 0}: job already exists")
-        enforce_index(snapshot.job(message.namespace, message.job_id), request.get("JobModifyIndex") or 0)
+            raise Conflict(f"Enforcing job modify index {request.job_modify_index}: job already exists")
+        enforce_index(snapshot.job(message.namespace, message.job_id), request.job_modify_index)
     holder = _current_region(snapshot, previous, message, context)
     if holder and holder not in message.regions:
         raise Conflict(f'job "{message.job_id}" is in region "{holder}", which is not listed: stop the job first')
@@ -103,8 +102,8 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         regions=message.regions,
         holder=holder,
         need=offers.PRESENT,
-        name=request["Job"]["Name"] or message.job_id,
-        priority=request["Job"]["Priority"] or DEFAULT_PRIORITY,
+        name=request.job["Name"] or message.job_id,
+        priority=request.job["Priority"] or DEFAULT_PRIORITY,
         submit_time=context.now,
         modify_index=0 if previous is None else previous.modify_index,
         modify_time=context.now,
@@ -115,11 +114,11 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
 def _current_region(snapshot: Snapshot, previous: Overflow | None, message: Message, context: Context) -> str:
     """The region that may be running the job, or that has finished the same job."""
     if previous is not None and previous.holder and is_away(snapshot, previous):
-        jobs = [documents.request_of(request)["Job"] for request in (previous.request, message.request)]
+        jobs = [documents.request_of(request).job for request in (previous.request, message.request)]
         if previous.job_status != DEAD or (previous.state == states.PLACED and jobs[0] == jobs[1]):
             return previous.holder
     job = snapshot.job(message.namespace, message.job_id)
-    return own_region(context) if job is not None and job.status != DEAD else ""
+    return context.settings.region if job is not None and job.status != DEAD else ""
 
 
 @handles(STOP)

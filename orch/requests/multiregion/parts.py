@@ -18,8 +18,7 @@ from orch.model.deployment import Deployment
 from orch.model.errors import UserError
 from orch.model.job import BATCH, SERVICE, SYSBATCH, Job
 from orch.model.multiregion import RolloutPart, RolloutPartUpsert
-from orch.requests.base import Context
-from orch.requests.jobs import register
+from orch.requests.context import Context
 from orch.requests.multiregion import documents
 from orch.requests.multiregion.messages import Message, Outcome, Report, handles
 from orch.requests.replies import evaluation_of
@@ -88,22 +87,22 @@ def _first(snapshot: Snapshot, message: Message, previous: RolloutPart | None, c
     if message.stop is None:
         return _cancel(part, NOT_STARTED if message.goal == states.ABORT else "The staged job has expired", context)
     try:
-        decision = documents.stopping(snapshot, message, message.stop, context)
+        commands, eval_id = documents.stopping(snapshot, message, message.stop, context)
     except UserError as error:
         return Outcome(Report(state=states.FAILED, description=str(error)))
     stopped = replace(
         part,
         state=states.STOPPED,
         request=b"" if message.stop.purge else part.request,
-        eval_id=documents.response_of(decision, snapshot).get("EvalID", ""),
+        eval_id=eval_id,
     )
-    return Outcome(Report(state=states.STOPPED), (_write(stopped, context), *decision.commands))
+    return Outcome(Report(state=states.STOPPED), (_write(stopped, context), *commands))
 
 
 def _stage(snapshot: Snapshot, message: Message, part: RolloutPart, context: Context, *, is_new: bool) -> Outcome:
     """Check and keep the job. The report has the lowest version number that the job can get here."""
     try:
-        decision = register(snapshot, documents.authorized_arguments(snapshot, message, context), context)
+        decision = documents.authorized_request(snapshot, message, context).decide(snapshot, context)
     except UserError as error:
         return Outcome(Report(state=states.FAILED, description=str(error)))
     job = snapshot.job(part.namespace, part.job_id)
@@ -129,11 +128,11 @@ def _start(snapshot: Snapshot, part: RolloutPart, version: int, context: Context
         return _cancel(part, "The job was stopped in this region before its turn", context)
     try:
         # The ACLs and `reject_job_registration` were checked when the job was staged.
-        decision = register(snapshot, {**documents.local_arguments(part.request, context), "IsManager": True}, context)
+        decision = replace(documents.local_request(part.request, context), is_manager=True).decide(snapshot, context)
     except UserError as error:
         return _cancel(part, str(error), context)
     commands, registration = decision.commands, _registration(decision.commands)
-    eval_id = documents.response_of(decision, snapshot)["EvalID"]
+    eval_id = decision.respond(0)["EvalID"]
     # An unchanged job gets a new version too, but not a batch job, which would run again.
     is_behind = job is not None and job.version < version and job.type not in (BATCH, SYSBATCH)
     if registration is None and job is not None and (is_behind or _has_failed(snapshot, job)):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orch.model import multiregion as states
 from orch.model.errors import SystemFailure, UserError
 from orch.model.multiregion import Leg, RegionRollout, RegionRolloutUpsert, Stamp
-from orch.requests.base import Context
+from orch.requests.context import Context
 from orch.requests.jobs import enforce_index
 from orch.requests.multiregion import documents, parts, strategy
 from orch.requests.multiregion.messages import (
@@ -81,9 +81,9 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
         rollout = replace(base, status=states.STOPPING, legs=legs + owed)
         return Outcome(Report(stamp=stamp), (RegionRolloutUpsert(record=rollout),))
     request = documents.request_of(message.request)
-    if request.get("EnforceIndex"):
-        enforce_index(snapshot.job(*key), request.get("JobModifyIndex") or 0)
-    chosen = request["Job"]["Multiregion"]["Strategy"] or {}
+    if request.enforce_index:
+        enforce_index(snapshot.job(*key), request.job_modify_index)
+    chosen = request.job["Multiregion"]["Strategy"] or {}
     rollout = replace(
         base,
         request=message.request,
@@ -102,8 +102,8 @@ def begin(snapshot: Snapshot, message: Message, context: Context) -> Outcome:
 
 def is_retry(stored: bytes, request: bytes) -> bool:
     """Whether a request has the idempotency token of the stored request."""
-    token = documents.request_of(request).get("IdempotencyToken") if request and stored else ""
-    return bool(token) and token == documents.request_of(stored).get("IdempotencyToken")
+    token = documents.request_of(request).idempotency_token if request and stored else ""
+    return bool(token) and token == documents.request_of(stored).idempotency_token
 
 
 def drive(rollout: RegionRollout, leg: Leg) -> Conversation[None]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from orch.model import multiregion as states
 from orch.model.errors import Forbidden
 from orch.model.multiregion import Overflow, RegionRollout
-from orch.requests.base import Context
+from orch.requests.context import Context
 from orch.requests.multiregion import overflow, parts
 from orch.requests.multiregion.messages import Message, Outcome, Report, acl_of, handles
 from orch.state.apply_multiregion import overflow_of, part_of, rollout_of

@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from orch.actors import server
 from orch.actors.consensus.replica import Applied, Replica
 from orch.actors.leadership import plan_apply
 from orch.broker import apply, verify
@@ -29,6 +28,7 @@ from orch.model.values import SECOND
 from orch.reconcile import cluster
 from orch.reconcile.names import NameIndex
 from orch.requests import children
+from orch.requests.base import JobOperation, Subject
 from orch.scheduling import evaluate
 from orch.sim.planted import Mutant, altered, always, called_with, instead
 from orch.state import apply_jobs, apply_plans, placing
@@ -163,7 +163,7 @@ CLUSTER_MUTANTS: Final[tuple[Mutant, ...]] = (
     Mutant("periodic jobs are launched at any time", periodic.PeriodicLauncher, "_launch", _launch_now),
     Mutant("periodic jobs skip launches", periodic.PeriodicLauncher, "_plan", _restore_from_now),
     Mutant("dispatch ignores idempotency tokens", children, "launch", called_with(idempotency_token="")),
-    Mutant("requests about one job overtake each other", server, "subject", always("")),
+    Mutant("requests about one job overtake each other", JobOperation, "subject", always(Subject())),
     Mutant("writes are acknowledged too early", Replica, "offer", _respond_early),
     Mutant("consistent reads skip the read barrier", Replica, "read_barrier", instead(_no_barrier)),
 )

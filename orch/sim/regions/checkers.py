@@ -115,7 +115,7 @@ class Checkers:
             if live := [name for name, job in jobs.items() if job is not None and not job.stop]:
                 raise Violation("lost write", f"{rollout.job_id} was not stopped in {live}")
             return
-        wanted = documents.request_of(rollout.request)["Job"]
+        wanted = documents.request_of(rollout.request).job
         is_broken = bool(wanted["TaskGroups"][0]["Tasks"][0]["Config"])
         fails = [is_broken or block["Count"] > NODES for block in wanted["Multiregion"]["Regions"]]
         if any(fails):
@@ -143,4 +143,4 @@ class Checkers:
 
 
 def _submission(rollout: RegionRollout) -> str:
-    return str(documents.request_of(rollout.request)["Job"]["Meta"]["submission"])
+    return str(documents.request_of(rollout.request).job["Meta"]["submission"])

@@ -16,17 +16,17 @@ from orch.broker.verify import verify_plan
 from orch.lifecycle.fake_nodes import FakeNodes, Script, fake_node
 from orch.model.alloc import Allocation
 from orch.model.bundle import NodeAllocs
-from orch.model.codec import together, unpack
+from orch.model.codec import together
 from orch.model.command import Command, EvalUpdate, Event
 from orch.model.errors import NoLeader, OrchError, UserError
 from orch.model.evaluation import Evaluation, Plan
 from orch.model.job import BATCH, SERVICE
 from orch.model.node import READY
 from orch.model.values import SECOND
-from orch.requests import Context, execute
+from orch.requests import Context, Settings
 from orch.requests.multiregion import offers
 from orch.requests.multiregion.driver import Driver
-from orch.requests.multiregion.messages import Call, Report, arguments_of
+from orch.requests.multiregion.messages import Call, Report, region_operation
 from orch.scheduling.evaluate import Committed, CreateEvals, Evaluator
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot
@@ -80,7 +80,7 @@ class Region:
 
     def receive(self, call: Call, respond: Respond) -> None:
         """Decide a call on the committed state, without the per-job lock, as after a timeout. `commit` writes it."""
-        context = Context(now=self.clock(), ids=self._ids, settings={"region": self.name})
+        context = Context(now=self.clock(), ids=self._ids, settings=Settings.of({"region": self.name}))
         message = call.message
         if call.operation in (offers.PROBE, offers.OFFER):
             fit = offers.measure_begin(self.state, message, context)
@@ -89,10 +89,10 @@ class Region:
                 return respond(fit)
             message = replace(message, report=fit)
         try:
-            decision = execute(call.operation, self.state, arguments_of(message), context)
+            decision = region_operation(call.operation, message).execute(self.state, context)
         except UserError as error:
             return respond(error)
-        report = unpack(decision.answer(self.store.index + 1, self.state), Report)
+        report = decision.respond(self.store.index + 1)
         if not decision.commands:
             return respond(report)
         return self._uncommitted.append((together(decision.commands), report, respond))

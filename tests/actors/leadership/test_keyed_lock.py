@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 from orch.actors.leadership.keyed_lock import KeyedLock
-from orch.requests import Subject, subject
-
-DISPATCH = {"Namespace": "default", "JobID": "train"}
+from orch.requests import Subject
+from orch.requests.children import DispatchJob
+from orch.requests.jobs import DeregisterJob
 
 
 async def story(*subjects: Subject) -> list[str]:
@@ -26,17 +26,17 @@ async def story(*subjects: Subject) -> list[str]:
 
 
 def test_dispatches_of_one_job_do_not_wait_for_each_other() -> None:
-    one = subject("job.dispatch", DISPATCH)
+    one = DispatchJob(job_id="train").subject()
     assert asyncio.run(story(one, one)) == ["+0", "+1", "-0", "-1"]
 
 
 def test_dispatches_with_the_same_idempotency_token_are_serialized() -> None:
-    one, other = (subject("job.dispatch", {**DISPATCH, "IdempotencyToken": token}) for token in ("a", "b"))
+    one, other = (DispatchJob(job_id="train", idempotency_token=token).subject() for token in ("a", "b"))
     assert asyncio.run(story(one, other, one)) == ["+0", "+1", "-0", "-1", "+2", "-2"]
 
 
 def test_a_job_change_waits_for_earlier_dispatches_and_blocks_later_dispatches() -> None:
-    launch, change = subject("job.dispatch", DISPATCH), subject("job.deregister", DISPATCH)
+    launch, change = DispatchJob(job_id="train").subject(), DeregisterJob(job_id="train").subject()
     assert asyncio.run(story(launch, launch, change, launch, change)) == [
         "+0", "+1", "-0", "-1", "+2", "-2", "+3", "-3", "+4", "-4",
     ]  # fmt: skip

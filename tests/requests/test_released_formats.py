@@ -1,0 +1,61 @@
+"""What release 0.2.0 stored of operations, or sends from another region, is read unchanged, and is still written."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from orch.model.codec import pack, to_json, unpack
+from orch.model.history import JobSubmission
+from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLRole, ACLToken, OneTimeToken, RootKey
+from orch.model.volume import HostVolume
+from orch.requests.base import from_arguments, operation_type
+from orch.requests.jobs import RegisterJob
+from orch.requests.multiregion.documents import CHECK, request_of
+from orch.requests.multiregion.messages import Report
+from orch.requests.stored import Stored
+from orch.requests.volumes import RegisteredVolume
+
+TOKEN = ACLToken(accessor_id="a", secret_id="s")
+VOLUME = HostVolume(id="v", name="data", parameters={"mode": "0700"})
+RECORDS = [
+    *((name, "Token", TOKEN) for name in ("acl.bootstrap", "acl.token.upsert", "acl.onetime.exchange", "acl.login")),
+    ("acl.onetime.make", "OneTimeToken", OneTimeToken(one_time_secret_id="o", accessor_id="a")),
+    ("acl.role.upsert", "Role", ACLRole(id="r", name="role")),
+    ("acl.method.upsert", "Method", ACLAuthMethod(name="m")),
+    ("acl.rule.upsert", "Rule", ACLBindingRule(id="b")),
+    ("keyring.rotate", "Key", RootKey(key_id="k")),
+]
+
+
+@pytest.mark.parametrize(
+    ("name", "recorded", "response"),
+    [
+        *((name, {"Index": 7, key: pack(record)}, Stored(7, record)) for name, key, record in RECORDS),
+        ("volume.register", {"Volume": to_json(VOLUME), "Index": 7}, RegisteredVolume(7, VOLUME)),
+        ("volume.register", {"Index": 7}, RegisteredVolume(7)),
+        ("autopilot.configure", True, True),
+        (CHECK, pack(Report(state="denied")), Report(state="denied")),
+    ],
+)
+def test_an_idempotency_record_keeps_its_format(name: str, recorded: Any, response: Any) -> None:
+    kind = operation_type(name)
+    assert kind.unpack_response(pack(recorded)) == response
+    assert unpack(kind.pack_response(response), Any) == recorded
+
+
+def test_a_registration_that_spans_regions_keeps_its_format() -> None:
+    job = {"ID": "web", "Multiregion": None}
+    options = {"EnforceIndex": True, "JobModifyIndex": 4, "PreserveCounts": True, "PreserveResources": True}
+    caller = {"Submitter": "a", "IsManager": True, "IdempotencyToken": "once"}
+    released = {"Job": job, "JobID": "web", "Namespace": "prod", "EvalPriority": 9, **options, **caller}
+    source = {"Source": "job {}", "Format": "", "VariableFlags": None, "Variables": ""}
+    request = request_of(pack({**released, "Submission": source}))
+    assert (request.job, request.submission) == (job, JobSubmission(source="job {}"))
+    assert unpack(pack(request), Any) == {**released, "Submission": {"Source": "job {}"}}
+
+
+def test_plain_arguments_may_hold_packed_records_and_grant_no_privilege_by_default() -> None:
+    assert from_arguments(operation_type("acl.token.upsert"), {"Token": pack(TOKEN)}).token == TOKEN
+    assert not from_arguments(RegisterJob, {"Job": {}, "Submission": None}).is_manager
