@@ -184,14 +184,14 @@ class Blobs:
             return None if digest is None else (digest, [one for one in digests if digests[one] == digest])
 
         for _ in range(3):  # a concurrent write may win against the content that this read completes
-            digest, holders = await self._gather("blob.digest", call, decide)
+            digest, sources = await self._gather("blob.digest", call, decide)
             if digest == ABSENT:
                 return None
-            source = self._server.id if self._server.id in holders else holders[0]
+            source = self._server.id if self._server.id in sources else sources[0]
             response = await self._ask(source, "blob.get", pack(call))
             if response == pack(None) or digest_of(copy := unpack(response, bytes)) != digest:
                 continue
-            is_settled = PART.fullmatch(name) or len(holders) > len(self._voters()) // 2
+            is_settled = PART.fullmatch(name) or len(sources) > len(self._voters()) // 2
             if is_settled or await self._spread(BlobCall(owner=owner, name=name, data=copy)):
                 return copy
         raise Timeout(f"blob {name} is being written; try again")

@@ -15,7 +15,7 @@ from orch.acl.workload_identity import alloc_on_node, workload_claims
 from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
 from orch.actors.messages import ReadVariables, SignIdentity
-from orch.model.command_access import RootKeyUpsert
+from orch.model.command_secrets import RootKeyUpsert
 from orch.model.errors import Forbidden, SystemFailure
 from orch.model.security import RootKey, StoredVariable
 from orch.model.values import SECOND

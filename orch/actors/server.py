@@ -9,15 +9,13 @@ import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from msgspec import Raw
 from msgspec.structs import replace
 
 from orch.acl.principals import is_on
-from orch.actors import large_writes
 from orch.actors.blobs import Blobs
 from orch.actors.broker import broker_name
 from orch.actors.catalog import CATALOG
@@ -25,11 +23,10 @@ from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_error, server_facts
-from orch.actors.leadership.check_and_set import settle
-from orch.actors.leadership.keyed_lock import KeyedLock
 from orch.actors.leadership.leader import Leader
 from orch.actors.leadership.membership import ServerLauncher
 from orch.actors.leadership.term import Term
+from orch.actors.leadership.writes import Writes
 from orch.actors.messages import (
     Ask,
     ClaimVolume,
@@ -64,9 +61,8 @@ from orch.actors.stalls import forwarded_write, metered, note_stall
 from orch.actors.tasks import end_tasks
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, encrypt_reply
 from orch.broker.stats import Delivery
-from orch.model.codec import pack, together, unpack
+from orch.model.codec import pack, unpack
 from orch.model.command import Command, Event
-from orch.model.command_base import IdempotencyRecord
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
 from orch.model.node import AGENT_ATTRIBUTE
 from orch.model.run_data import CacheSum
@@ -75,7 +71,6 @@ from orch.requests import Context, Operation, Settings
 from orch.requests.base import R, from_arguments, operation_type
 from orch.requests.bootstrap import bootstrap
 from orch.requests.multiregion.messages import Message
-from orch.requests.stored import recorded_response
 from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import open_audit_log
 from orch.storage.keyring import Keyring
@@ -128,7 +123,7 @@ class Server:
         """Last known host of each server: the next leader must know which host was lost with this one."""
         self._snapshots = IncomingSnapshots()
         self._tasks: list[asyncio.Task[None]] = []
-        self._write_locks = KeyedLock()
+        self._writes = Writes(self.context)
         self._observers: list[Callable[[int, tuple[Event, ...]], None]] = []
         self._lead: Final[Mapping[str, tuple[type, Handler]]] = {
             "eval.dequeue": (Dequeue, lambda m: self._leader_state.dequeue(m)),
@@ -146,8 +141,8 @@ class Server:
             ENCRYPTED: (EncryptedCall, self._handle_encrypted),
             "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
             "overflow.measure": (Message, lambda m: self.multiregion.measure(m)),
-            "ask": (Ask, self._decide),
-            "tell": (LeaderOperation, lambda m: self._leader_state.operate(m)),
+            "ask": (Ask, lambda m: self._writes.decide(m, self.replica)),
+            "leader.operate": (LeaderOperation, lambda m: self._leader_state.operate(m)),
             "group.change": (MembershipChange, lambda m: self._leading.membership.change(m)),
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
         }
@@ -428,28 +423,6 @@ class Server:
     async def group_health(self) -> GroupHealth:
         """The health of all servers, according to the leader. Raises: NoLeader."""
         return unpack(await self.handle("group.health", pack(Nothing())), GroupHealth)
-
-    async def _decide(self, message: Ask) -> Raw:
-        """Decide on the current state and write the result. A repeated request gets its recorded response."""
-        request = await large_writes.request_of(message)
-        subject = request.subject()
-        async with self._write_locks.take(subject) if any(subject) else nullcontext():
-            if (known := self.state().receipt(message.request_id)) is not None:
-                return Raw(recorded_response(known))
-            context = await large_writes.with_checked_job(request, self.state(), self.context())
-            await settle(self.replica, request.guarded_object())
-            commands, respond = request.execute(self.state(), context)
-            if not commands:
-                return Raw(request.pack_response(respond(self.state().index)))
-            await large_writes.encode_ahead(request, commands)
-            if self.replica.core.status().successor:
-                raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
-            response = request.pack_response(respond(self.replica.next_index))
-            record = IdempotencyRecord(request_id=message.request_id, answer=response) if message.request_id else None
-            await self.replica.propose(replace(together(commands), receipt=record))
-            # this write's record, or a concurrent duplicate's if the request was in flight twice
-            written = self.state().receipt(message.request_id)
-            return Raw(response if written is None else recorded_response(written))
 
     # --- replica callbacks --------------------------------------------------------------------------------------------
 

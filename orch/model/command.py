@@ -22,14 +22,14 @@ from orch.model.command_access import (
     ACLRolesDelete,
     ACLRolesUpsert,
     ACLTokenBootstrap,
-    AutopilotConfigUpdate,
-    HostVolumeClaimDelete,
     OneTimeTokenDelete,
     OneTimeTokenExpire,
     OneTimeTokenUpsert,
-    RootKeyDelete,
-    RootKeyUpsert,
 )
+from orch.model.command_access import ACLPolicyDelete as ACLPolicyDelete
+from orch.model.command_access import ACLPolicyUpsert as ACLPolicyUpsert
+from orch.model.command_access import ACLTokenDelete as ACLTokenDelete
+from orch.model.command_access import ACLTokenUpsert as ACLTokenUpsert
 from orch.model.command_base import Command as Command
 from orch.model.command_base import Together as Together
 from orch.model.command_csi import (
@@ -42,17 +42,22 @@ from orch.model.command_csi import (
 from orch.model.command_history import HISTORY_CODES
 from orch.model.command_quota import QUOTA_CODES
 from orch.model.command_restore import RestorePartUpload, StateRestore
+from orch.model.command_secrets import RootKeyDelete as RootKeyDelete
+from orch.model.command_secrets import RootKeyUpsert as RootKeyUpsert
+from orch.model.command_secrets import VarApplyState as VarApplyState
+from orch.model.command_volumes import HostVolumeClaimDelete as HostVolumeClaimDelete
+from orch.model.command_volumes import HostVolumeDelete as HostVolumeDelete
+from orch.model.command_volumes import HostVolumeRegister as HostVolumeRegister
 from orch.model.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.evaluation import Evaluation, SchedulerConfig
 from orch.model.federation import ObjectsReplicate, RegionKeyCreate, RegionsMerge, ReplicationStop
-from orch.model.history import JobSubmission, ScalingEvent
+from orch.model.history import AutopilotConfig, JobSubmission, ScalingEvent
 from orch.model.job import Job, JobVersionTag
 from orch.model.multiregion import JobRecordsDelete, OfferUpsert, OverflowUpsert, RegionRolloutUpsert, RolloutPartUpsert
 from orch.model.node import DrainStrategy, Node, NodeEvent, NodePool
 from orch.model.record import Record
-from orch.model.security import ACLPolicy, ACLToken, Namespace, StoredVariable
+from orch.model.security import Namespace
 from orch.model.service import ServiceRegistration
-from orch.model.volume import HostVolume
 
 # --- nodes ---------------------------------------------------------------------------------------------------
 
@@ -317,6 +322,13 @@ class SchedulerConfigUpdate(Command):
     cas: bool = msgspec.field(default=False, name="CAS")
 
 
+class AutopilotConfigUpdate(Command):
+    """Update the autopilot configuration; with `cas`, only if its modify index equals that of `config`."""
+
+    config: AutopilotConfig
+    cas: bool = msgspec.field(default=False, name="CAS")
+
+
 class NamespaceUpsert(Command):
     """Create or update namespaces."""
 
@@ -346,53 +358,6 @@ class ServiceRegistrationDeleteByNodeID(Command):
     """Deregister all service instances of a node."""
 
     node_id: str
-
-
-class HostVolumeRegister(Command):
-    """Create or update a dynamic host volume."""
-
-    volume: HostVolume
-
-
-class HostVolumeDelete(Command):
-    """Delete a dynamic host volume."""
-
-    namespace: str
-    volume_id: str
-
-
-class VarApplyState(Command):
-    """Set, delete, lock or unlock a variable.
-
-    Op: set, cas, delete, delete-cas, lock-acquire, lock-only (which keeps the items), lock-release.
-    """
-
-    op: str
-    var: StoredVariable
-
-
-class ACLPolicyUpsert(Command):
-    """Create or update ACL policies."""
-
-    policies: tuple[ACLPolicy, ...] = ()
-
-
-class ACLPolicyDelete(Command):
-    """Delete ACL policies."""
-
-    names: tuple[str, ...] = ()
-
-
-class ACLTokenUpsert(Command):
-    """Create or update ACL tokens."""
-
-    tokens: tuple[ACLToken, ...] = ()
-
-
-class ACLTokenDelete(Command):
-    """Delete ACL tokens."""
-
-    accessor_ids: tuple[str, ...] = msgspec.field(default=(), name="AccessorIDs")
 
 
 class ClusterMetadata(Command):

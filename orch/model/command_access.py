@@ -1,12 +1,35 @@
-"""Commands for ACL roles, auth methods, one-time tokens, root keys and autopilot."""
+"""Commands for ACL policies, tokens, roles, auth methods, binding rules and one-time tokens."""
 
 from __future__ import annotations
 
 import msgspec
 
 from orch.model.command_base import Command
-from orch.model.history import AutopilotConfig
-from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLRole, ACLToken, OneTimeToken, RootKey
+from orch.model.security import ACLAuthMethod, ACLBindingRule, ACLPolicy, ACLRole, ACLToken, OneTimeToken
+
+
+class ACLPolicyUpsert(Command):
+    """Create or update ACL policies."""
+
+    policies: tuple[ACLPolicy, ...] = ()
+
+
+class ACLPolicyDelete(Command):
+    """Delete ACL policies."""
+
+    names: tuple[str, ...] = ()
+
+
+class ACLTokenUpsert(Command):
+    """Create or update ACL tokens."""
+
+    tokens: tuple[ACLToken, ...] = ()
+
+
+class ACLTokenDelete(Command):
+    """Delete ACL tokens."""
+
+    accessor_ids: tuple[str, ...] = msgspec.field(default=(), name="AccessorIDs")
 
 
 class ACLTokenBootstrap(Command):
@@ -70,28 +93,3 @@ class OneTimeTokenExpire(Command):
     """Delete the one-time tokens that expired before `timestamp`."""
 
     timestamp: int = 0
-
-
-class RootKeyUpsert(Command):
-    """Store a root key. A new active key replaces the current active key."""
-
-    root_key: RootKey
-
-
-class RootKeyDelete(Command):
-    """Delete a root key."""
-
-    key_id: str
-
-
-class AutopilotConfigUpdate(Command):
-    """Update the autopilot configuration; with `cas`, only if its modify index equals that of `config`."""
-
-    config: AutopilotConfig
-    cas: bool = msgspec.field(default=False, name="CAS")
-
-
-class HostVolumeClaimDelete(Command):
-    """Delete a task group's claim on a sticky volume."""
-
-    claim_id: str

@@ -5,8 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from orch.model.command import ClusterMetadata, Command, NamespaceUpsert, NodePoolUpsert, SchedulerConfigUpdate
-from orch.model.command_access import AutopilotConfigUpdate
+from orch.model.command import (
+    AutopilotConfigUpdate,
+    ClusterMetadata,
+    Command,
+    NamespaceUpsert,
+    NodePoolUpsert,
+    SchedulerConfigUpdate,
+)
 from orch.model.evaluation import PreemptionConfig, SchedulerConfig
 from orch.model.history import AutopilotConfig
 from orch.model.values import DEFAULT_NAMESPACE

@@ -5,8 +5,12 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from orch.model.command import ReconcileJobSummaries, SchedulerConfigUpdate, ServiceRegistrationDeleteByID
-from orch.model.command_access import AutopilotConfigUpdate
+from orch.model.command import (
+    AutopilotConfigUpdate,
+    ReconcileJobSummaries,
+    SchedulerConfigUpdate,
+    ServiceRegistrationDeleteByID,
+)
 from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import BadRequest, NotFound
 from orch.model.evaluation import ALGORITHMS, SchedulerConfig

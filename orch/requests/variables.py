@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.command import VarApplyState
-from orch.model.command_access import RootKeyDelete, RootKeyUpsert
+from orch.model.command_secrets import RootKeyDelete, RootKeyUpsert
 from orch.model.errors import BadRequest, NotFound, UserError
 from orch.model.security import RootKey, StoredVariable, VariableLock
 from orch.model.values import HOUR, SECOND

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from orch.model.codec import unpack
 from orch.model.command import HostVolumeDelete, HostVolumeRegister
-from orch.model.command_access import HostVolumeClaimDelete
+from orch.model.command_volumes import HostVolumeClaimDelete
 from orch.model.constraint import Constraint
 from orch.model.errors import NotFound, UserError
 from orch.model.node import READY, Node

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from orch.model.command import AutopilotConfigUpdate
 from orch.model.command_access import (
     ACLAuthMethodsDelete,
     ACLAuthMethodsUpsert,
@@ -12,14 +13,12 @@ from orch.model.command_access import (
     ACLRolesDelete,
     ACLRolesUpsert,
     ACLTokenBootstrap,
-    AutopilotConfigUpdate,
-    HostVolumeClaimDelete,
     OneTimeTokenDelete,
     OneTimeTokenExpire,
     OneTimeTokenUpsert,
-    RootKeyDelete,
-    RootKeyUpsert,
 )
+from orch.model.command_secrets import RootKeyDelete, RootKeyUpsert
+from orch.model.command_volumes import HostVolumeClaimDelete
 from orch.model.errors import Conflict, NotFound, UserError
 from orch.model.security import ACLBootstrap
 from orch.state.snapshot import Snapshot

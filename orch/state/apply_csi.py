@@ -124,8 +124,8 @@ def claim_volumes(command: CSIVolumeClaimBatch, view: Snapshot, *, into: Tables)
 
 
 def _take(volume: CSIVolume, claim: CSIClaim, view: Snapshot) -> CSIVolume:
-    holders = volume.read_allocs if claim.mode == "read" else volume.write_allocs
-    if claim.allocation_id in holders:
+    claimants = volume.read_allocs if claim.mode == "read" else volume.write_allocs
+    if claim.allocation_id in claimants:
         return volume
     if view.alloc(claim.allocation_id) is None:
         raise NotFound(f'allocation "{claim.allocation_id}" does not exist, so it cannot claim volume {volume.id}')
@@ -133,7 +133,7 @@ def _take(volume: CSIVolume, claim: CSIClaim, view: Snapshot) -> CSIVolume:
         raise Conflict("the volume cannot be claimed now: see `orch volume status`")
     if not _is_free(volume, claim):
         raise Conflict("the volume's access mode allows no further claim")
-    held = {**holders, claim.allocation_id: claim}
+    held = {**claimants, claim.allocation_id: claim}
     return replace(
         volume,
         access_mode=volume.access_mode or claim.access_mode,

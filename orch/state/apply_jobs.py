@@ -140,14 +140,14 @@ def tag_version(command: JobVersionTagUpdate, view: Snapshot, *, into: Tables) -
     """Tag or untag a job version. A tag names at most one version."""
     key = (command.namespace, command.job_id)
     versions = view.job_versions(*key)
-    holder = next((v for v in versions if v.version_tag is not None and v.version_tag.name == command.name), None)
+    tagged = next((v for v in versions if v.version_tag is not None and v.version_tag.name == command.name), None)
     if command.tag is None:
-        if holder is None:
+        if tagged is None:
             raise NotFound(f'no version of job "{command.job_id}" has the tag "{command.name}"')
-        version = holder.version
+        version = tagged.version
     else:
         version = command.version
-        if holder is not None and holder.version != version:
+        if tagged is not None and tagged.version != version:
             raise Conflict(
                 f'another version of job "{command.job_id}" has the tag "{command.name}": unset the tag first'
             )

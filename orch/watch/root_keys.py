@@ -8,7 +8,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.model.command import Command, Event
-from orch.model.command_access import RootKeyUpsert
+from orch.model.command_secrets import RootKeyUpsert
 from orch.model.values import SECOND
 from orch.state.snapshot import Snapshot
 

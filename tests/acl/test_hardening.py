@@ -8,7 +8,8 @@ import pytest
 
 from orch.acl.hardening import HostFacts, checklist
 from orch.model.command import ACLPolicyUpsert, Command, NamespaceUpsert, NodeRegister
-from orch.model.command_access import ACLAuthMethodsUpsert, ACLTokenBootstrap, RootKeyUpsert
+from orch.model.command_access import ACLAuthMethodsUpsert, ACLTokenBootstrap
+from orch.model.command_secrets import RootKeyUpsert
 from orch.model.node import DriverInfo
 from orch.model.security import ACLAuthMethod, ACLPolicy, ACLToken, Namespace, NamespaceCapabilities, RootKey
 from tests.broker.cluster import Cluster, make_node

@@ -11,7 +11,7 @@ from orch.actors.clock import Clock, Ids
 from orch.actors.messages import ReadVariables
 from orch.actors.secrets import Secrets
 from orch.model.command import ACLPolicyUpsert, ApplyPlanResults, VarApplyState
-from orch.model.command_access import RootKeyUpsert
+from orch.model.command_secrets import RootKeyUpsert
 from orch.model.errors import Forbidden
 from orch.model.security import ACLPolicy
 from orch.storage.keyring import Keyring

@@ -13,7 +13,7 @@ from orch.interfaces import Write
 from orch.model.alloc import Allocation
 from orch.model.codec import encode_command
 from orch.model.command import NodePoolUpsert
-from orch.model.command_access import RootKeyUpsert
+from orch.model.command_secrets import RootKeyUpsert
 from orch.model.node import NodePool
 from orch.model.security import RootKey
 from orch.raft.messages import Entry, HardState

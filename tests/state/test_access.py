@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from orch.model import command as commands
 from orch.model import command_access as access
 from orch.model.command import ACLPolicyUpsert, Command
 from orch.model.errors import Conflict, NotFound, UserError
@@ -77,15 +78,15 @@ def test_one_time_tokens_are_removed_on_use_or_expiry() -> None:
 
 
 def test_new_root_key_replaces_the_active_key_which_cannot_be_deleted_while_active() -> None:
-    made = [access.RootKeyUpsert(root_key=RootKey(key_id=name, state="active")) for name in ("a", "b")]
-    view = after(*made, access.RootKeyDelete(key_id="a"))
+    made = [commands.RootKeyUpsert(root_key=RootKey(key_id=name, state="active")) for name in ("a", "b")]
+    view = after(*made, commands.RootKeyDelete(key_id="a"))
     assert [(key.key_id, key.state) for key in view.root_keys()] == [("b", "active")]
     with pytest.raises(Conflict, match="is the active key"):
-        after(*made, access.RootKeyDelete(key_id="b"))
+        after(*made, commands.RootKeyDelete(key_id="b"))
 
 
 def test_autopilot_config_update_honors_check_and_set() -> None:
-    first = access.AutopilotConfigUpdate(config=AutopilotConfig(min_quorum=3), cas=True)
+    first = commands.AutopilotConfigUpdate(config=AutopilotConfig(min_quorum=3), cas=True)
     assert after(first).autopilot_config() == AutopilotConfig(min_quorum=3, create_index=1, modify_index=1)
     with pytest.raises(Conflict):
         after(first, first)

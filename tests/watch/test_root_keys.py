@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from orch.model.command_access import RootKeyDelete, RootKeyUpsert
+from orch.model.command_secrets import RootKeyDelete, RootKeyUpsert
 from orch.model.security import RootKey
 from orch.state.store import StateStore
 from orch.watch.root_keys import RETRY, KeyPublisher

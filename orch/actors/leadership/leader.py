@@ -296,7 +296,7 @@ class Leader:
 
         Raises: NotHeld, also when the scheduler must first reload its view.
         """
-        self._check_holder(request.eval_id, request.token)
+        self._check_delivery(request.eval_id, request.token)
         if not self._replica.store.covers(request.view_index):
             raise NotHeld("the scheduler's view is too old and must be reloaded")
         evaluation = self._replica.store.snapshot().eval(request.eval_id)
@@ -320,7 +320,7 @@ class Leader:
 
     async def update_evals(self, request: UpdateEvals) -> None:
         """Write the evaluation that a scheduler has dequeued, and its follow-up evaluations."""
-        self._check_holder(request.eval_id, request.token)
+        self._check_delivery(request.eval_id, request.token)
         if request.reblock:
             for evaluation in request.evals:
                 self.queues.reblock(evaluation, request.token, now=self._clock.now())
@@ -348,7 +348,7 @@ class Leader:
         self.link.wake()
         self._changed.set()
 
-    def _check_holder(self, eval_id: str, token: str) -> None:
+    def _check_delivery(self, eval_id: str, token: str) -> None:
         if self.queues.broker.outstanding(eval_id) != token:
             raise NotHeld(f"evaluation {eval_id} has been dequeued by another scheduler")
 

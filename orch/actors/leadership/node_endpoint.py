@@ -216,8 +216,10 @@ class NodeEndpoint:
     async def release_purged(self, node_ids: Collection[str], synced: int, stopping: Collection[str] = ()) -> None:
         """Stop counting the purged allocations of nodes that know the state at `synced`, except those `stopping`."""
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
-        holders = node_ids if len(node_ids) == 1 else [one for one in snapshot.purged_allocs() if one in node_ids]
-        ids = sorted(one for node in holders for one in stopped_on(snapshot, node, synced=synced, stopping=stopping))
+        with_purged = node_ids if len(node_ids) == 1 else [one for one in snapshot.purged_allocs() if one in node_ids]
+        ids = sorted(
+            one for node in with_purged for one in stopped_on(snapshot, node, synced=synced, stopping=stopping)
+        )
         parts = (tuple(ids[at : at + MAX_IDS]) for at in range(0, len(ids), MAX_IDS))
         await self._write(PurgedAllocsRelease(alloc_ids=part, time=now) for part in parts)
 

@@ -1,29 +1,29 @@
-"""CSI volumes, snapshots and plugins. Handlers call the controller plugin through the node that runs it."""
+"""CSI volumes: read, register, create, delete and detach."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 from msgspec.structs import replace
 
 from orch.actors.server import Server
-from orch.api.encoding.stubs import alloc_stub
 from orch.api.encoding.wire import full
+from orch.api.endpoints.csi_plugins import alloc_stubs, ask_plugin, paging
 from orch.api.endpoints.rejections import as_rejection
 from orch.api.server.idempotency import first_reply, kept
 from orch.api.server.if_match import if_match, if_match_param
 from orch.api.server.node_proxy import ask_host
 from orch.api.server.pagination import BY_ID, page
-from orch.api.server.permissions import PUBLIC, level, somewhere, spaces
+from orch.api.server.permissions import PUBLIC, somewhere, spaces
 from orch.api.server.query import FALSE, TRUE, Query, Rejected
 from orch.api.server.routes import ANY_METHOD, ApiResponse, Found, ask, call, read
 from orch.client import objects
 from orch.model import csi
-from orch.model.codec import pack, unpack
+from orch.model.codec import unpack
 from orch.model.errors import BadRequest, NotFound
 from orch.model.record import Record
-from orch.model.volume import CSIPlugin, CSIVolume, Topology, TopologyRequest, VolumeCapability
+from orch.model.volume import CSIVolume, Topology, TopologyRequest, VolumeCapability
 from orch.model.write_responses import WriteResponse
 from orch.requests.csi import (
     DeregisterCSIVolume,
@@ -32,7 +32,6 @@ from orch.requests.csi import (
     check_detachable,
     check_unclaimed,
     check_volume,
-    find_controller,
     find_plugin,
     needs_expansion,
     updated_volume,
@@ -44,8 +43,6 @@ from orch.state.results import PluginStatus, plugin_status
 from orch.state.snapshot import Snapshot
 from orch.watch.volumes import claims_of
 
-PLUGIN_SECONDS: Final = 120.0
-"""How long a plugin may take to create a volume or a snapshot."""
 STUB: Final = (
     "ID", "Namespace", "Name", "ExternalID", "Topologies", "AccessMode", "AttachmentMode", "Schedulable", "PluginID",
     "Provider", "ControllerRequired", "ControllersHealthy", "NodesHealthy", "ResourceExhausted", "CreateIndex",
@@ -60,11 +57,6 @@ STUB: Final = (
 def _volume_json(state: Snapshot, volume: CSIVolume) -> dict[str, Any]:
     """A volume with its plugin's status."""
     return {**full(volume), **full(plugin_status(state, volume.plugin_id))}
-
-
-def _alloc_stubs(state: Snapshot, ids: Sequence[str]) -> list[dict[str, Any]]:
-    allocs = (state.alloc(alloc_id) for alloc_id in ids)
-    return [alloc_stub(alloc, state.job_of(alloc)) for alloc in allocs if alloc is not None]
 
 
 def list_csi_volumes(state: Snapshot, query: Query) -> Found:
@@ -96,7 +88,7 @@ def one_volume(state: Snapshot, query: Query) -> Found:
         return Found(missing="volume not found: see `orch volume status`", index=state.table_index("csi_volumes"))
 
     def body() -> Any:
-        users = _alloc_stubs(state, (*volume.read_allocs, *volume.write_allocs))
+        users = alloc_stubs(state, (*volume.read_allocs, *volume.write_allocs))
         return _volume_json(state, volume) | {"Allocations": users}
 
     return Found(body, max(volume.modify_index, state.table_index("csi_plugins")))
@@ -208,7 +200,7 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
         volume = updated_volume(known, volume)
     if not needs_expansion(volume):
         return volume
-    response = await _ask_plugin(
+    response = await ask_plugin(
         server, volume.plugin_id, "ControllerExpandVolume", csi.expand_volume(volume), "supports_expand"
     )
     capacity = response.get("capacity_bytes", volume.requested_capacity_min)
@@ -216,14 +208,6 @@ async def _as_wanted(server: Server, volume: CSIVolume) -> CSIVolume:
         about = {"alloc_id": claim.allocation_id, "namespace": volume.namespace, "volume_id": volume.id}
         await ask_host(server, claim.node_id, "host.expand_volume", **about, least=capacity)
     return replace(volume, capacity=capacity)
-
-
-async def _ask_plugin(server: Server, plugin_id: str, method: str, request: csi.Message, ability: str = "") -> Any:
-    """Call a controller of the plugin. Raises: Rejected for a user's error, SystemFailure."""
-    about = {"plugin": plugin_id, "method": method, "request": request}
-    with as_rejection():
-        node = find_controller(server.state(), plugin_id, ability)
-        return unpack(await server.ask_node(node, "host.csi", pack(about), timeout=PLUGIN_SECONDS), Any)
 
 
 @call(
@@ -241,7 +225,7 @@ async def register_csi(server: Server, query: Query) -> Any:
     for volume in volumes:
         if find_plugin(server.state(), volume.plugin_id).controller_required:
             request = csi.validate_volume(volume)
-            response = await _ask_plugin(server, volume.plugin_id, "ValidateVolumeCapabilities", request)
+            response = await ask_plugin(server, volume.plugin_id, "ValidateVolumeCapabilities", request)
             if "confirmed" not in response:
                 why = response.get("message") or "no reason given"
                 raise Rejected(f'the plugin "{volume.plugin_id}" cannot use volume "{volume.id}" like this: {why}')
@@ -264,7 +248,7 @@ async def create_csi(server: Server, query: Query) -> Any:
             made.append(await _as_wanted(server, volume))
             continue
         request = csi.create_volume(volume)
-        response = await _ask_plugin(server, volume.plugin_id, "CreateVolume", request, "supports_create_delete")
+        response = await ask_plugin(server, volume.plugin_id, "CreateVolume", request, "supports_create_delete")
         found = response.get("volume", {})
         made.append(
             replace(
@@ -307,7 +291,7 @@ async def delete_csi(server: Server, query: Query) -> WriteResponse:
     with as_rejection():
         check_unclaimed(volume)
     request = {"volume_id": volume.external_id, "secrets": {**volume.secrets, **query.plugin_secrets}}
-    await _ask_plugin(server, volume.plugin_id, "DeleteVolume", request, "supports_create_delete")
+    await ask_plugin(server, volume.plugin_id, "DeleteVolume", request, "supports_create_delete")
     return await ask(server, DeregisterCSIVolume(volume.namespace, volume.id))
 
 
@@ -328,11 +312,7 @@ async def detach_csi(server: Server, query: Query) -> WriteResponse:
     return await ask(server, DetachCSIVolume(volume.namespace, volume.id, node))
 
 
-# --- plugins and snapshots --------------------------------------------------------------------------------------------
-
-
-def _paging(query: Query) -> csi.Message:
-    return {"max_entries": query.per_page, "starting_token": query.text("next_token")}
+# --- the provider's volumes -------------------------------------------------------------------------------------------
 
 
 @call(
@@ -344,9 +324,7 @@ def _paging(query: Query) -> csi.Message:
 )
 async def external(server: Server, query: Query) -> Any:
     """List the volumes in a CSI plugin's storage provider, whether or not they are registered."""
-    response = await _ask_plugin(
-        server, query.text("plugin_id"), "ListVolumes", _paging(query), "supports_list_volumes"
-    )
+    response = await ask_plugin(server, query.text("plugin_id"), "ListVolumes", paging(query), "supports_list_volumes")
     return {
         "Volumes": [_external(one) for one in response.get("entries", ())],
         "NextToken": response.get("next_token", ""),
@@ -366,136 +344,3 @@ def _external(entry: Mapping[str, Any]) -> dict[str, Any]:
         "IsAbnormal": condition.get("abnormal", False),
         "Status": condition.get("message", ""),
     }
-
-
-class SnapshotRequest(Record):
-    """A volume snapshot to create."""
-
-    source_volume_id: str = ""
-    plugin_id: str = ""
-    name: str = ""
-    secrets: Mapping[str, str] = {}
-    parameters: Mapping[str, str] = {}
-
-
-class CSISnapshotCreateRequest(Record):
-    """Snapshots to create."""
-
-    snapshots: tuple[SnapshotRequest, ...] = ()
-
-
-@call(
-    "/v1/volumes/snapshot",
-    needs=spaces("csi-write-volume"),
-    gives=objects.CSISnapshotCreateResponse,
-    takes=CSISnapshotCreateRequest,
-)
-async def create_snapshots(server: Server, query: Query) -> Any:
-    """Create volume snapshots through their plugins."""
-    made = []
-    for wanted in query.read(CSISnapshotCreateRequest).snapshots:
-        volume = server.state().csi_volume(query.namespace, wanted.source_volume_id)
-        if volume is None:
-            raise Rejected(f'volume "{wanted.source_volume_id}" not found: see `orch volume status`')
-        request = {
-            "source_volume_id": volume.external_id,
-            "name": wanted.name,
-            "secrets": {**volume.secrets, **wanted.secrets},
-            "parameters": dict(wanted.parameters),
-        }
-        response = await _ask_plugin(
-            server, volume.plugin_id, "CreateSnapshot", request, "supports_create_delete_snapshot"
-        )
-        known = {"SourceVolumeID": volume.id, "Name": wanted.name}
-        made.append(_snapshot(response.get("snapshot", {}), volume.plugin_id) | known)
-    return {"Snapshots": made}
-
-
-def _snapshot(found: Mapping[str, Any], plugin_id: str) -> dict[str, Any]:
-    return {
-        "ID": found.get("snapshot_id", ""),
-        "ExternalSourceVolumeID": found.get("source_volume_id", ""),
-        "SizeBytes": found.get("size_bytes", 0),
-        "CreateTime": found.get("creation_time", {}).get("seconds", 0),
-        "IsReady": found.get("ready_to_use", False),
-        "SourceVolumeID": "",
-        "PluginID": plugin_id,
-        "Name": "",
-    }
-
-
-@call(
-    "/v1/volumes/snapshot",
-    methods=("GET",),
-    needs=spaces("csi-write-volume"),
-    gives=objects.CSISnapshotListResponse,
-    params={"plugin_id": str, "per_page": int, "next_token": str},
-)
-async def list_snapshots(server: Server, query: Query) -> Any:
-    """List a plugin's snapshots."""
-    plugin = query.text("plugin_id")
-    request = {**_paging(query), "secrets": dict(query.plugin_secrets)}
-    response = await _ask_plugin(server, plugin, "ListSnapshots", request, "supports_list_snapshots")
-    found = [_snapshot(one.get("snapshot", {}), plugin) for one in response.get("entries", ())]
-    return {"Snapshots": found, "NextToken": response.get("next_token", "")}
-
-
-@call(
-    "/v1/volumes/snapshot",
-    methods=("DELETE",),
-    needs=spaces("csi-write-volume"),
-    gives=None,
-    params={"plugin_id": str, "snapshot_id": str},
-)
-async def delete_snapshot(server: Server, query: Query) -> Any:
-    """Delete a volume snapshot through its plugin."""
-    request = {"snapshot_id": query.text("snapshot_id"), "secrets": dict(query.plugin_secrets)}
-    plugin = query.text("plugin_id")
-    await _ask_plugin(server, plugin, "DeleteSnapshot", request, "supports_create_delete_snapshot")
-
-
-# --- plugins ---------------------------------------------------------------------------------------------------------
-
-
-def _plugin_json(plugin: CSIPlugin) -> dict[str, Any]:
-    shown: dict[str, Any] = full(plugin)
-    return shown | {
-        "ControllersHealthy": plugin.controllers_healthy,
-        "ControllersExpected": len(plugin.controllers),
-        "NodesHealthy": plugin.nodes_healthy,
-        "NodesExpected": len(plugin.nodes),
-    }
-
-
-@read(
-    "/v1/plugins", needs=level("plugin", "list"), gives=list[objects.CSIPluginListStub], params={"type": Literal["csi"]}
-)
-def plugins(state: Snapshot, query: Query) -> Found:
-    """List the running CSI plugins."""
-    match query.text("type"):
-        case "":
-            return Found([], is_bare=True)
-        case "csi":
-            found = sorted((one for one in state.csi_plugins() if one.id.startswith(query.text("prefix"))), key=_id)
-            details = ("Version", "Controllers", "Nodes")
-            shown = [{key: value for key, value in _plugin_json(one).items() if key not in details} for one in found]
-            return Found(shown, state.table_index("csi_plugins"))
-    return Found(None, is_bare=True)
-
-
-def _id(plugin: CSIPlugin) -> str:
-    return plugin.id
-
-
-@read("/v1/plugin/csi/{plugin_id}", needs=level("plugin", "read"), gives=objects.CSIPlugin)
-def one_plugin(state: Snapshot, query: Query) -> Found:
-    """One plugin, with its nodes and its health on each."""
-    plugin = state.csi_plugin(query.path["plugin_id"])
-    if plugin is None:
-        return Found(missing="CSI plugin not found: see `orch plugin status`", index=state.table_index("csi_plugins"))
-    allocs = dict.fromkeys(info.alloc_id for part in (plugin.controllers, plugin.nodes) for info in part.values())
-
-    def body() -> Any:
-        return _plugin_json(plugin) | {"Allocations": _alloc_stubs(state, tuple(allocs))}
-
-    return Found(body, plugin.modify_index)

@@ -76,7 +76,7 @@ async def server_metrics(server: Server, *, connections: int = 0, with_leader: b
     found = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
-            found += unpack(await server.handle("tell", pack(LeaderOperation(what="metrics"))), list[Measure])
+            found += unpack(await server.handle("leader.operate", pack(LeaderOperation(what="metrics"))), list[Measure])
             found += autopilot_measures(await server.group_health())
             found += cluster_measures(server.state(), server.clock.now())
     return own + await in_time_slices(_labelled(found, host))

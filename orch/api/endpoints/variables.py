@@ -216,7 +216,9 @@ async def _renew(server: Server, query: Query, held: StoredVariable) -> Any:
     if found.lock.id != held.lock.id:
         raise Conflict("the variable is locked: send its lock ID, or wait for the release")
     try:
-        await server.handle("tell", pack(LeaderOperation(what="renew", lock=(held.namespace, held.path, held.lock.id))))
+        await server.handle(
+            "leader.operate", pack(LeaderOperation(what="renew", lock=(held.namespace, held.path, held.lock.id)))
+        )
     except Conflict as error:
         raise Conflict("the lock has expired or was released: acquire the lock again") from error
     return _about(found, query, held.lock.id)

@@ -51,7 +51,7 @@ async def leader_address(server: Server) -> str:
 
 async def call_leader(server: Server, what: str) -> LeaderFacts | None:
     """Send the leader a request that is not a write. Raises: NoLeader, or the leader's error."""
-    return unpack(await server.handle("tell", pack(LeaderOperation(what=what))), LeaderFacts | None)  # type: ignore[arg-type]  # a union is a type for msgspec
+    return unpack(await server.handle("leader.operate", pack(LeaderOperation(what=what))), LeaderFacts | None)  # type: ignore[arg-type]  # a union is a type for msgspec
 
 
 def full_name(facts: ServerFacts) -> str:

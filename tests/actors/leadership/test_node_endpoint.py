@@ -43,7 +43,7 @@ async def test_a_node_gets_all_its_allocations_once_and_then_only_changes(tmp_pa
 
         await cluster.server.ask("job.deregister", {"JobID": "old", "Purge": True})
         await until(lambda: statuses("old") in ([], ["complete", "complete"]))
-        await cluster.server.handle("tell", pack(LeaderOperation(what="gc")))
+        await cluster.server.handle("leader.operate", pack(LeaderOperation(what="gc")))
         await until(lambda: statuses("old") == [])
         last = await poll(cluster, second.index)
         assert set(last.removed) == {alloc.id for alloc in first.allocs}

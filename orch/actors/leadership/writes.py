@@ -1,0 +1,52 @@
+"""The leader's side of a user's write: lock, decide, propose, and record the response."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import nullcontext
+from typing import final
+
+from msgspec import Raw
+from msgspec.structs import replace
+
+from orch.actors import large_writes
+from orch.actors.consensus.replica import Replica
+from orch.actors.leadership.check_and_set import settle
+from orch.actors.leadership.keyed_lock import KeyedLock
+from orch.actors.messages import Ask
+from orch.model.codec import together
+from orch.model.command_base import IdempotencyRecord
+from orch.model.errors import NoLeader
+from orch.requests import Context
+from orch.requests.stored import recorded_response
+
+
+@final
+class Writes:
+    """Executes the operations of `requests/`. The locks outlive a term, because a write in flight may too."""
+
+    def __init__(self, context: Callable[[], Context]) -> None:
+        self._context = context
+        self._locks = KeyedLock()
+
+    async def decide(self, message: Ask, replica: Replica) -> Raw:
+        """Decide on the current state and write the result. A repeated request gets its recorded response."""
+        request = await large_writes.request_of(message)
+        subject = request.subject()
+        async with self._locks.take(subject) if any(subject) else nullcontext():
+            if (known := replica.store.snapshot().receipt(message.request_id)) is not None:
+                return Raw(recorded_response(known))
+            context = await large_writes.with_checked_job(request, replica.store.snapshot(), self._context())
+            await settle(replica, request.guarded_object())
+            commands, respond = request.execute(replica.store.snapshot(), context)
+            if not commands:
+                return Raw(request.pack_response(respond(replica.store.snapshot().index)))
+            await large_writes.encode_ahead(request, commands)
+            if replica.core.status().successor:
+                raise NoLeader  # leadership is being transferred, so the request is retried with the next leader
+            response = request.pack_response(respond(replica.next_index))
+            record = IdempotencyRecord(request_id=message.request_id, answer=response) if message.request_id else None
+            await replica.propose(replace(together(commands), receipt=record))
+            # this write's record, or a concurrent duplicate's if the request was in flight twice
+            written = replica.store.snapshot().receipt(message.request_id)
+            return Raw(response if written is None else recorded_response(written))

@@ -1,0 +1,86 @@
+"""CSI plugins: their status, and calls to a controller through the node that runs it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, Literal
+
+from orch.actors.server import Server
+from orch.api.encoding.stubs import alloc_stub
+from orch.api.encoding.wire import full
+from orch.api.endpoints.rejections import as_rejection
+from orch.api.server.permissions import level
+from orch.api.server.query import Query
+from orch.api.server.routes import Found, read
+from orch.client import objects
+from orch.model import csi
+from orch.model.codec import pack, unpack
+from orch.model.volume import CSIPlugin
+from orch.requests.csi import (
+    find_controller,
+)
+from orch.state.snapshot import Snapshot
+
+PLUGIN_SECONDS: Final = 120.0
+"""How long a plugin may take to create a volume or a snapshot."""
+
+
+async def ask_plugin(server: Server, plugin_id: str, method: str, request: csi.Message, ability: str = "") -> Any:
+    """Call a controller of the plugin. Raises: Rejected for a user's error, SystemFailure."""
+    about = {"plugin": plugin_id, "method": method, "request": request}
+    with as_rejection():
+        node = find_controller(server.state(), plugin_id, ability)
+        return unpack(await server.ask_node(node, "host.csi", pack(about), timeout=PLUGIN_SECONDS), Any)
+
+
+def paging(query: Query) -> csi.Message:
+    """The request's page, as the fields of a list request to a plugin."""
+    return {"max_entries": query.per_page, "starting_token": query.text("next_token")}
+
+
+def alloc_stubs(state: Snapshot, ids: Sequence[str]) -> list[dict[str, Any]]:
+    """The stubs of the allocations that exist among these IDs."""
+    allocs = (state.alloc(alloc_id) for alloc_id in ids)
+    return [alloc_stub(alloc, state.job_of(alloc)) for alloc in allocs if alloc is not None]
+
+
+def _plugin_json(plugin: CSIPlugin) -> dict[str, Any]:
+    shown: dict[str, Any] = full(plugin)
+    return shown | {
+        "ControllersHealthy": plugin.controllers_healthy,
+        "ControllersExpected": len(plugin.controllers),
+        "NodesHealthy": plugin.nodes_healthy,
+        "NodesExpected": len(plugin.nodes),
+    }
+
+
+@read(
+    "/v1/plugins", needs=level("plugin", "list"), gives=list[objects.CSIPluginListStub], params={"type": Literal["csi"]}
+)
+def plugins(state: Snapshot, query: Query) -> Found:
+    """List the running CSI plugins."""
+    match query.text("type"):
+        case "":
+            return Found([], is_bare=True)
+        case "csi":
+            found = sorted(
+                (one for one in state.csi_plugins() if one.id.startswith(query.text("prefix"))), key=lambda one: one.id
+            )
+            details = ("Version", "Controllers", "Nodes")
+            shown = [{key: value for key, value in _plugin_json(one).items() if key not in details} for one in found]
+            return Found(shown, state.table_index("csi_plugins"))
+    return Found(None, is_bare=True)
+
+
+@read("/v1/plugin/csi/{plugin_id}", needs=level("plugin", "read"), gives=objects.CSIPlugin)
+def one_plugin(state: Snapshot, query: Query) -> Found:
+    """One plugin, with its nodes and its health on each."""
+    plugin = state.csi_plugin(query.path["plugin_id"])
+    if plugin is None:
+        return Found(missing="CSI plugin not found: see `orch plugin status`", index=state.table_index("csi_plugins"))
+    allocs = dict.fromkeys(info.alloc_id for part in (plugin.controllers, plugin.nodes) for info in part.values())
+
+    def body() -> Any:
+        return _plugin_json(plugin) | {"Allocations": alloc_stubs(state, tuple(allocs))}
+
+    return Found(body, plugin.modify_index)
