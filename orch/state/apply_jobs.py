@@ -140,14 +140,14 @@ def tag_version(command: JobVersionTagUpdate, view: Snapshot, *, into: Tables) -
     """Tag or untag a job version. A tag names at most one version."""
     key = (command.namespace, command.job_id)
     versions = view.job_versions(*key)
-    tagged = next((v for v in versions if v.version_tag is not None and v.version_tag.name == command.name), None)
+    with_tag = next((v for v in versions if v.version_tag is not None and v.version_tag.name == command.name), None)
     if command.tag is None:
-        if tagged is None:
+        if with_tag is None:
             raise NotFound(f'no version of job "{command.job_id}" has the tag "{command.name}"')
-        version = tagged.version
+        version = with_tag.version
     else:
         version = command.version
-        if tagged is not None and tagged.version != version:
+        if with_tag is not None and with_tag.version != version:
             raise Conflict(
                 f'another version of job "{command.job_id}" has the tag "{command.name}": unset the tag first'
             )
