@@ -46,6 +46,8 @@ def test_three_faults_lose_nothing_and_need_no_operator():
 
 @pytest.mark.extended
 def test_twenty_faults_lose_nothing_and_need_no_operator():
-    from benchmarks.campaign.faults import draw
+    from benchmarks.campaign.faults import draw, parse
 
-    shutil.rmtree(run_without_violations(draw(20, seed=1)))
+    # The head closes idle connections during the partition, and must still announce the restarted server.
+    faults = [parse("isolate:head:45"), parse("kill-server:head:1"), *draw(18, seed=1, durations=(5, 20))]
+    shutil.rmtree(run_without_violations(faults))
