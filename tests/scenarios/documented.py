@@ -71,6 +71,20 @@ SERVICE: Final = "".join((
         task("side", FOREVER, block("env", "VERSION = var.version")),
     ), type="service"),
 ))  # fmt: skip
+_GROUP: Final = (
+    block("update", "canary = var.version - 1", min_healthy_time="100ms"),
+    block("network", block('port "web"')),
+    task(
+        "main",
+        f"echo out-$NOMAD_GROUP_NAME; echo error-$NOMAD_GROUP_NAME >&2; {FOREVER}",
+        block("env", "VERSION = var.version")
+        + block('action "read"', command="/bin/sh", args=["-c", "tty; head -1; echo end-$NOMAD_GROUP_NAME"])
+        + block('action "slow"', command="/bin/sh", args=["-c", "sleep 3; echo late"]),
+    ),
+)
+GROUPS: Final = block('variable "version"', default=1) + block(
+    'job "@JOB@"', block('group "g"', *_GROUP), block('group "h"', *_GROUP)
+)
 BATCH: Final = block('job "@JOB@"', block("parameterized", meta_required=["a"]), task("main", "true"), type="batch")
 _INVOKED: Final = re.compile(r"\b(?:n|code|quiet) ((?:[a-z][a-z-]* ?)+)")
 _PODMAN_PREFIX: Final = re.compile(r"^\S+ stdout (?:P (.*)\n|F ?)", re.M)
@@ -79,6 +93,8 @@ _SHORT: Final = {"run": "job run", "stop": "job stop", "exec": "alloc exec", "ac
 
 COVERED: Final[dict[str, tuple[str, ...]]] = {}
 """The pages of each row that was added."""
+SCRIPTS: Final[list[str]] = []
+"""The scripts of the command rows."""
 DIFFERENCES: Final[list[str]] = []
 """The subjects that docs/migration.md must list."""
 
@@ -122,12 +138,16 @@ def add(
     scenarios.add(row, alone=alone)
 
 
-def add_commands(scenarios: Scenarios, rows: Mapping[str, tuple[str, str]], *, alone: bool = False) -> None:
+def add_commands(
+    scenarios: Scenarios, rows: Mapping[str, tuple[str, str]], *, missing: str = "", alone: bool = False
+) -> None:
     """A row covers the pages of the commands that its script runs."""
     for name, (script, expected) in rows.items():
+        SCRIPTS.append(script)
         found = (tree.find(tuple(words.split()))[0] for words in _INVOKED.findall(script))
         pages = (f"command {_SHORT.get(one, one)}" for one in found if one and not tree.is_group(one))
-        add(scenarios, f"command-{name}", pages, partial(check_command, script, expected), alone=alone)
+        row = partial(check_command, script, expected)
+        add(scenarios, f"command-{name}", pages, row, missing=missing, alone=alone)
 
 
 def check_task(driver: str, case: Case, run: Run, job: str = "") -> None:
@@ -147,8 +167,8 @@ def check_task(driver: str, case: Case, run: Run, job: str = "") -> None:
 
 
 def check_command(script: str, expected: str, run: Run) -> None:
-    (run.directory / "job.hcl").write_text(run.expand(SERVICE))
-    (run.directory / "batch.hcl").write_text(run.expand(BATCH))
+    for name, text in {"job": SERVICE, "batch": BATCH, "groups": GROUPS}.items():
+        (run.directory / f"{name}.hcl").write_text(run.expand(text))
     env = {name: os.getenv(name, "") for name in os.environ if not name.startswith(("ORCH_", "NOMAD_"))}
     env |= {"NOMAD_ADDR": run.address, "NOMAD_TOKEN": MANAGEMENT, "J": run.job, "HOME": str(run.directory)}
     env |= {"PYTHON": sys.executable, "ROOT": str(Path(__file__).parents[2]), "CHECKPOINT_DISABLE": "1"}
@@ -156,7 +176,7 @@ def check_command(script: str, expected: str, run: Run) -> None:
         ["bash", "-c", PRELUDE + script], cwd=run.directory, env=env, stdin=subprocess.DEVNULL, capture_output=True,
         text=True, timeout=4 * TIMEOUT, check=False,
     )  # fmt: skip
-    assert " ".join(done.stdout.split()) == expected, done.stderr[-2000:]
+    assert " ".join(done.stdout.split()) == expected, done.stdout + done.stderr[-2000:]
 
 
 def check_rule(rule: Rule, run: Run) -> None:

@@ -45,6 +45,7 @@ FLAGS: Final = {
         "canary; quiet deployment fail -detach $D; n deployment status -monitor $D | grep -cm1 failed",
         "1",
     ),
+    "deployment_fail_follows_its_evaluation": ("canary; code deployment fail $D", "2"),
     "eval_pages": (
         _PAGES + "up; quiet job eval $J; pages eval list -job $J -per-page 1;"
         "for f in '' \"$T\"; do n eval list -job $J -per-page 1 $f -t '{{range .}}{{.ID}}{{end}}'; done | uniq | wc -l",

@@ -335,6 +335,8 @@ def answering(plugin: Plugin, method: str) -> Any:
                 context.abort(rejected.code, str(rejected))
             if "Get" not in method and method != "Probe":
                 plugin.state["calls"].append(f"{method} {plugin.node}")
+                given = {name: dict(getattr(request, name, {})) for name in ("secrets", "parameters")}
+                plugin.state.setdefault("last", {})[method] = given
         hold = plugin.folder / "hold"
         while hold.exists() and hold.read_text() == method:
             (plugin.folder / "held").touch()

@@ -1,0 +1,137 @@
+"""The flags of commands that Nomad lacks, and those that orch accepts without an effect."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from orch.cli import tree
+from orch.cli.command import load
+from tests.scenarios.documented_effects import hides
+from tests.scenarios.documented_families import JOB, NODES
+
+_SETTINGS: Final = {
+    "-cpus 3": ".Resources.Cores == 3 or .Orch.CPUs == 3",
+    "-gpus 2": ".Resources.Devices[0].Count == 2",
+    "-memory 77MiB": ".Resources.MemoryMB == 77",
+    "-env A=own": '.Env.A == "own"',
+    "-secret HIDDEN": '.Env.HIDDEN | contains("secret")',
+    "-volume data:/own": '.VolumeMounts[0].Destination == "/own"',
+    "-image own:1": '.Config.image == "own:1"',
+    "-rdma": 'any(.Resources.Devices[]; .Name == "rdma")',
+    "-kill-signal SIGUSR1": '.KillSignal == "SIGUSR1"',
+    "-kill-timeout 17s": ".KillTimeout == 17e9",
+    "-checkpoint own": '.Orch.Checkpoint | endswith("/own")',
+}
+"""A flag of `run` and `shell`, and a jq condition for the task that they submit."""
+_GROUP_SETTINGS: Final = {
+    "-port 7007": ".Networks[0].DynamicPorts[0].To == 7007",
+    "-network bridge": '.Networks[0].Mode == "bridge"',
+    "-time-limit 7m": ".MaxRunDuration == 420e9",
+}
+_JOB_SETTINGS: Final = {
+    "-node-pool $J": ".NodePool == env.J",
+    "-priority 70": ".Priority == 70",
+    "-meta a=own": '.Meta.a == "own"',
+    "-min-run-duration 3m": "any(.. | objects; .MinRunDuration == 180e9)",
+    "-notify $J": "any(.Orch | .. | strings; . == env.J)",
+}
+_ONE_NODE: Final = {
+    **{flag: f".TaskGroups[0].Tasks[0] | {test}" for flag, test in _SETTINGS.items()},
+    **{flag: f".TaskGroups[0] | {test}" for flag, test in _GROUP_SETTINGS.items()},
+    **_JOB_SETTINGS,
+}
+_ONLY_RUN: Final = {
+    "-retries 7": ".TaskGroups[0].RestartPolicy.Attempts == 7",
+    "-fail-on-exit-code 71": "any(.. | numbers; . == 71)",
+    "-output-path own": '.TaskGroups[0].Tasks[0].Orch.Outputs[0] | endswith("/own")',
+}
+_POOL: Final = {"-node-pool $J": ".NodePool == env.J"}
+_NAMESPACE: Final = """
+echo "node_pool \\"$J\\" {}" | quiet node pool apply -; quiet namespace apply $J; export NOMAD_NAMESPACE=$J HIDDEN=a
+quiet webhook apply -url $NOMAD_ADDR $J; mkdir work; cd work;
+"""
+"""A namespace and an empty node pool, in which a run stays queued."""
+
+
+def _submits(command: str, settings: dict[str, str]) -> tuple[str, str]:
+    """A row that prints each flag whose condition the submitted job does not meet."""
+    line = f"n {command.replace('?', ' '.join(settings))}"
+    tests = (f"jq -e '{test}' ../job >&2 || echo {flag.split()[0]};" for flag, test in settings.items())
+    script = (
+        f"{_NAMESPACE} {line} >&2 & eventually is 1 jobs?namespace=$J length; I=$(api jobs?namespace=$J .[0].ID);"
+        f"api job/$I?namespace=$J . >../job; kill $(pgrep -P $!) 2>/dev/null; quiet job stop -detach -purge $I; wait;"
+    )
+    return script + "".join(tests) + "echo end; jq -c 'del(.. | .Templates?, nulls)' ../job >&2", "end"
+
+
+SUBMISSIONS: Final = {
+    f"{command.split()[0]}_{name}": _submits(command, settings)
+    for command, more in {"run -detach ? -- true": _ONLY_RUN, "shell ?": {}}.items()
+    for name, settings in {
+        "on_one_node": _ONE_NODE | more,
+        "as_a_gang": _POOL | {"-nodes 3": ".TaskGroups[0].Count == 3"},
+        "with_ray": _POOL | {"-ray": ".TaskGroups[0].Tasks[0].Resources.MemoryMB == 4096"},
+    }.items()
+}
+
+_WHEEL: Final = r"""
+mkdir -p work w/own-1.dist-info; cd w; echo 'print("imported")' >own.py; : >own-1.dist-info/RECORD
+printf 'Metadata-Version: 2.1\nName: own\nVersion: 1\n' >own-1.dist-info/METADATA
+printf 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n' >own-1.dist-info/WHEEL
+$PYTHON -m zipfile -c ../work/own-1-py3-none-any.whl own.py own-1.dist-info; cd ../work
+echo ./own-1-py3-none-any.whl >needs;
+"""
+"""A local wheel of the module `own`."""
+_OFFLINE: Final = "-env PIP_NO_INDEX=1 -env UV_OFFLINE=1"
+_IMPORT: Final = "python -c 'import own'"
+OWN_OPTIONS: Final = {
+    "packages": (_WHEEL, {
+        f"n run {_OFFLINE} [-pip ./own-1-py3-none-any.whl] -- {_IMPORT}; :": "imported",
+        f"n run {_OFFLINE} [-requirements needs] -- {_IMPORT}; :": "imported",
+        f'echo "{_IMPORT}" | n shell {_OFFLINE} [-pip ./own-1-py3-none-any.whl]; :': "imported",
+        f'echo "{_IMPORT}" | n shell {_OFFLINE} [-requirements needs]; :': "imported",
+        f"n shell {_OFFLINE} [-project other]; :": "other",
+    }),
+    "webhooks": ("echo own-secret-of-enough-length >secret;", {
+        "n webhook apply -url $NOMAD_ADDR [-secret-file secret] $J-$RANDOM": hides("Signing secret", "Applied"),
+        "quiet webhook apply -url $NOMAD_ADDR [-format slack] $J;"
+        "api webhooks '.[] | select(.Name == env.J).Format'": "slack",
+    }),
+    "reports": (JOB + NODES, {
+        "n usage [-daily]": "Date",
+        "n ray-env [-short-health-checks]": hides("health_check", "export"),
+        "n job status [-force-color] $J | cat -v": r"\^..1m",
+    }),
+    "simulator": ("", {
+        "n sim -world raft -seconds 1 [-seed 1]": "earlier lines",
+        "n sim -seed 1 [-world raft] | head -1": "^Raft|^Options",
+        "n sim -world raft -seed 1 [-verbose]": hides("earlier lines"),
+        "n sim -world raft -seed 1 [-svg a.svg] >/dev/null; cat a.svg; :": "<svg",
+        "n sim -world raft -seconds 1 [-mutants] none": "0 of 0 injected",
+    }),
+}  # fmt: skip
+
+_ARGUMENTS: Final = {
+    "deployment status": "-monitor=false",
+    "deployment unblock": "ffffffff",
+    "job plan": "missing.hcl",
+    "job run": "missing.hcl",
+    "job validate": "missing.hcl",
+    "run": "missing.hcl",
+    "volume create": "missing.hcl",
+    "volume register": "missing.hcl",
+}
+
+
+def _warns(name: str) -> tuple[str, str]:
+    flags = [flag.name for flag in load(name).flags if flag.is_ignored]
+    line = " ".join((name, *(f"-{flag}=false" for flag in flags), _ARGUMENTS.get(name, "")))
+    return f"n {line} 2>&1 | grep -oP 'Warning: -\\K\\S+(?= has no effect: )'", " ".join(flags)
+
+
+IGNORED: Final = {
+    f"ignored_flags_of_{name.replace(' ', '_')}": _warns(name)
+    for name, entry in tree.COMMANDS.items()
+    if entry.target and any(flag.is_ignored for flag in load(name).flags)
+}
+"""Each flag that is declared as ignored gives its warning."""

@@ -1,0 +1,153 @@
+"""Every flag of every command has a scenario, or a test that is named here."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from orch.cli import tree
+from orch.cli.command import COMMON, load
+from tests.agent.test_flag_keys import KEYS
+from tests.scenarios import test_documented_flags, test_pages  # noqa: F401  (they add the rows)
+from tests.scenarios.command_lines import Pair, commands_in, declared_name, flags_in, in_script, pairs_of
+from tests.scenarios.documented import SCRIPTS
+from tests.scenarios.documented_effects import OBSERVED
+
+TESTS: Final = Path(__file__).parents[1]
+GENERAL: Final = "any command"
+"""The general options have one implementation, so each counts once."""
+FAMILIES: Final = ("json", "t", "verbose", "detach", "filter", "per-page", "page-token", "ui")
+"""Scripts use these flags on the way to something else, so a plain script does not count for them."""
+NAMED: Final = {
+    "cli/test_commands.py::test_top_shows_raft_writes_per_second": "top -n -interval",
+    "cli/test_commands.py::test_job_logs_print_one_attempt_after_the_other": "job logs -f",
+    "cli/test_commands.py::test_a_placement_failure_is_explained_and_exits_with_code_2": "job plan -explain",
+    "cli/test_commands.py::test_run_with_wait_returns_the_exit_code_of_the_task": "job run -logs",
+    "cli/test_commands.py::test_following_the_logs_keeps_the_two_streams_apart_until_the_task_exits": "alloc logs -f",
+    "cli/test_commands.py::test_a_debug_bundle_holds_events_but_no_job_files": "operator debug -event-topic",
+    "cli/test_connection_flags.py::test_tls_options": (
+        "node status -address -ca-cert -ca-path -client-cert -client-key -tls-server-name -tls-skip-verify -insecure"
+    ),
+    "cli/test_connection_flags.py::test_the_source_of_a_migration": (
+        "migrate -from -from-region -from-ca-cert -from-client-cert -from-client-key -from-tls-server-name"
+    ),
+    "cli/test_connection_flags.py::test_a_terminal_has_color_unless_it_is_turned_off": "node meta read -no-color",
+    "cli/test_connection_flags.py::test_flags_that_only_the_request_shows": (
+        "job validate -vault-namespace -consul-namespace, job allocs -all, job deployments -all, "
+        "job status -all-allocs, volume deregister -force"
+    ),
+    "cli/test_disk_state.py::test_raft_state_shows_only_committed_entries_by_default": (
+        "operator raft state -last-index"
+    ),
+    "cli/test_fmt.py::test_diff_shows_what_changes": "fmt -diff -list",
+    "cli/test_job_restart.py::test_batches": "job restart -batch-size",
+    "cli/test_migrate.py::check_copy": "migrate -apply -json",
+    "cli/test_migrate.py::check_start": "migrate -start",
+    "cli/test_migrate.py::check_later_changes": "migrate -overwrite",
+    "cli/test_migrate.py::check_migration": "migrate -from-token",
+    "cli/test_operator_flags.py::test_peers": (
+        "operator raft add-peer -host -non-voting, operator raft promote-peer -peer-id, "
+        "operator raft remove-peer -peer-id -peer-address, operator raft transfer-leadership -peer-id -peer-address"
+    ),
+    "cli/test_operator_flags.py::test_stale_commands_need_no_leader": (
+        "operator raft list-peers -stale, operator snapshot save -stale, operator debug -stale"
+    ),
+    "cli/test_operator_flags.py::test_bootstrap_join_and_leave": (
+        "acl bootstrap -json -t, server join -peer-token, server force-leave -prune"
+    ),
+    "cli/test_operator_flags.py::test_raft_logs_are_indented": "operator raft logs -pretty",
+    "cli/test_operator_flags.py::test_doctor": "doctor -data-dir -gpu -gpu-image",
+    "cli/test_operator_flags.py::test_the_simulator_starts_at_the_first_seed_and_stops_at_its_budget": (
+        "sim -first -seconds"
+    ),
+    "cli/test_outcomes.py::test_logs_are_raw_and_missing_logs_are_one_error": "job logs -task",
+    "cli/test_warnings.py::test_an_unchanged_batch_job_says_how_to_run_again": "job run -wait",
+    "api/test_login.py::test_login_opens_the_browser_and_gives_a_token": "login -oidc-callback-addr",
+    "cluster/test_start_flags.py::test_a_dev_agent_takes_the_flags_of_an_agent": "agent -dev",
+    "cluster/test_start_flags.py::test_dev": (
+        "dev -http-port -config -data-dir -fake-nodes -region -authoritative-region -retry-join -option -server-option"
+    ),
+    "cluster/test_start_flags.py::test_up_and_down": (
+        "up -data-dir -http-port -http-host -servers -datacenter -node-class -node-pool -meta -region -retry-join "
+        "-authoritative-region -raw-exec -config -schedulers -keyring-file -raft-multiplier -skip-invalid-hosts -unset "
+        "-new -acl -option -server-option -address, down -host -force -ignore-system -stop-tasks, "
+        "config show -config -address -data-dir -host, doctor -ray-address"
+    ),
+    "history/test_limits.py::test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable": (
+        "job outputs -list"
+    ),
+    "history/test_s3.py::test_a_job_outlasts_an_outage_and_the_servers_budget_until_it_expires": "job outputs -o",
+    "hosts/test_forwarding.py::test_a_shell_has_the_runs_environment_and_ends_its_job": "shell -output",
+    "hosts/test_forwarding.py::test_the_command_forwards_until_the_allocation_ends": "alloc port-forward -job",
+    "multiregion/test_rollouts.py::test_run_status_scale_stop_and_start": "job stop -global, job status -region",
+    "policy/test_live.py::test_the_forecast_and_who_may_ask_for_it": "queue -forecast -add-nodes -quota",
+    "policy/test_live.py::test_a_policy_is_tried_applied_kept_and_removed": "namespace apply -dry-run",
+    "quota/test_cluster.py::test_quota_commands": "namespace apply -quota -weight, usage -since",
+    "sdk/test_runs.py::test_a_command_runs_in_a_locked_project_with_the_src_layout": "run -project",
+    "sdk/test_runs.py::test_a_requeued_script_continues_from_its_checkpoint_without_a_retry": (
+        "run -requeue-on-exit-code"
+    ),
+    "survival/test_leaving.py::test_a_host_is_drained_when_it_leaves_and_rejoins_when_ray_restarts": (
+        "down -address -deadline"
+    ),
+    "survival/test_wrong_disks.py::test_each_disk_fault_is_reported_and_no_write_is_lost": (
+        "operator raft recover -address -data-dir -yes"
+    ),
+}  # fmt: skip
+"""A test, and the flags of each command whose effect the test asserts."""
+
+
+def counted(pairs: set[Pair]) -> set[Pair]:
+    general = {flag.name: flag for flag in COMMON}
+    return {
+        (GENERAL if general.get(flag) in load(command).flags else command, flag) for command, flag in pairs
+    }  # fmt: skip
+
+
+def claimed(lines: str) -> set[Pair]:
+    found = (tree.find(tuple(line.split())) for line in lines.split(", "))
+    return {(declared_name(command), flag[1:]) for command, flags in found for flag in flags}
+
+
+def declared() -> set[Pair]:
+    names = (name for name, entry in tree.COMMANDS.items() if entry.target)
+    return counted({(declared_name(name), flag.name) for name in names for flag in load(name).flags})
+
+
+def test_every_flag_is_observed() -> None:
+    scripted = {pair for script in SCRIPTS for pair in in_script(script)}
+    plain = {(command, flag) for command, flag in scripted if flag not in FAMILIES or _is_special(command, flag)}
+    keys = {pair for line in KEYS for pair in pairs_of(line.split())}
+    observed = counted(OBSERVED | plain | keys | {pair for lines in NAMED.values() for pair in claimed(lines)})
+    assert sorted(declared() - observed) == [], "these flags need a row in a table of effects, or a named test"
+    assert sorted(observed - declared()) == [], "these are no flags"
+
+
+def _is_special(command: str, name: str) -> bool:
+    """A flag with a family's name that is ignored, or that chooses the format of a file."""
+    return any(flag.name == name and (flag.is_ignored or " file " in flag.help) for flag in load(command).flags)
+
+
+@pytest.mark.parametrize("test", NAMED)
+def test_a_named_test_passes_its_flags(test: str) -> None:
+    """A helper may put the line together, so the command is anywhere in the file, and the flag in the function."""
+    file, name = test.split("::")
+    module = ast.parse((TESTS / file).read_text())
+    (function,) = (node for node in module.body if getattr(node, "name", "") == name)
+    commands, flags = commands_in(module), flags_in(function)
+    assert [pair for pair in claimed(NAMED[test]) if pair[0] not in commands or pair[1] not in flags] == []
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("A=1 code stop -purge $J | grep -c -yes", "job stop -purge"),
+        ("x=$(n job run -var -detach $(api a -json) f); n status", "job run -var"),
+        ("n exec -task a $A ls -t; echo 'n job stop -yes'; api n job stop -global", "alloc exec -task"),
+    ],
+)
+def test_a_flag_counts_only_where_a_command_receives_it(script: str, expected: str) -> None:
+    assert in_script(script) == claimed(expected)
