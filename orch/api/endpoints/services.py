@@ -9,7 +9,7 @@ from typing import Any, Final
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.encoding.write_response import written
-from orch.api.server.pagination import Order, Page, page
+from orch.api.server.pagination import Order, Page, matching, page
 from orch.api.server.permissions import READ_SERVICES, spaces
 from orch.api.server.query import Query
 from orch.api.server.routes import PAGED, Found, ask, call, read
@@ -25,25 +25,37 @@ BY_ID: Final = Order(
 )
 
 
-@read("/v1/services", needs=READ_SERVICES, gives=list[objects.ServiceRegistrationListStub], params={"prefix": str})
+@read(
+    "/v1/services",
+    needs=READ_SERVICES,
+    gives=list[objects.ServiceRegistrationListStub],
+    params={"prefix": str, "filter": str},
+)
 def list_services(state: Snapshot, query: Query) -> Found:
-    """Names and tags of all services, by namespace."""
+    """Names and tags of all services, by namespace. `filter` chooses among their instances."""
     prefix = query.text("prefix")
 
+    def filtered(listed: Page) -> Steps[list[Any]]:
+        return _stubs((yield from listed.items()))
+
     def body() -> Any:
-        tags: dict[str, dict[str, set[str]]] = {}
-        for one in state.services(query.namespaces):
-            if one.service_name.startswith(prefix):
-                tags.setdefault(one.namespace, {}).setdefault(one.service_name, set()).update(one.tags)
-        return [
-            {
-                "Namespace": namespace,
-                "Services": [{"ServiceName": name, "Tags": sorted(found)} for name, found in sorted(names.items())],
-            }
-            for namespace, names in sorted(tags.items())
-        ]
+        found = (one for one in state.services(query.namespaces) if one.service_name.startswith(prefix))
+        return filtered(matching(found, query)) if query.text("filter") else _stubs(found)
 
     return Found(body, state.table_index("service_registrations"))
+
+
+def _stubs(found: Iterable[ServiceRegistration]) -> list[Any]:
+    tags: dict[str, dict[str, set[str]]] = {}
+    for one in found:
+        tags.setdefault(one.namespace, {}).setdefault(one.service_name, set()).update(one.tags)
+    return [
+        {
+            "Namespace": namespace,
+            "Services": [{"ServiceName": name, "Tags": sorted(own)} for name, own in sorted(names.items())],
+        }
+        for namespace, names in sorted(tags.items())
+    ]
 
 
 @read(

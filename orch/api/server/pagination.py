@@ -118,6 +118,16 @@ def every(records: Iterable[T], show: Callable[[T], Any]) -> Page:
     return Page(_shown(records, 0, BY_ID, lambda _: (True, 0), show), is_rest=True)
 
 
+def matching(records: Iterable[T], query: Query) -> Page:
+    """All records that match the request's filter, for a list without pages. Raises: BadRequest, as `page` does."""
+    chosen = query_filter(query)
+
+    def is_wanted(record: T) -> tuple[bool, int]:
+        return (True, 0) if chosen is None else _matches(chosen, redacted(record, query.principal.acl), None)
+
+    return Page(_shown(records, 0, BY_ID, is_wanted, lambda record: record), is_rest=True)
+
+
 def _runs(
     records: list[T],
     order: Order,
