@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from orch.acl.identities import LoginSettings
 from orch.model.errors import BadRequest
@@ -26,7 +26,7 @@ class Traits(NamedTuple):
     values: Mapping[str, str]
     lists: Mapping[str, tuple[str, ...]]
 
-    def data(self) -> dict[str, Any]:
+    def data(self) -> dict[str, object]:
         """The mapped claims, as the input of a binding rule's selector."""
         return {"value": self.values, "list": self.lists}
 
@@ -43,7 +43,7 @@ class Grant(NamedTuple):
     policies: tuple[str, ...] = ()
 
 
-def traits_of(claims: Mapping[str, Any], settings: LoginSettings) -> Traits:
+def traits_of(claims: Mapping[str, object], settings: LoginSettings) -> Traits:
     """Apply the auth method's claim mappings. Raises: BadRequest for a claim of an unsupported type."""
     values, lists = {}, {}
     for claim, name in settings.values.items():
@@ -55,17 +55,17 @@ def traits_of(claims: Mapping[str, Any], settings: LoginSettings) -> Traits:
     return Traits(values, lists)
 
 
-def _claim(claims: Mapping[str, Any], name: str) -> Any:
+def _claim(claims: Mapping[str, object], name: str) -> object:
     """Look up a claim by name, or a nested claim by a JSON pointer such as `/address/city`."""
     if name in claims or not name.startswith("/"):
         return claims.get(name)
-    value: Any = claims
+    value: object = claims
     for part in name[1:].split("/"):
         value = value.get(part.replace("~1", "/").replace("~0", "~")) if isinstance(value, Mapping) else None
     return value
 
 
-def _text(value: Any, claim: str) -> str:
+def _text(value: object, claim: str) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     if not isinstance(value, str | int | float):
@@ -75,7 +75,9 @@ def _text(value: Any, claim: str) -> str:
     return str(value)
 
 
-def granted(rules: Iterable[ACLBindingRule], traits: Traits, fits: Callable[[str, Mapping[str, Any]], bool]) -> Grant:
+def granted(
+    rules: Iterable[ACLBindingRule], traits: Traits, fits: Callable[[str, Mapping[str, object]], bool]
+) -> Grant:
     """The combined grant of all matching binding rules. `fits` evaluates a selector against data."""
     roles: list[str] = []
     policies: list[str] = []

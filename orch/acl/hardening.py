@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -45,7 +45,7 @@ class HostFacts(Record):
     audit_error: str = ""
 
 
-def checklist(state: Snapshot, settings: Mapping[str, Any], host: HostFacts) -> tuple[HardeningCheck, ...]:
+def checklist(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -> tuple[HardeningCheck, ...]:
     """Every check, in the order of the documentation."""
     return (
         *_access(state, settings),
@@ -60,7 +60,7 @@ def _check(name: str, title: str, problem: str, fix: str) -> HardeningCheck:
     return msgspec.structs.replace(check, passed=False, detail=problem, fix=fix) if problem else check
 
 
-def _access(state: Snapshot, settings: Mapping[str, Any]) -> Iterator[HardeningCheck]:
+def _access(state: Snapshot, settings: Mapping[str, object]) -> Iterator[HardeningCheck]:
     problem = "" if is_on(settings) else "Anyone who reaches the API can run programs on every node."
     if not problem and not state.acl_bootstrap_index():
         problem = "ACLs are not bootstrapped: the first caller of the bootstrap endpoint gets a management token."
@@ -76,7 +76,7 @@ def _access(state: Snapshot, settings: Mapping[str, Any]) -> Iterator[HardeningC
     yield _check("debug", "Debug endpoints", problem, "Remove the server option enable_debug.")
 
 
-def _network(state: Snapshot, settings: Mapping[str, Any], host: HostFacts) -> Iterator[HardeningCheck]:
+def _network(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -> Iterator[HardeningCheck]:
     address = settings.get("http_host")
     is_safe = address in ("127.0.0.1", "::1", "localhost") or TLS_HTTP.of(settings)
     problem = "" if is_safe else f"The API listens on {address} without TLS, so tokens cross the network in clear text."
@@ -90,7 +90,7 @@ def _network(state: Snapshot, settings: Mapping[str, Any], host: HostFacts) -> I
     yield _check("ray-tls", "Ray TLS", problem, fix)
 
 
-def _storage(state: Snapshot, settings: Mapping[str, Any], host: HostFacts) -> Iterator[HardeningCheck]:
+def _storage(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -> Iterator[HardeningCheck]:
     is_exposed = any(part.get("KeyEncryptionKey") for key in state.root_keys() for part in key.wrapped_keys)
     is_safe = settings.get("keyring_file") and not is_exposed
     problem = "" if is_safe else "A copy of the data directory or a snapshot reveals variables."

@@ -68,7 +68,7 @@ class LoginSettings(msgspec.Struct, metaclass=RecordMeta, frozen=True, kw_only=T
     lists: Mapping[str, str] = msgspec.field(default_factory=dict, name="ListClaimMappings")
 
 
-def read_settings(config: Mapping[str, Any] | None) -> LoginSettings:
+def read_settings(config: Mapping[str, object] | None) -> LoginSettings:
     """Parse an auth method's `Config`. Raises: BadRequest that names the invalid setting."""
     given = {name: value for name, value in (config or {}).items() if value is not None}
     try:
@@ -105,7 +105,7 @@ def _key_of_text(text: str, number: int) -> jwk.Key:
         ) from error
 
 
-def keys_of_set(document: Mapping[str, Any]) -> tuple[jwk.Key, ...]:
+def keys_of_set(document: Mapping[str, object]) -> tuple[jwk.Key, ...]:
     """The signature keys of a JSON Web Key Set. Unsupported keys are skipped."""
     found, listed = [], document.get("keys")
     for one in listed[:MAX_KEYS] if isinstance(listed, list) else ():
@@ -152,7 +152,7 @@ def suits(key: jwk.Key, head: Head) -> bool:
     return not head.key_id or key.kid is None or key.kid == head.key_id
 
 
-def check(token: str, keys: Iterable[jwk.Key], settings: LoginSettings, now: int) -> Mapping[str, Any]:
+def check(token: str, keys: Iterable[jwk.Key], settings: LoginSettings, now: int) -> Mapping[str, object]:
     """A token's claims, if the token is valid for this auth method.
 
     `now` is in ns. Raises: Unauthorized with the reason.
@@ -174,7 +174,7 @@ def _registry(algorithms: Iterable[str]) -> jws.JWSRegistry:
     return registry
 
 
-def _signed(token: str, keys: Iterable[jwk.Key], head: Head) -> Mapping[str, Any]:
+def _signed(token: str, keys: Iterable[jwk.Key], head: Head) -> Mapping[str, object]:
     registry = _registry([head.algorithm])
     for key in keys:
         if not suits(key, head):
@@ -191,7 +191,7 @@ def _signed(token: str, keys: Iterable[jwk.Key], head: Head) -> Mapping[str, Any
     raise Unauthorized("the signature of the login token matches no key of this auth method")
 
 
-def _check_times(claims: Mapping[str, Any], settings: LoginSettings, now: float) -> None:
+def _check_times(claims: Mapping[str, object], settings: LoginSettings, now: float) -> None:
     issued, begin, end = (_moment(claims, name) for name in ("iat", "nbf", "exp"))
     if issued is begin is end is None:
         raise Unauthorized("the login token has no time claim: exp, nbf or iat is required")
@@ -207,7 +207,7 @@ def _check_times(claims: Mapping[str, Any], settings: LoginSettings, now: float)
         raise Unauthorized(f"the login token is valid only in {start - now:.0f} s: do the clocks differ?")
 
 
-def _moment(claims: Mapping[str, Any], name: str) -> float | None:
+def _moment(claims: Mapping[str, object], name: str) -> float | None:
     value = claims.get(name)
     if value is None:
         return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from orch.acl.acl import ACL, MANAGEMENT, Workload
 from orch.acl.policy import read_policy
@@ -33,7 +33,7 @@ class Principal(NamedTuple):
         return f"alloc:{self.alloc_id}" if self.alloc_id else ""
 
 
-def is_on(settings: Mapping[str, Any]) -> bool:
+def is_on(settings: Mapping[str, object]) -> bool:
     """Whether these server settings enable ACLs."""
     return ACL_ENABLED.of(settings)
 
@@ -72,7 +72,7 @@ def _names_by_role(state: Snapshot, token: ACLToken) -> Iterator[str]:
             yield policy.get("Name", "")
 
 
-def principal_of_claims(state: Snapshot, claims: Mapping[str, Any]) -> Principal:
+def principal_of_claims(state: Snapshot, claims: Mapping[str, object]) -> Principal:
     """The task that a verified workload identity names.
 
     Raises: Forbidden when its allocation is terminal or garbage-collected.

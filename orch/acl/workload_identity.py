@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Final
+from typing import Final
 
 from orch.model.alloc import Allocation
 from orch.model.errors import Forbidden, NotFound
@@ -27,7 +27,7 @@ def alloc_on_node(state: Snapshot, alloc_id: str, node_id: str) -> Allocation:
 
 def workload_claims(
     state: Snapshot, alloc: Allocation, task: str, name: str, region: str
-) -> tuple[dict[str, Any], int]:
+) -> tuple[dict[str, object], int]:
     """The claims and the TTL of the identity `name` of a task or service; `task` is empty for a group's service.
 
     Raises: NotFound.
@@ -47,7 +47,7 @@ def workload_claims(
     else:
         identity, subject = _identity_of(owner, name), task
         own = {"nomad_task": task, **_vault_claims(owner, name)}
-    claims = {
+    claims: dict[str, object] = {
         "sub": ":".join((region, job.namespace, job.parent_id or job.id, alloc.task_group, subject, name)),
         **_audience(identity),
         "nomad_namespace": job.namespace,
@@ -61,7 +61,7 @@ def workload_claims(
 
 def _extra_claims(
     state: Snapshot, alloc: Allocation, job: Job, task: Task | None, identity: Identity, region: str
-) -> dict[str, Any]:
+) -> dict[str, dict[str, str]]:
     """The claims that the namespace defines. A job can only ask for them, so it cannot forge a claim."""
     namespace = state.namespace(job.namespace) or Namespace()
     offered = namespace.optional_extra_claims or {}
@@ -92,7 +92,7 @@ def _identity_of(task: Task, name: str) -> Identity:
     raise NotFound(f"task {task.name!r} has no identity {name!r}")
 
 
-def _audience(identity: Identity) -> dict[str, Any]:
+def _audience(identity: Identity) -> dict[str, str | list[str]]:
     names = list(identity.audience)
     return {"aud": names[0] if len(names) == 1 else names} if names else {}
 

@@ -151,7 +151,7 @@ class Secrets:
         claims, ttl = workload_claims(state, alloc, request.task, request.name, self._region)
         return self.sign_claims(claims, ttl, state)
 
-    def sign_claims(self, claims: Mapping[str, Any], ttl: int, state: Snapshot) -> str:
+    def sign_claims(self, claims: Mapping[str, object], ttl: int, state: Snapshot) -> str:
         """A token with these claims, valid for this many ns (0: no expiry). Raises: SystemFailure without a key."""
         key, now = active_key(state), self._clock.now() // SECOND
         if key is None:

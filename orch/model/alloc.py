@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from orch.model.record import Record
 from orch.model.resources import AllocatedResources
+from orch.model.values import Json
 
 # Desired status, set by the servers.
 RUN: Final = "run"
@@ -72,7 +73,7 @@ class TaskState(Record):
     finished_at: int = 0
     paused: str = ""
     events: tuple[TaskEvent, ...] = ()
-    task_handle: Mapping[str, Any] | None = None
+    task_handle: Json | None = None
 
 
 class CheckState(Record):
@@ -142,7 +143,7 @@ class NetworkStatus(Record):
     interface_name: str = ""
     address: str = ""
     address_ipv6: str = msgspec.field(default="", name="AddressIPv6")
-    dns: Mapping[str, Any] | None = None
+    dns: Json | None = None
 
 
 class NodeScore(Record, gc=False):
@@ -167,7 +168,7 @@ class AllocMetric(Record, gc=False):
     class_exhausted: Mapping[str, int] = {}
     dimension_exhausted: Mapping[str, int] = {}
     quota_exhausted: tuple[str, ...] = ()
-    resources_exhausted: Mapping[str, Mapping[str, Any]] = {}
+    resources_exhausted: Mapping[str, Json] = {}
     scores: Mapping[str, float] = {}
     allocation_time: int = 0
     coalesced_failures: int = 0

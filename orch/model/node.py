@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from orch.model.record import Record
 from orch.model.resources import AllocatedNetwork
+from orch.model.values import Json
 from orch.model.volume import ClientHostVolume, CSIInfo
 
 INITIALIZING: Final = "initializing"
@@ -63,7 +64,7 @@ class DeviceInstance(Record):
     id: str = ""
     healthy: bool = False
     health_description: str = ""
-    locality: Mapping[str, Any] | None = None
+    locality: Json | None = None
 
     @property
     def has_failed(self) -> bool:

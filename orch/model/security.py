@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from orch.model.record import Record
+from orch.model.values import Json
 
 
 class NamespaceCapabilities(Record):
@@ -70,8 +71,8 @@ class Namespace(Record):
     quota: str = ""
     capabilities: NamespaceCapabilities | None = None
     node_pool_configuration: NamespacePools | None = None
-    vault_configuration: Mapping[str, Any] | None = None
-    consul_configuration: Mapping[str, Any] | None = None
+    vault_configuration: Json | None = None
+    consul_configuration: Json | None = None
     meta: Mapping[str, str] = {}
     hash: str = ""
     create_index: int = 0
@@ -95,7 +96,7 @@ class ACLPolicy(Record):
     name: str = ""
     description: str = ""
     rules: str = ""
-    rules_json: Mapping[str, Any] | None = msgspec.field(default=None, name="RulesJSON")
+    rules_json: Json | None = msgspec.field(default=None, name="RulesJSON")
     job_acl: Mapping[str, str] | None = msgspec.field(default=None, name="JobACL")
     hash: str = ""
     create_index: int = 0
@@ -163,7 +164,7 @@ class ACLAuthMethod(Record):
     token_name_format: str = ""
     max_token_ttl: int = 0
     default: bool = False
-    config: Mapping[str, Any] | None = None
+    config: Json | None = None
     hash: str = ""
     create_time: int = 0
     modify_time: int = 0
@@ -207,7 +208,7 @@ class RootKey(Record):
     algorithm: str = ""
     state: str = ""
     publish_time: int = 0
-    wrapped_keys: tuple[Mapping[str, Any], ...] = ()
+    wrapped_keys: tuple[Json, ...] = ()
     create_time: int = 0
     create_index: int = 0
     modify_index: int = 0

@@ -12,12 +12,12 @@ from typing import Any, Final
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, RUN, RUNNING, Allocation
 from orch.model.command import Event
 from orch.model.job import DEAD, Job
-from orch.model.values import SECOND
+from orch.model.values import SECOND, Json
 from orch.scheduling.feasibility.targets import resolve
 from orch.sim.checkers import Violation
 from orch.state.snapshot import Snapshot
 
-Request = tuple[str, dict[str, Any]]
+Request = tuple[str, Json]
 """An operation and its arguments."""
 PARENT: Final = "limited"
 

@@ -20,10 +20,9 @@ from orch.model.node import is_unreachable
 from orch.model.quota import RECLAIMED, waits_only_for_quota
 from orch.model.values import SECOND
 from orch.sim.checkers import Violation
+from orch.sim.gangs import Request
 from orch.state.snapshot import Snapshot
 
-Request = tuple[str, dict[str, Any]]
-"""An operation and its arguments."""
 QUOTA_OF: Final = {"team-a": "strict", "team-b": "strict", "team-c": "elastic", "team-d": "changing"}
 LIMITS: Final = {"strict": Counter(cpu=1200, gpu=2), "elastic": Counter(cpu=500, gpu=1), "changing": Counter(cpu=1000)}
 """The highest limits. `elastic` may borrow. The CPU limit of `changing` is lowered and raised."""

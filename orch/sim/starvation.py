@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from random import Random
-from typing import Any, Final
+from typing import Final
 
 from orch.model.alloc import Allocation
 from orch.model.evaluation import BLOCKED
 from orch.model.job import BATCH, Job, TaskGroup
 from orch.model.node import Node
-from orch.model.values import SECOND
+from orch.model.values import SECOND, Json
 from orch.state.snapshot import Snapshot
 
 NODE: Final = "node-1"
@@ -25,7 +25,7 @@ SMALL_BACKLOG: Final = 5
 """The small jobs that exist at once: three run, and two wait."""
 
 
-def next_job(state: Snapshot, serial: int, rng: Random, *, is_ending: bool) -> dict[str, Any] | None:
+def next_job(state: Snapshot, serial: int, rng: Random, *, is_ending: bool) -> Json | None:
     """The job to submit now, if any. After `is_ending`, small jobs come only while a large job starves."""
     active = [job for job in state.jobs("default") if job.id.startswith((LARGE, SMALL)) and job.status != "dead"]
     if is_ending and not any(_starving(state)):
@@ -35,7 +35,7 @@ def next_job(state: Snapshot, serial: int, rng: Random, *, is_ending: bool) -> d
     return None if is_ending or any(job.id.startswith(LARGE) for job in active) else _job(LARGE, serial, rng)
 
 
-def _job(size: str, serial: int, rng: Random) -> dict[str, Any]:
+def _job(size: str, serial: int, rng: Random) -> Json:
     task = {
         "Name": "t",
         "Driver": "raw_exec",

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from orch.model.errors import StorageError, Timeout
 from orch.model.values import SECOND
@@ -48,7 +48,7 @@ class AuditLog:
         self.error = ""
         """Why the last write failed; empty if it succeeded."""
 
-    def write(self, now: int, entry: Mapping[str, Any], *, is_minor: bool = False) -> None:
+    def write(self, now: int, entry: Mapping[str, object], *, is_minor: bool = False) -> None:
         """Append one line. `now` is in ns. A line that cannot be written is retried with the next line.
 
         `is_minor`: the request had no effect. Beyond their share of the file, such lines go to a file of their own.
@@ -135,12 +135,12 @@ def outcome_of(status: int | None) -> str:
     return "denied" if status in (401, 403) else "success" if status < 400 else "failure"
 
 
-def open_audit_log(settings: Mapping[str, Any]) -> AuditLog | None:
+def open_audit_log(settings: Mapping[str, object]) -> AuditLog | None:
     """The audit log that a server's `audit.*` options describe; None when auditing is disabled."""
     if not AUDIT_ENABLED.of(settings):
         return None
     return AuditLog(
-        Path(AUDIT_PATH.text(settings) or Path(settings["data_dir"], "audit", "audit.log")),
+        Path(AUDIT_PATH.text(settings) or Path(str(settings["data_dir"]), "audit", "audit.log")),
         rotate_bytes=AUDIT_ROTATE_BYTES.of(settings),
         max_files=AUDIT_MAX_FILES.of(settings),
         is_enforced=AUDIT_GUARANTEE.of(settings) == "enforced",

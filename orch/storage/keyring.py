@@ -84,7 +84,7 @@ class Keyring:
         except InvalidTag as error:
             raise StorageError(f"{place} is damaged: it cannot be decrypted with its key {key.key_id}") from error
 
-    def sign(self, key: RootKey, claims: Mapping[str, Any]) -> str:
+    def sign(self, key: RootKey, claims: Mapping[str, object]) -> str:
         """A JSON Web Token with these claims."""
         header = {"alg": SIGNATURE, "kid": key.key_id, "typ": "JWT"}
         return jwt.encode(header, dict(claims), self._open_key(key).signer, [SIGNATURE])

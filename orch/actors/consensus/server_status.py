@@ -102,7 +102,7 @@ class LeaderFacts(Record):
     broker_failures: int = 0
 
 
-def tick_seconds(settings: Mapping[str, Any]) -> float:
+def tick_seconds(settings: Mapping[str, object]) -> float:
     """The configured interval between Raft heartbeats."""
     return TICK_SECONDS * RAFT_MULTIPLIER.of(settings)
 

@@ -27,7 +27,7 @@ NOT_STARTED: Final = "cannot run "
 
 
 def logs(client: Client, arguments: Mapping[str, Any]) -> Flow:
-    """Output of a task. Arguments: `alloc_id`, `task`, `kind`, `offset`, `origin`, `follow`, `plain`, `with_spool`."""
+    """Output of a task. The arguments are a `messages.LogsRequest`."""
     alloc_id, task, kind = arguments["alloc_id"], arguments["task"], arguments["kind"]
     start = {"offset": arguments["offset"], "origin": arguments["origin"]}
     if arguments.get("with_spool") and spooled_tasks(client, alloc_id):

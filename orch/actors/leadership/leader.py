@@ -11,7 +11,7 @@ import logging
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from random import Random
-from typing import Any, Final, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -66,7 +66,7 @@ class Leader:
     """The leader's in-memory state (all methods run on the server's event loop)."""
 
     def __init__(
-        self, replica: Replica, peers: Peers, *, clock: Clock, ids: Ids, rng: Random, options: Mapping[str, Any]
+        self, replica: Replica, peers: Peers, *, clock: Clock, ids: Ids, rng: Random, options: Mapping[str, object]
     ) -> None:
         """`options` as in `server_options`; unrelated options are ignored."""
         snapshot, now = replica.store.snapshot(), clock.now()

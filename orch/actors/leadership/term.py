@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, final
+from typing import final
 
 from orch.actors.clock import Sources
 from orch.actors.consensus.replica import Replica
@@ -26,7 +26,7 @@ class Term:
         peers: Peers,
         *,
         sources: Sources,
-        settings: Mapping[str, Any],
+        settings: Mapping[str, object],
         launcher: ServerLauncher | None,
         facts_of: Callable[[int], Awaitable[ServerFacts]],
     ) -> None:

@@ -7,7 +7,6 @@ import ipaddress
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -31,7 +30,7 @@ class Credentials:
         return f"server.{region}.{self.domain}"
 
 
-def read_credentials(settings: Mapping[str, Any]) -> Credentials | None:
+def read_credentials(settings: Mapping[str, object]) -> Credentials | None:
     """Read the server's TLS files; None if TLS is off. Raises: UserError if the files cannot serve for federation."""
     if not is_tls_on(settings):
         return None
@@ -39,7 +38,7 @@ def read_credentials(settings: Mapping[str, Any]) -> Credentials | None:
     if not settings.get("tls.ca_file"):
         raise UserError(f'region "{region}" has no tls.ca_file, which federation needs to verify other regions')
     try:
-        cert, key, ca = (Path(settings[f"tls.{name}_file"]).read_bytes() for name in ("cert", "key", "ca"))
+        cert, key, ca = (Path(str(settings[f"tls.{name}_file"])).read_bytes() for name in ("cert", "key", "ca"))
         certificate = x509.load_pem_x509_certificates(cert)[0]
         x509.load_pem_x509_certificates(ca)
         is_pair = load_pem_private_key(key, None).public_key() == certificate.public_key()

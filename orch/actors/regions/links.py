@@ -29,7 +29,7 @@ DRAIN_SECONDS: Final = 600.0
 class Links:
     """The channels by region and address, and the TLS credentials that they use."""
 
-    def __init__(self, settings: Mapping[str, Any], handler: Handler) -> None:
+    def __init__(self, settings: Mapping[str, object], handler: Handler) -> None:
         self.route: Callable[[str], str] = str
         """Maps an address to the address that is dialed. Tests put proxies in between."""
         self.credentials: Credentials | None = None
@@ -51,7 +51,7 @@ class Links:
     async def check(self) -> None:
         """Raises: UserError if this server's TLS files keep it from federating."""
         await self.reload()
-        check_expiry(self.credentials, self._settings["region"])
+        check_expiry(self.credentials, str(self._settings["region"]))
 
     async def _prepare(self) -> None:
         if self._transport is None:

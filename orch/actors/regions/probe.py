@@ -9,7 +9,7 @@ import asyncio
 import os
 import ssl
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -52,7 +52,7 @@ def check_protocol(theirs: int, region: str, own: str) -> None:
         )
 
 
-async def probe(address: str, dial: str, credentials: Credentials | None, settings: Mapping[str, Any]) -> Hello:
+async def probe(address: str, dial: str, credentials: Credentials | None, settings: Mapping[str, object]) -> Hello:
     """The verified identity of the server at `address`, which is reached at `dial`.
 
     Raises: RegionUnreachable, or a UserError that says why the regions cannot federate.
@@ -73,7 +73,7 @@ async def probe(address: str, dial: str, credentials: Credentials | None, settin
         )
         raise RegionUnreachable(f"cannot connect to {address}: {reason.lower()}") from None
     hello = _hello(address, response, has_tls=context is not None)
-    check_protocol(hello.protocol, hello.region, settings["region"])
+    check_protocol(hello.protocol, hello.region, str(settings["region"]))
     if hello.problem:
         raise UserError(hello.problem)
     if credentials is not None and credentials.name_of(hello.region) not in names:
@@ -84,12 +84,12 @@ async def probe(address: str, dial: str, credentials: Credentials | None, settin
     return hello
 
 
-def _context(credentials: Credentials, settings: Mapping[str, Any]) -> ssl.SSLContext:
+def _context(credentials: Credentials, settings: Mapping[str, object]) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # the expected name depends on the region in the response
     try:
         context.load_verify_locations(cadata=credentials.ca.decode(errors="ignore"))
-        context.load_cert_chain(settings["tls.cert_file"], settings["tls.key_file"], password="")
+        context.load_cert_chain(str(settings["tls.cert_file"]), str(settings["tls.key_file"]), password="")
     except OSError as error:
         raise UserError(f"the TLS files of this server cannot be loaded: {error}") from None
     return context

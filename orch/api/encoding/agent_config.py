@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.acl.principals import is_on
 from orch.actors.consensus.server_status import BUILD, ServerFacts
@@ -29,7 +29,7 @@ _RPC_TIMEOUTS: Final = (
     "StreamOpenTimeout",
 )
 
-UNUSED: Final[Mapping[str, Any]] = {
+UNUSED: Final[Mapping[str, object]] = {
     "Autopilot": {},
     "ConfigPaths": [],
     "Consuls": [],
@@ -64,7 +64,7 @@ UNUSED: Final[Mapping[str, Any]] = {
 """
 
 
-def config_json(own: ServerFacts, settings: Mapping[str, Any], *, has_node: bool) -> dict[str, Any]:
+def config_json(own: ServerFacts, settings: Mapping[str, object], *, has_node: bool) -> dict[str, object]:
     """The `config` object."""
     host, _, port = own.address.rpartition(":")
     addresses = {"HTTP": own.address, "RPC": own.address, "Serf": own.address}
@@ -96,7 +96,7 @@ def config_json(own: ServerFacts, settings: Mapping[str, Any], *, has_node: bool
     }  # fmt: skip
 
 
-def _server_json(own: ServerFacts, settings: Mapping[str, Any]) -> dict[str, Any]:
+def _server_json(own: ServerFacts, settings: Mapping[str, object]) -> dict[str, object]:
     heartbeats, ages = heartbeat_policy(settings), thresholds(settings)
     intervals = {
         "JobGCInterval": GC_INTERVAL.of(settings),
@@ -120,15 +120,20 @@ def _server_json(own: ServerFacts, settings: Mapping[str, Any]) -> dict[str, Any
     }
 
 
-def _tls_json(settings: Mapping[str, Any]) -> dict[str, Any]:
+def _tls_json(settings: Mapping[str, object]) -> Mapping[str, str | bool]:
     files = files_of(settings)
     shown = {"EnableHTTP": files is not None, "EnableRPC": False}
     if files is None:
         return shown
-    more = {"CAFile": files.ca, "CertFile": files.cert, "KeyFile": files.key, "VerifyHTTPSClient": files.must_verify}
+    more: dict[str, str | bool] = {
+        "CAFile": files.ca,
+        "CertFile": files.cert,
+        "KeyFile": files.key,
+        "VerifyHTTPSClient": files.must_verify,
+    }
     return {**shown, **more}
 
 
-def is_debug(settings: Mapping[str, Any]) -> bool:
+def is_debug(settings: Mapping[str, object]) -> bool:
     """Whether the debug endpoints are open to everyone, as in `orch dev`."""
     return ENABLE_DEBUG.of(settings)

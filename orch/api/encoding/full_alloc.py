@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from orch.api.encoding.large import Deferred
 from orch.api.encoding.stubs import job_json
 from orch.api.encoding.wire import full
@@ -14,16 +12,14 @@ from orch.model.termination import termination_of
 from orch.requests.weight import is_large
 from orch.state.snapshot import Snapshot
 
-SHARED_NAMES = ("CPU", "Cores", "MemoryMB", "MemoryMaxMB", "DiskMB", "SecretsMB", "IOPS")
 
-
-def alloc_json(alloc: Allocation, state: Snapshot) -> dict[str, Any] | Deferred:
+def alloc_json(alloc: Allocation, state: Snapshot) -> dict[str, object] | Deferred:
     """The full JSON of an allocation."""
     job, key = state.job_of(alloc), _signing_key(alloc, state)
     policies = state.scaling_policies_by_job(alloc.namespace, alloc.job_id)
     is_deferred = is_large(job)
 
-    def convert() -> dict[str, Any]:
+    def convert() -> dict[str, object]:
         shown = job_json(_as_placed(job), policies, is_large=is_deferred) if job else None
         return {**bare_alloc_json(alloc), "SigningKeyID": key, "Job": shown}
 
@@ -37,9 +33,9 @@ def _signing_key(alloc: Allocation, state: Snapshot) -> str:
     return max(older, key=lambda key: (key.publish_time or key.create_time, key.create_index)).key_id if older else ""
 
 
-def bare_alloc_json(alloc: Allocation) -> dict[str, Any]:
+def bare_alloc_json(alloc: Allocation) -> dict[str, object]:
     """The JSON of an allocation without its job."""
-    shown: dict[str, Any] = full(alloc)
+    shown: dict[str, object] = full(alloc)
     held = alloc.allocated_resources
     if alloc.desired_transition == DesiredTransition():
         del shown["DesiredTransition"]
@@ -62,7 +58,7 @@ def _as_placed(job: Job) -> Job:
     return job.changed(stable=False, status=RUNNING if job.version else PENDING)
 
 
-def _resources(*, cpu: int = 0, memory: int = 0, memory_max: int = 0, disk: int = 0) -> dict[str, Any]:
+def _resources(*, cpu: int = 0, memory: int = 0, memory_max: int = 0, disk: int = 0) -> dict[str, object]:
     return {
         "CPU": cpu,
         "Cores": 0,
@@ -77,12 +73,12 @@ def _resources(*, cpu: int = 0, memory: int = 0, memory_max: int = 0, disk: int 
     }
 
 
-def _task(task: TaskResources) -> dict[str, Any]:
+def _task(task: TaskResources) -> dict[str, object]:
     shown = _resources(cpu=task.cpu.cpu_shares, memory=task.memory.memory_mb, memory_max=task.memory.memory_max_mb)
     return {**shown, "Networks": full(task.networks) or None}
 
 
-def _total(held: AllocatedResources) -> dict[str, Any]:
+def _total(held: AllocatedResources) -> dict[str, object]:
     """Resource totals over all tasks; a task without a higher `memory_max` counts with its `memory`."""
     tasks = held.tasks.values()
     return _resources(

@@ -47,7 +47,7 @@ def scale_status(job: Job, state: Snapshot) -> tuple[dict[str, Any], int]:
     return body, max(job.modify_index, state.job_allocs_index(job.namespace, job.id), events)
 
 
-def job_status(job: Job, state: Snapshot) -> dict[str, Any]:
+def job_status(job: Job, state: Snapshot) -> dict[str, object]:
     """A summary of a job, its allocations and its latest deployment."""
     newest = state.latest_deployment(job.namespace, job.id)
     allocs = [_alloc(alloc) for alloc in state.allocs_by_job(job.namespace, job.id, any_create_index=False)]
@@ -76,7 +76,7 @@ def job_status(job: Job, state: Snapshot) -> dict[str, Any]:
     }
 
 
-def _alloc(alloc: Allocation) -> dict[str, Any]:
+def _alloc(alloc: Allocation) -> dict[str, object]:
     health = alloc.deployment_status
     return {
         "ID": alloc.id,
@@ -93,7 +93,7 @@ def _alloc(alloc: Allocation) -> dict[str, Any]:
     }
 
 
-def _deployment(deployment: Deployment) -> dict[str, Any]:
+def _deployment(deployment: Deployment) -> dict[str, object]:
     groups = deployment.task_groups.values()
     return {
         "ID": deployment.id,

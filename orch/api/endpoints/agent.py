@@ -85,7 +85,7 @@ async def agent_self(server: Server, query: Query) -> Any:
     return {"config": config, "member": member_json(own, len(known)), "stats": {**stats, **here}}
 
 
-def _client_stats(server: Server, group: Iterable[ServerFacts]) -> dict[str, Any]:
+def _client_stats(server: Server, group: Iterable[ServerFacts]) -> dict[str, object]:
     """Statistics of the node on this server's host, if there is one."""
     try:
         node = server.state().node(chosen_node(server, Query()))

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final, TypedDict
 
 from aiohttp import WSCloseCode, WSMsgType, web
 
@@ -29,11 +30,19 @@ MAX_REASON: Final = 123
 """The longest close reason of a websocket, in bytes."""
 
 
+class Command(TypedDict):
+    """What a session runs."""
+
+    task: str
+    command: list[str]
+    tty: bool
+
+
 @raw("GET", "/v1/client/allocation/{alloc_id}/exec", needs=EXEC)
 async def run_command(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Run a command in a task."""
 
-    def wanted() -> dict[str, Any]:
+    def wanted() -> Command:
         tty = bool_param(query, "tty", status=500)
         return {"task": query.text("task"), "tty": tty, "command": _command(query.text("command"))}
 
@@ -56,7 +65,7 @@ def _command(text: str) -> list[str]:
 async def run_action(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
     """Run an action that the job defines."""
 
-    def wanted() -> dict[str, Any]:
+    def wanted() -> Command:
         tty = bool_param(query, "tty", status=500)
         if not query.text("allocID"):
             raise BadRequest("pass the allocation's ID as the parameter allocID")
@@ -86,7 +95,7 @@ def _task_of(server: Server, query: Query) -> Task:
 
 
 async def _session(
-    server: Server, query: Query, request: web.Request, alloc_id: str, wanted: Any
+    server: Server, query: Query, request: web.Request, alloc_id: str, wanted: Callable[[], Command]
 ) -> web.StreamResponse:
     """Always open the websocket, because errors are reported through it too."""
     if request.headers.get("Upgrade", "").lower() != "websocket":

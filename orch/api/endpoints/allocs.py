@@ -18,6 +18,7 @@ from orch.api.server.routes import ANY_METHOD, PAGED, ApiResponse, Found, ask, c
 from orch.client import objects
 from orch.model.alloc import Allocation
 from orch.model.errors import NotFound
+from orch.model.job import Job
 from orch.model.write_responses import AllocStopResponse
 from orch.requests.evals import StopAlloc
 from orch.requests.preconditions import ALLOCATION
@@ -41,7 +42,7 @@ def list_allocs(state: Snapshot, query: Query) -> Found:
         job = state.job_of(alloc)
         return alloc_stub(alloc, job, with_resources=with_resources, with_states=with_states)
 
-    def extra(alloc: Allocation) -> Mapping[str, Any]:
+    def extra(alloc: Allocation) -> Mapping[str, Job | None]:
         return {"Job": state.job_of(alloc)}
 
     return Found(

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from orch.actors.messages import LogsRequest
 from orch.actors.server import Server
 from orch.api.encoding.numbers import bool_param, int_param
 from orch.api.encoding.responses import TEXT, json_response, text_response
@@ -144,7 +145,7 @@ async def _logs(server: Server, query: Query, request: web.Request) -> web.Strea
     if query.text("type") not in ("stdout", "stderr"):
         raise BadRequest('set the parameter type to "stdout" or "stderr"')
     offset = int_param(query, "offset")
-    wanted = {
+    wanted: LogsRequest = {
         "alloc_id": alloc_id,
         "task": query.text("task"),
         "kind": query.text("type"),

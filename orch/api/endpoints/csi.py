@@ -54,7 +54,7 @@ STUB: Final = (
 # --- reading ---------------------------------------------------------------------------------------------------------
 
 
-def _volume_json(state: Snapshot, volume: CSIVolume) -> dict[str, Any]:
+def _volume_json(state: Snapshot, volume: CSIVolume) -> dict[str, object]:
     """A volume with its plugin's status."""
     return {**full(volume), **full(plugin_status(state, volume.plugin_id))}
 
@@ -71,7 +71,7 @@ def list_csi_volumes(state: Snapshot, query: Query) -> Found:
         and (not node or any(claim.node_id == node for claim in claims_of(one)))
     )
 
-    def show(one: CSIVolume) -> Mapping[str, Any]:
+    def show(one: CSIVolume) -> dict[str, object]:
         shown = _volume_json(state, one)
         users = {"CurrentReaders": len(one.read_allocs), "CurrentWriters": len(one.write_allocs)}
         return {name: shown[name] for name in (*STUB, "ControllersExpected", "NodesExpected")} | users
@@ -331,7 +331,7 @@ async def external(server: Server, query: Query) -> Any:
     }
 
 
-def _external(entry: Mapping[str, Any]) -> dict[str, Any]:
+def _external(entry: csi.Message) -> dict[str, Any]:
     volume, status = entry.get("volume", {}), entry.get("status", {})
     source, condition = volume.get("content_source", {}), status.get("volume_condition", {})
     return {

@@ -44,9 +44,9 @@ def alloc_stubs(state: Snapshot, ids: Sequence[str]) -> list[dict[str, Any]]:
     return [alloc_stub(alloc, state.job_of(alloc)) for alloc in allocs if alloc is not None]
 
 
-def _plugin_json(plugin: CSIPlugin) -> dict[str, Any]:
-    shown: dict[str, Any] = full(plugin)
-    return shown | {
+def _plugin_json(plugin: CSIPlugin) -> dict[str, object]:
+    return {
+        **full(plugin),
         "ControllersHealthy": plugin.controllers_healthy,
         "ControllersExpected": len(plugin.controllers),
         "NodesHealthy": plugin.nodes_healthy,

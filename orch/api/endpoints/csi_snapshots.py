@@ -11,6 +11,7 @@ from orch.api.server.permissions import spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call
 from orch.client import objects
+from orch.model import csi
 from orch.model.record import Record
 
 
@@ -57,7 +58,7 @@ async def create_snapshots(server: Server, query: Query) -> Any:
     return {"Snapshots": made}
 
 
-def _snapshot(found: Mapping[str, Any], plugin_id: str) -> dict[str, Any]:
+def _snapshot(found: csi.Message, plugin_id: str) -> dict[str, Any]:
     return {
         "ID": found.get("snapshot_id", ""),
         "ExternalSourceVolumeID": found.get("source_volume_id", ""),

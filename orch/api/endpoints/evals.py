@@ -57,7 +57,7 @@ def count(state: Snapshot, query: Query) -> Found:
     """The number of evaluations, optionally filtered."""
     index, wanted = state.table_index("evals"), _filter(query.text("filter"))
 
-    def respond() -> Steps[dict[str, Any]]:
+    def respond() -> Steps[dict[str, object]]:
         found = yield from chosen(_evals(state, query), wanted)
         return {"Count": len(found), "Index": index, **ASKED, "KnownLeader": True}
 

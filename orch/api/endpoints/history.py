@@ -11,6 +11,7 @@ from aiohttp import web
 
 from orch.actors.history.pieces import EVICTED, pieces_of
 from orch.actors.history.uploads import archive_failure
+from orch.actors.messages import LogsRequest
 from orch.actors.server import Server
 from orch.api.server.node_proxy import Sender
 from orch.api.server.permissions import READ_HISTORY_HEALTH, spaces
@@ -122,7 +123,7 @@ async def collected_blob(server: Server, query: Query) -> bytes | None:
 
 
 async def stored_logs(
-    server: Server, query: Query, request: web.Request, headers: Mapping[str, str], wanted: Mapping[str, Any]
+    server: Server, query: Query, request: web.Request, headers: Mapping[str, str], wanted: LogsRequest
 ) -> web.StreamResponse | None:
     """Respond to a request for logs from history; None if history does not have them. Raises: Forbidden."""
     state, alloc_id, task = server.state(), wanted["alloc_id"], wanted["task"]
@@ -172,12 +173,12 @@ async def _check_task(server: Server, row: JobHistory, alloc_id: str, task: str)
 
 
 async def _content(
-    server: Server, row: JobHistory, piece: HistoryPiece, tail: LogTail, wanted: Mapping[str, Any]
+    server: Server, row: JobHistory, piece: HistoryPiece, tail: LogTail, wanted: LogsRequest
 ) -> AsyncGenerator[tuple[int, bytes]]:
     """The requested range of the log, in parts with their offsets. A log that is incomplete says so."""
 
     def start_in(size: int) -> int:
-        offset: int = wanted["offset"]
+        offset = wanted["offset"]
         return max(size - offset, 0) if wanted["origin"] == "end" and offset else offset
 
     pieces = pieces_of(server)

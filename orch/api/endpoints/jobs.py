@@ -174,7 +174,7 @@ def degraded_jobs(state: Snapshot, query: Query) -> Found:
     return Found(body, state.table_index("jobs", "job_summary", "allocs"))
 
 
-def _with_lists(record: Outcome | Health) -> dict[str, Any]:
+def _with_lists(record: Outcome | Health) -> dict[str, object]:
     """The record's JSON, in which an empty list is not null."""
     name, items = ("Failures", record.failures) if isinstance(record, Outcome) else ("Problems", record.problems)
     return {**full(record), name: full(items)}
@@ -257,7 +257,7 @@ def actions(state: Snapshot, query: Query) -> Found:
     if job is None:
         raise Rejected(f'job "{query.path["job_id"]}" not found: see `orch job status`')
 
-    def convert() -> list[dict[str, Any]]:
+    def convert() -> list[dict[str, object]]:
         return [
             {**action.to_json(), "TaskName": task.name, "TaskGroupName": group.name}
             for group in job.task_groups

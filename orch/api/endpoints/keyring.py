@@ -39,7 +39,7 @@ def keys(state: Snapshot, query: Query) -> Found:
     return Found([_shown_key(key) for key in state.root_keys()], state.table_index("root_keys"))
 
 
-def _shown_key(key: RootKey) -> dict[str, Any]:
+def _shown_key(key: RootKey) -> dict[str, object]:
     return {name: value for name, value in full(key).items() if name != "WrappedKeys"}
 
 

@@ -28,14 +28,14 @@ from orch.api.filtering.evaluate import compile_filter
 from orch.api.server.idempotency import bind_to, first_reply
 from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
-from orch.api.server.routes import ask, call
+from orch.api.server.routes import ApiResponse, ask, call
 from orch.client import objects
 from orch.integrations import issuers
 from orch.integrations.issuers import Issuers
 from orch.model.errors import BadRequest, OrchError, Unauthorized
 from orch.model.record import Record
 from orch.model.security import ACLAuthMethod
-from orch.model.values import MINUTE
+from orch.model.values import MINUTE, Json
 from orch.requests.auth_methods import LogIn
 from orch.spec.faults import describe
 
@@ -121,7 +121,9 @@ def _method(server: Server, name: str, kind: str) -> tuple[ACLAuthMethod, LoginS
     return method, read_settings(method.config)
 
 
-async def _token(server: Server, method: ACLAuthMethod, settings: LoginSettings, claims: Mapping[str, Any]) -> Any:
+async def _token(
+    server: Server, method: ACLAuthMethod, settings: LoginSettings, claims: Mapping[str, object]
+) -> ApiResponse:
     """Create the ACL token for a verified identity."""
     traits = traits_of(claims, settings)
     rules = sorted(server.state().acl_binding_rules(), key=lambda rule: rule.id)
@@ -130,7 +132,7 @@ async def _token(server: Server, method: ACLAuthMethod, settings: LoginSettings,
     return with_record(await ask(server, request), token_json)
 
 
-def fits(selector: str, data: Mapping[str, Any]) -> bool:
+def fits(selector: str, data: Mapping[str, object]) -> bool:
     """Whether a binding rule's selector matches. A selector that is invalid for the data does not match."""
     try:
         return compile_filter(selector).matches(data)
@@ -194,11 +196,11 @@ async def auth_url(server: Server, query: Query) -> Any:
     return {"AuthURL": f"{place}{'&' if '?' in place else '?'}{urlencode(asked)}"}
 
 
-def _has_pkce(settings: LoginSettings, provider: Mapping[str, Any]) -> bool:
+def _has_pkce(settings: LoginSettings, provider: Json) -> bool:
     return settings.has_pkce or "S256" in (provider.get("code_challenge_methods_supported") or ())
 
 
-def _endpoint(provider: Mapping[str, Any], name: str) -> str:
+def _endpoint(provider: Json, name: str) -> str:
     place = provider.get(name)
     if not isinstance(place, str) or urlsplit(place).scheme not in ("http", "https"):
         raise BadRequest(f"the identity provider {provider.get('issuer')} publishes no {name}, which a login requires")
@@ -265,9 +267,7 @@ async def complete_auth(server: Server, query: Query) -> Any:
     return await _token(server, method, settings, claims)
 
 
-async def _exchange(
-    settings: LoginSettings, provider: Mapping[str, Any], pending: Pending, code: str
-) -> Mapping[str, Any]:
+async def _exchange(settings: LoginSettings, provider: Json, pending: Pending, code: str) -> Mapping[str, object]:
     """Exchange an authorization code for tokens. Raises: Unauthorized when the provider rejects it."""
     form = {"grant_type": "authorization_code", "code": code, "redirect_uri": pending.redirect}
     if _has_pkce(settings, provider):
@@ -285,8 +285,8 @@ async def _exchange(
 
 
 async def _who(
-    server: Server, settings: LoginSettings, provider: Mapping[str, Any], pending: Pending, response: Mapping[str, Any]
-) -> Mapping[str, Any]:
+    server: Server, settings: LoginSettings, provider: Json, pending: Pending, response: Mapping[str, object]
+) -> Mapping[str, object]:
     """The claims of the verified ID token, merged with the provider's user info."""
     token = str(response.get("id_token") or "")
     wanted = replace(

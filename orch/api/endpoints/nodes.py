@@ -87,10 +87,9 @@ def one_node(state: Snapshot, query: Query) -> Found:
     return Found(lambda: _encoded.of(node.id, node, lambda: node_json(node)), node.modify_index)
 
 
-def node_json(node: Node) -> dict[str, Any]:
+def node_json(node: Node) -> dict[str, object]:
     """The full JSON of a node, with the fields that old clients read."""
-    shown: dict[str, Any] = full(node)
-    return {**shown, "SecretID": "", "Drain": node.drain_strategy is not None, "GCVolumesOnNodeGC": False}
+    return {**full(node), "SecretID": "", "Drain": node.drain_strategy is not None, "GCVolumesOnNodeGC": False}
 
 
 @read("/v1/node/{node_id}/allocations", needs=NODE_READ, gives=list[objects.Allocation])
@@ -204,7 +203,7 @@ def list_pools(state: Snapshot, query: Query) -> Found:
     return Found(lambda: page(found, query, BY_POOL_NAME, pool_json), state.table_index("node_pools"))
 
 
-def pool_json(pool: NodePool) -> dict[str, Any]:
+def pool_json(pool: NodePool) -> dict[str, object]:
     """A node pool's JSON. The built-in pools have no hash."""
     content = pack(replace(pool, create_index=0, modify_index=0))
     mark = None if pool.name in BUILT_IN_POOLS else b64encode(sha256(content).digest()).decode()

@@ -13,15 +13,15 @@ from orch.actors.consensus.server_status import BUILD
 from orch.actors.server import Server
 from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import Query
-from orch.api.server.routes import ROUTES, Route, Undocumented, call
+from orch.api.server.routes import ROUTES, Params, Route, Undocumented, call
 from orch.client import objects
 from orch.spec.json_schema import json_schema
 
 Json = dict[str, Any]
 
-WAITING: Final[Mapping[str, Any]] = {"index": int, "wait": str, "stale": bool}
+WAITING: Final[Params] = {"index": int, "wait": str, "stale": bool}
 """Parameters of all reads: block until an index is exceeded; allow a stale response from any server."""
-COMMON: Final[Mapping[str, Any]] = {"namespace": str, "region": str}
+COMMON: Final[Params] = {"namespace": str, "region": str}
 DESCRIPTION: Final = """Nomad's HTTP API, as orch implements it.
 
 PUT and POST are equivalent. Send slashes in a job ID as `%2F`. Errors are plain text. Reads return `X-Nomad-Index`;

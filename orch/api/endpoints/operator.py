@@ -118,7 +118,7 @@ def upgrade_check(state: Snapshot, query: Query) -> Found:
     """Upgrade blockers. There are none, since orch never supported Vault's legacy tokens."""
     if query.path["check"] != "vault-workload-identity":
         raise NotFound(f'the upgrade check "{query.path["check"]}" does not exist')
-    body: Mapping[str, Any] = {"JobsWithoutVaultIdentity": [], "OutdatedNodes": [], "VaultTokens": None}
+    body: Mapping[str, list[str] | None] = {"JobsWithoutVaultIdentity": [], "OutdatedNodes": [], "VaultTokens": None}
     index = state.table_index("jobs", "nodes")
     return Found({**body, "Index": index, **ASKED, "KnownLeader": True}, index)
 

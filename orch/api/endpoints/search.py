@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 from orch.api.server.permissions import SEARCH
 from orch.api.server.query import Query, Rejected
@@ -44,7 +44,7 @@ def search(state: Snapshot, query: Query) -> Found:
     contexts = _contexts(state, request)
     index = _index(state, contexts)
 
-    def respond() -> Steps[dict[str, Any]]:
+    def respond() -> Steps[dict[str, object]]:
         found = yield from search_prefix(state, request.prefix, contexts, query.namespace)
         return {
             "Matches": {context: list(names) or None for context, names in found.matches.items()},
@@ -65,7 +65,7 @@ def fuzzy(state: Snapshot, query: Query) -> Found:
     index = _index(state, contexts)
     always = {context: () for context in contexts if context in SHOWN_EMPTY}
 
-    def respond() -> Steps[dict[str, Any]]:
+    def respond() -> Steps[dict[str, object]]:
         try:
             found = yield from search_fuzzy(state, request.text, contexts, query.namespace)
         except UserError as error:
@@ -93,5 +93,5 @@ def _index(state: Snapshot, contexts: Sequence[str]) -> int:
     return state.table_index(*(TABLES.get(context, context) for context in contexts)) if contexts else 0
 
 
-def _match(match: Match) -> dict[str, Any]:
+def _match(match: Match) -> dict[str, object]:
     return {"ID": match.name, "Scope": list(match.scope)} if match.scope else {"ID": match.name}

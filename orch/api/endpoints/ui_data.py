@@ -44,7 +44,7 @@ _POSITION: Final = re.compile(rf"{re.escape(FILE_NAME)}:(\d{{1,9}}),(\d{{1,9}}+)
 def session(state: Snapshot, query: Query) -> Found:
     """The caller's token and capabilities. As a blocking query it returns after any change of the state."""
 
-    def body() -> dict[str, Any]:
+    def body() -> dict[str, object]:
         acl, token = query.principal.acl, query.principal.token if query.token else None
         shown = ("AccessorID", "Name", "Type", "Policies", "Roles", "ExpirationTime")
         return {
@@ -74,7 +74,7 @@ def variable_capabilities(state: Snapshot, query: Query) -> Found:
 def overview(state: Snapshot, query: Query) -> Found:
     """Counts and problems of the jobs and nodes that the caller may read."""
 
-    def body() -> Steps[dict[str, Any]]:
+    def body() -> Steps[dict[str, object]]:
         return (yield from jobs.job_overview(state, time.time_ns())) | (yield from nodes.node_overview(state))
 
     return Found(body, state.index)
@@ -107,7 +107,7 @@ def job_source(state: Snapshot, query: Query) -> Found:
         return Found(missing="job not found", index=state.index)
     submission = state.job_submission(job.namespace, job.id, job.version)
 
-    async def body() -> dict[str, Any]:
+    async def body() -> dict[str, object]:
         shown = {"JobModifyIndex": job.job_modify_index, "Version": job.version}
         if submission is None or not submission.source:
             source = await on_thread(lambda: to_hcl(job.to_json()))
@@ -187,7 +187,7 @@ async def parse(server: Server, query: Query) -> Any:
     return {"Job": msgspec.Raw(parsed), "Format": "hcl2", "Problems": []}
 
 
-def _parse(request: EditorRequest) -> dict[str, Any]:
+def _parse(request: EditorRequest) -> dict[str, object]:
     job: Any = api_document(request.source.encode("utf-8", "replace"))
     kind = "hcl2" if job is None else "json"
     if job is not None:
@@ -209,7 +209,7 @@ def _parse(request: EditorRequest) -> dict[str, Any]:
     return {"Job": None if errors else job, "Format": kind, "Problems": errors}
 
 
-def _located(text: str) -> dict[str, Any]:
+def _located(text: str) -> dict[str, str | int]:
     found = _POSITION.search(text)
     line, column, message = found.groups() if found else ("0", "0", text)
     return {"Line": int(line), "Column": int(column), "Message": message, "Hint": ""}

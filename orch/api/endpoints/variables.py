@@ -53,7 +53,7 @@ class VariableRequest(Record):
     lock: LockRequest | None = None
 
 
-def _about(variable: StoredVariable, query: Query, lock_id: str = "") -> dict[str, Any]:
+def _about(variable: StoredVariable, query: Query, lock_id: str = "") -> dict[str, object]:
     """A variable's metadata. `lock_id`: the lock that the caller has presented or acquired."""
     names = ("Namespace", "Path", "CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime")
     shown = {name: value for name, value in full(variable).items() if name in names}
@@ -186,7 +186,7 @@ async def _conflict(server: Server, query: Query, op: str, variable: StoredVaria
     return ApiResponse(shown, status=409, headers=headers)
 
 
-def _whole(server: Server, query: Query, variable: StoredVariable, lock_id: str) -> dict[str, Any]:
+def _whole(server: Server, query: Query, variable: StoredVariable, lock_id: str) -> dict[str, object]:
     """A variable's metadata, with its items if the caller may read them."""
     shown = _about(variable, query, lock_id)
     if query.principal.acl.allows_variable(variable.namespace, variable.path, "read"):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -46,10 +45,9 @@ DETAILS: Final = frozenset(
 """Fields that list stubs omit."""
 
 
-def volume_json(volume: HostVolume) -> dict[str, Any]:
+def volume_json(volume: HostVolume) -> dict[str, object]:
     """The full JSON of a host volume."""
-    shown: dict[str, Any] = full(volume)
-    return {name: value for name, value in shown.items() if value or name not in ("Constraints", "Parameters")}
+    return {name: value for name, value in full(volume).items() if value or name not in ("Constraints", "Parameters")}
 
 
 # --- reading ---------------------------------------------------------------------------------------------------------
@@ -80,7 +78,7 @@ def list_volumes(state: Snapshot, query: Query) -> Found:
         and (namespace or "default") in ("*", one.namespace)
     )
 
-    def show(one: HostVolume) -> Mapping[str, Any]:
+    def show(one: HostVolume) -> dict[str, object]:
         return {name: value for name, value in full(one).items() if name not in DETAILS}
 
     return Found(lambda: page(found, query, BY_ID, show), max(state.table_index("host_volumes"), 1))

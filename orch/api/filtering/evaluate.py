@@ -34,7 +34,7 @@ _UNSET: Final[Mapping[tuple[type, str], Any]] = {
     (Node, "ReservedResources"): NodeReserved(),
 }
 """Fields that are pointers in Nomad. Filters treat them as nil when they have these default values."""
-_NULLS: Final[Mapping[str, Any]] = {"Payload": "", "QueuedAllocations": {}}
+_NULLS: Final[Mapping[str, object]] = {"Payload": "", "QueuedAllocations": {}}
 """Strings and maps that are null when they are empty."""
 
 
@@ -56,14 +56,14 @@ class Filter:
         """Raises: BadRequest with the error and its position."""
         self._expression = parse_filter(text)
 
-    def matches(self, record: Any, extra: Mapping[str, Any] | None = None) -> bool:
+    def matches(self, record: Any, extra: Mapping[str, object] | None = None) -> bool:
         """Whether the record matches. `extra`: additional fields of the record.
 
         Raises: BadRequest when the expression is invalid for the record, or takes more than `MAX_STEPS`.
         """
         return self.evaluate(record, extra)[0]
 
-    def evaluate(self, record: Any, extra: Mapping[str, Any] | None = None) -> tuple[bool, int]:
+    def evaluate(self, record: Any, extra: Mapping[str, object] | None = None) -> tuple[bool, int]:
         """Like `matches`, and also the number of steps taken."""
         run = _Evaluation(record)
         return run.holds(self._expression, extra or {}), run.steps
@@ -94,7 +94,7 @@ class _Evaluation:
                 '"any" and "all", or use simpler regular expressions'
             )
 
-    def holds(self, expression: Expression, names: Mapping[str, Any]) -> bool:
+    def holds(self, expression: Expression, names: Mapping[str, object]) -> bool:
         self._spend(1)
         if isinstance(expression, Match):
             return self._match(expression, names)
@@ -104,7 +104,7 @@ class _Evaluation:
             return not self.holds(expression.inner, names)
         return self._each(expression, names)
 
-    def _each(self, expression: Each, names: Mapping[str, Any]) -> bool:
+    def _each(self, expression: Each, names: Mapping[str, object]) -> bool:
         self._spend(len(expression.selector.path) + len(names) // 16)
         try:
             value, _ = _find(expression.selector, self._record, names)
@@ -122,7 +122,7 @@ class _Evaluation:
                 return not expression.every
         return expression.every
 
-    def _match(self, match: Match, names: Mapping[str, Any]) -> bool:
+    def _match(self, match: Match, names: Mapping[str, object]) -> bool:
         self._spend(len(match.selector.path))
         try:
             value, name = _find(match.selector, self._record, names)
@@ -154,7 +154,7 @@ class _Evaluation:
 # --- values ----------------------------------------------------------------------------------------------------------
 
 
-def _find(selector: Selector, record: Any, names: Mapping[str, Any]) -> tuple[Any, str]:
+def _find(selector: Selector, record: Any, names: Mapping[str, object]) -> tuple[Any, str]:
     """The value at the end of a path, and the path's last name.
 
     Raises: _Absent when the path ends with a key that a map lacks; BadRequest for an invalid path.

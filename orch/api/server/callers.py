@@ -53,7 +53,7 @@ class Memory:
 class Callers:
     """The callers of one server. A caller is forgotten when it has no request in progress."""
 
-    def __init__(self, settings: Mapping[str, Any]) -> None:
+    def __init__(self, settings: Mapping[str, object]) -> None:
         self.memory = Memory((BODY_MEMORY_MB.of(settings) << 20), "all clients")
         self.anonymous_memory = Memory(self.memory.limit // ANONYMOUS_SHARE, "clients without a valid token")
         self.max_waiting = MAX_WAITING.of(settings)

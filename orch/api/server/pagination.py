@@ -84,7 +84,7 @@ def page(
     order: Order,
     show: Callable[[T], Any],
     *,
-    extra: Callable[[T], Mapping[str, Any]] | None = None,
+    extra: Callable[[T], Mapping[str, object]] | None = None,
     newest_first: bool = False,
     among: Callable[[T], bool] = lambda _: True,
 ) -> Page:
@@ -192,7 +192,7 @@ def _from(token: str, order: Order, *, backwards: bool) -> Callable[[Any], bool]
     return lambda one: bool(order.key(one) <= start if backwards else order.key(one) >= start)
 
 
-def _matches(chosen: Filter, record: T, extra: Callable[[T], Mapping[str, Any]] | None) -> tuple[bool, int]:
+def _matches(chosen: Filter, record: T, extra: Callable[[T], Mapping[str, object]] | None) -> tuple[bool, int]:
     try:
         return chosen.evaluate(record, extra(record) if extra else None)
     except BadRequest as error:

@@ -13,7 +13,7 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 from weakref import WeakSet
 
 from cryptography import x509
@@ -50,7 +50,7 @@ class Files:
     """Whether clients must present a certificate from such a CA."""
 
 
-def files_of(options: Mapping[str, Any]) -> Files | None:
+def files_of(options: Mapping[str, object]) -> Files | None:
     """The files that a server's options name; None if TLS is off."""
     if not is_tls_on(options):
         return None

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from itertools import pairwise
 from operator import itemgetter
-from typing import Any, Final
+from typing import Final
 
 from orch.api.server.query import Query
-from orch.api.summaries.paging import batches, natural, page_of
+from orch.api.summaries.paging import ListPage, batches, natural, page_of
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, TASK_RUNNING, UNKNOWN, Allocation, TaskEvent, TaskState
 from orch.model.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
@@ -89,7 +89,7 @@ def _not_started(alloc: Allocation) -> str:
     return 'task "{1}" has not started ({2}), so '.format(*max(waiting)) if waiting else ""
 
 
-def alloc_row(alloc: Allocation, now: int) -> dict[str, Any]:
+def alloc_row(alloc: Allocation, now: int) -> dict[str, object]:
     """An allocation's row in a list."""
     task, message = cause(alloc, now)
     return {
@@ -108,7 +108,7 @@ def alloc_row(alloc: Allocation, now: int) -> dict[str, Any]:
     }
 
 
-def alloc_page(state: Snapshot, query: Query, now: int) -> Steps[dict[str, Any]]:
+def alloc_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
     """A page of the allocations of a `job`, of a `node`, or of the namespace. The default order is newest first."""
     namespace, search = query.namespaces, query.text("search").lower()
     if query.text("job"):

@@ -72,7 +72,7 @@ def _serves(node: Node, group: DeviceGroup, job: Job, task: Task) -> bool:
     )
 
 
-def _rows(key: str, sums: Mapping[str, Mapping[str, float]]) -> list[dict[str, Any]]:
+def _rows(key: str, sums: Mapping[str, Mapping[str, float]]) -> list[dict[str, str | float]]:
     names = sorted(sums, key=lambda name: (not name, natural(name)))
     return [{key: name, **{use: round(amount, 3) for use, amount in sums[name].items()}} for name in names]
 
@@ -104,7 +104,7 @@ def gpu_totals(state: Snapshot, readable: Collection[str], idle: Mapping[str, Co
     return {"Models": _rows("Model", models), "Teams": _rows("Namespace", teams), "IdleCards": idle}
 
 
-def gpu_holders(state: Snapshot, job: Job) -> Steps[dict[str, Any]]:
+def gpu_holders(state: Snapshot, job: Job) -> Steps[dict[str, object]]:
     """Who holds the cards that the job could use: the largest readable jobs, the rest in sum, and Ray by node."""
     tasks = [task for task in _tasks(job) if gpu_requests(task)]
     jobs: dict[tuple[str, str], list[tuple[Allocation, float]]] = defaultdict(list)
@@ -123,7 +123,7 @@ def gpu_holders(state: Snapshot, job: Job) -> Steps[dict[str, Any]]:
     amounts = {key: sum(share for _, share in held) for key, held in jobs.items()}
     largest = sorted(amounts, key=lambda key: (-amounts[key], key))
 
-    def row(key: tuple[str, str]) -> dict[str, Any]:
+    def row(key: tuple[str, str]) -> dict[str, str | float]:
         limits = [deadline_of(state, alloc) for alloc, _ in jobs[key]]
         return {"Namespace": key[0], "JobID": key[1], "GPUs": amounts[key], "Deadline": all(limits) * max(limits)}
 

@@ -6,12 +6,12 @@ from collections import Counter
 from collections.abc import Iterable
 from heapq import nlargest
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from orch.api.encoding.wire import full
 from orch.api.server.query import Query
 from orch.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, alloc_row, health
-from orch.api.summaries.paging import STEP, batches, natural, page_of
+from orch.api.summaries.paging import STEP, ListPage, batches, natural, page_of
 from orch.api.summaries.workload import gang, owner, workload
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.deployment import Deployment
@@ -170,7 +170,7 @@ def _hold_reason(state: Snapshot, job: Job) -> str:
     return f"Waiting for {', '.join(hold.waiting_for)} to succeed"
 
 
-def job_row(state: Snapshot, one: JobHealth, now: int) -> dict[str, Any]:
+def job_row(state: Snapshot, one: JobHealth, now: int) -> dict[str, object]:
     """A job in a list, with the evidence for its status."""
     job = one.job
     blocked = state.blocked_evals_by_job(job.namespace, job.id)
@@ -201,7 +201,7 @@ def _urgency(one: JobHealth) -> tuple[int, int]:
     return ATTENTION.index(one.status) if one.status in ATTENTION else len(ATTENTION), -one.job.submit_time
 
 
-def job_page(state: Snapshot, query: Query, now: int) -> Steps[dict[str, Any]]:
+def job_page(state: Snapshot, query: Query, now: int) -> Steps[ListPage]:
     """A page of jobs, worst first. Child jobs are listed under their `parent`, and in searches and status filters."""
     search, parent = query.text("search").lower(), query.text("parent")
     jobs = state.jobs_by_parent(query.namespace, parent) if parent else state.jobs(query.namespaces)
@@ -226,7 +226,7 @@ def job_page(state: Snapshot, query: Query, now: int) -> Steps[dict[str, Any]]:
     )
 
 
-def job_overview(state: Snapshot, now: int) -> Steps[dict[str, Any]]:
+def job_overview(state: Snapshot, now: int) -> Steps[dict[str, object]]:
     """Counts of jobs and allocations by status, and the jobs that need attention."""
     rows = yield from _healths(state, state.jobs(), now)
     allocations, jobs, problems = Counter[str](), Counter[str](), []
@@ -239,7 +239,7 @@ def job_overview(state: Snapshot, now: int) -> Steps[dict[str, Any]]:
     return {"Jobs": jobs, "Allocations": +allocations, "Problems": problems}
 
 
-def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[str, Any]]:
+def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[str, object]]:
     """The job's row, with its failing checks, and the live allocations and nodes that an action would affect."""
     one = yield from job_health(state, job, now)
     live = [alloc for alloc in state.allocs_by_job(job.namespace, job.id) if not alloc.is_terminal]
@@ -260,7 +260,7 @@ def job_detail(state: Snapshot, query: Query, job: Job, now: int) -> Steps[dict[
     }
 
 
-def dependency_graph(state: Snapshot, namespace: str, job_id: str, now: int) -> Steps[dict[str, Any]]:
+def dependency_graph(state: Snapshot, namespace: str, job_id: str, now: int) -> Steps[dict[str, object]]:
     """The jobs that `orch { after }` connects to this job in either direction, nearest first, collected or not."""
     past = {row.job_id: row for row in histories(state).values() if row.namespace == namespace and row.outcome}
     after = {name: row.after for name, row in past.items()}

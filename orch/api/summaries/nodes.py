@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from orch.api.server.query import Query
-from orch.api.summaries.paging import batches, natural, page_of
+from orch.api.summaries.paging import ListPage, batches, natural, page_of
 from orch.model.alloc import Allocation
 from orch.model.fit import amounts_of, capacity_of, device_memory
 from orch.model.node import DISCONNECTED, DOWN, ELIGIBLE, READY, DeviceGroup, Node
@@ -119,19 +119,19 @@ def _all_loads(state: Snapshot, search: str = "") -> Steps[list[NodeLoad]]:
     ]
 
 
-def node_row(load: NodeLoad) -> dict[str, Any]:
+def node_row(load: NodeLoad) -> dict[str, object]:
     """A node's row in a list."""
     return dict(zip(COLUMNS, load, strict=True))
 
 
-def node_detail(state: Snapshot, node: Node) -> dict[str, Any]:
+def node_detail(state: Snapshot, node: Node) -> dict[str, object]:
     """The node's row, with its GPUs and the number of system allocations, which a drain can leave running."""
     jobs = (Snapshot.job_of(state, alloc) for alloc in occupants(state, node))
     system = sum(job is not None and job.type == "system" for job in jobs)
     return {**node_row(load_of(state, node)), "SystemAllocations": system, "Cards": _cards(state, node)}
 
 
-def node_page(state: Snapshot, query: Query) -> Steps[dict[str, Any]]:
+def node_page(state: Snapshot, query: Query) -> Steps[ListPage]:
     """A page of nodes; those that are not ready come first."""
     loads = yield from _all_loads(state, query.text("search").lower())
     return page_of(
@@ -151,7 +151,7 @@ def node_page(state: Snapshot, query: Query) -> Steps[dict[str, Any]]:
     )
 
 
-def capacity(state: Snapshot, query: Query) -> Steps[dict[str, Any]]:
+def capacity(state: Snapshot, query: Query) -> Steps[dict[str, object]]:
     """Every node's load as columns, and the nodes that run the `job`."""
     loads = yield from _all_loads(state)
     loads.sort(key=lambda one: natural(one.name))
@@ -163,7 +163,7 @@ def capacity(state: Snapshot, query: Query) -> Steps[dict[str, Any]]:
     }
 
 
-def node_overview(state: Snapshot) -> Steps[dict[str, Any]]:
+def node_overview(state: Snapshot) -> Steps[dict[str, object]]:
     """Counts of nodes by status, the capacity of those that are up, and the nodes that need attention."""
     loads = yield from _all_loads(state)
     up = [one for one in loads if one.status not in (DOWN, DISCONNECTED)]
@@ -171,16 +171,16 @@ def node_overview(state: Snapshot) -> Steps[dict[str, Any]]:
     first = COLUMNS.index("CPU")
     return {
         "Nodes": Counter(one.status for one in loads),
-        "Capacity": {COLUMNS[at]: sum(one[at] for one in up) for at in range(first, len(COLUMNS))},
+        "Capacity": {COLUMNS[at]: sum(int(one[at]) for one in up) for at in range(first, len(COLUMNS))},
         "BrokenNodes": [node_row(one) for one in broken[:MAX_PROBLEMS]],
         "BrokenNodeCount": len(broken),
     }
 
 
-def _cards(state: Snapshot, node: Node) -> list[dict[str, Any]]:
+def _cards(state: Snapshot, node: Node) -> list[dict[str, object]]:
     holders = holders_by_device(occupants(state, node))
 
-    def holder(alloc: Allocation, share: int) -> dict[str, Any]:
+    def holder(alloc: Allocation, share: int) -> dict[str, str | int]:
         if state.alloc(alloc.id) is None:
             return {"MemoryMB": share}
         names = {"AllocID": alloc.id, "JobID": alloc.job_id, "Namespace": alloc.namespace}
@@ -201,7 +201,7 @@ def _cards(state: Snapshot, node: Node) -> list[dict[str, Any]]:
     ]
 
 
-def gpu_page(state: Snapshot, query: Query) -> Steps[dict[str, Any]]:
+def gpu_page(state: Snapshot, query: Query) -> Steps[ListPage]:
     """A page of the nodes that have GPUs, with the holders of each card."""
     loads = [one for one in (yield from _all_loads(state, query.text("search").lower())) if one.gpus]
     nodes = {one.id: node for one in loads if (node := state.node(one.id)) is not None}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypedDict, TypeVar
 
 from orch.api.server.query import Query
 from orch.model.errors import BadRequest
@@ -28,14 +28,24 @@ def natural(name: str) -> str:
     return re.sub(r"[0-9]+", lambda digits: digits[0].zfill(20), name)
 
 
+class ListPage(TypedDict):
+    """A page of a list. `Total` counts the rows of all pages, and `Statuses` the rows before the status filter."""
+
+    Items: list[object]
+    Total: int
+    Page: int
+    Pages: int
+    Statuses: Counter[str]
+
+
 def page_of(
     rows: Sequence[T],
     query: Query,
     *,
     status: Callable[[T], str],
     orders: Mapping[str, Callable[[T], Any]],
-    show: Callable[[T], Any],
-) -> dict[str, Any]:
+    show: Callable[[T], object],
+) -> ListPage:
     """One page of the rows that have the requested `status`, with the number of rows in each status.
 
     `sort` is a key of `orders`, with `-` in front for descending order; the default is the first key. A `page` past

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from orch.api.server.query import Query
 from orch.api.summaries.allocs import alloc_row
@@ -16,7 +16,7 @@ from orch.state.snapshot import Snapshot
 MAX_MEMBERS: Final = 256
 
 
-def workload(state: Snapshot, query: Query, job: Job) -> dict[str, Any]:
+def workload(state: Snapshot, query: Query, job: Job) -> dict[str, str | float]:
     """The owner and GPUs; for a batch job also the start, the end and the earliest time limit, or 0."""
     allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False) if job.type.endswith("batch") else ()
     current = [alloc for alloc in allocs if alloc.job_version == job.version or not alloc.is_terminal]
@@ -46,7 +46,7 @@ def log_task(state: Snapshot, alloc: Allocation) -> str:
     return tasks[0].name if tasks else ""
 
 
-def _member(state: Snapshot, alloc: Allocation, rank: int, now: int) -> dict[str, Any]:
+def _member(state: Snapshot, alloc: Allocation, rank: int, now: int) -> dict[str, object]:
     task = log_task(state, alloc)
     has_started = task in alloc.task_states and alloc.task_states[task].started_at > 0
     is_live = not alloc.is_client_terminal
@@ -65,7 +65,7 @@ def owner(state: Snapshot, query: Query, job: Job) -> str:
     return (token.name if token else "") or accessor[:8]
 
 
-def gang(state: Snapshot, job: Job, now: int, placed_at: int = 0) -> dict[str, Any] | None:
+def gang(state: Snapshot, job: Job, now: int, placed_at: int = 0) -> dict[str, object] | None:
     """The attempt with this create index or else the latest, with members by rank; None if no gang has been placed."""
     allocs = state.allocs_by_job(job.namespace, job.id, any_create_index=False) if job.is_gang else ()
     members = latest_attempt(one for one in allocs if one.create_index == placed_at) or latest_attempt(allocs)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Mapping
 from contextlib import suppress
 from itertools import count
 from random import Random
@@ -18,7 +17,7 @@ from orch.actors.rpc.server_pool import Servers
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
-from orch.model.values import SECOND
+from orch.model.values import SECOND, Json
 from orch.sim.cluster.checkers import EVERY
 from orch.sim.cluster.world import Cluster
 from orch.sim.gangs import batch_requests
@@ -237,7 +236,7 @@ def _version(server: Server, job_id: str) -> str:
     return GONE if job is None or job.stop else job.meta.get("v", "")
 
 
-def describe_job(job_id: str, value: str, rng: Random) -> Mapping[str, Any]:
+def describe_job(job_id: str, value: str, rng: Random) -> Json:
     """A random job document. The random fields change from one version to the next."""
     kind = job_id.partition("-")[0]
     draws = Random(job_id)  # for the fields that are equal in all versions
@@ -309,7 +308,7 @@ def _describe_service(job_id: str, group: dict[str, Any], task: dict[str, Any], 
             group["Disconnect"] = {"LostAfter": 60 * SECOND, "Replace": draws.random() < 0.5}
 
 
-def _reschedule(*, limited: bool) -> dict[str, Any]:
+def _reschedule(*, limited: bool) -> Json:
     return {
         "Delay": 5 * SECOND,
         "DelayFunction": "constant",

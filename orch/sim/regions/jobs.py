@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from random import Random
-from typing import Any, Final
+from typing import Final
 
 from orch.model.multiregion import FAIL_ALL, FAIL_LOCAL
-from orch.model.values import SECOND
+from orch.model.values import SECOND, Json
 from orch.sim.regions.region import NODES
 
 REGIONS: Final = ("ap", "eu", "us")
 SERVICES: Final = ("api", "web")
 
 
-def service(rng: Random, number: int) -> dict[str, Any]:
+def service(rng: Random, number: int) -> Json:
     """A multi-region service. Some have a task that cannot start, and some do not fit in one of their regions."""
     regions = [{"Name": name, "Count": rng.randint(1, 2)} for name in rng.sample(REGIONS, len(REGIONS))]
     config = {"start_error": "broken"} if rng.random() < 0.1 else {}
@@ -34,7 +34,7 @@ def service(rng: Random, number: int) -> dict[str, Any]:
     }
 
 
-def batch(rng: Random, number: int) -> dict[str, Any]:
+def batch(rng: Random, number: int) -> Json:
     """An overflow job of which a region can run one or two at a time."""
     config = {"run_for": f"{rng.randint(1, 12)}s"}
     task = {"Name": "task", "Driver": "mock_driver", "Config": config, "Resources": {"CPU": 3000, "MemoryMB": 10}}

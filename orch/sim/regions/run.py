@@ -13,7 +13,7 @@ from typing import Any, Final, final
 from orch.model.codec import pack
 from orch.model.errors import OrchError, Timeout
 from orch.model.multiregion import StopOptions
-from orch.model.values import MILLISECOND, SECOND
+from orch.model.values import MILLISECOND, SECOND, Json
 from orch.requests.multiregion import documents, overflow, rollouts
 from orch.requests.multiregion.driver import Task
 from orch.requests.multiregion.messages import Call, Conversation, Message, Report
@@ -44,7 +44,7 @@ class RegionsRun:
         self._cuts = Counter[tuple[str, str]]()
         self._counts = Counter[str]()
         self._clients = 0
-        self._batch: list[tuple[str, dict[str, Any]]] = []
+        self._batch: list[tuple[str, Json]] = []
         self._regions: dict[str, Region] = {}
         self._checkers = Checkers(self._regions)
         for name in jobs.REGIONS:
@@ -190,7 +190,7 @@ class RegionsRun:
                 self._checkers.resubmitted.add(job["ID"])
                 self._submit(home, job)
 
-    def _submit(self, home: str, document: dict[str, Any]) -> None:
+    def _submit(self, home: str, document: Json) -> None:
         job = documents.spanning(document)
         assert job is not None, "the simulated jobs are readable"
         regions = documents.rollout_regions(job)
