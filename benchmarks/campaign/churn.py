@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from random import Random
 from typing import Any, Final
@@ -21,6 +21,11 @@ SETTLE_SECONDS: Final = 240.0
 Json = Mapping[str, Any]
 Versions = dict[str, list[str]]
 """For each allocation, the job version of each process tree."""
+
+
+def _settled(problems: Callable[[], Iterable[str]]) -> list[str]:
+    """No problems as soon as one check finds none; otherwise those that remain after the settling time."""
+    return [] if until(lambda: not list(problems()), SETTLE_SECONDS) else list(problems())
 
 
 class Churn:
@@ -80,13 +85,11 @@ class Churn:
     def audit(self) -> tuple[Counter[str], list[str]]:
         """The counts and the violations. Purges the jobs, which must leave no process and no directory behind."""
         counts = Counter({"job changes": self._requests})
-        until(lambda: not list(self._differences()), SETTLE_SECONDS)
-        violations = list(self._differences())
+        violations = _settled(self._differences)
         allocs = {one["ID"] for one in self._api("allocations", timeout=60) or ()}
         for job in self._api("jobs", timeout=60) or ():
             self._write(f"job/{job['ID']}?purge=true", None, "DELETE")
-        until(lambda: not self._leftovers(allocs), SETTLE_SECONDS)
-        return counts, [*violations, *self._leftovers(allocs)]
+        return counts, [*violations, *_settled(lambda: self._leftovers(allocs))]
 
     def _processes(self) -> Versions:
         found: dict[int, tuple[int, str, str]] = {}
@@ -129,7 +132,8 @@ class Churn:
         job_id, group = job["ID"], job["TaskGroups"][0]
         is_stopped, end = job_id in self._stopped, "complete" if job["Type"] == "batch" else "running"
         count = 0 if is_stopped else len(HOSTS) if job["Type"] == "system" else group["Count"]
-        found = [one["ID"] for one in allocs if one["DesiredStatus"] == "run" and one["ClientStatus"] == end]
+        wanted = ("pending", end) if job_id.startswith("crash") else (end,)  # pending between two runs
+        found = [one["ID"] for one in allocs if one["DesiredStatus"] == "run" and one["ClientStatus"] in wanted]
         if len(found) != count and not (is_stopped and end == "complete"):
             states = Counter((one["DesiredStatus"], one["ClientStatus"]) for one in allocs)
             yield f"{job_id} has {len(found)} of {count} allocations: {dict(states)}"

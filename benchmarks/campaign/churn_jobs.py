@@ -7,7 +7,7 @@ from typing import Any, Final
 from orch.model.values import SECOND
 
 NAMESPACE: Final = "churn"
-KINDS: Final = ("service", "canary", "exec", "crash", "system", "batch", "web", "template", "periodic")
+KINDS: Final = ("service", "canary", "crash", "system", "batch", "web", "template", "periodic")
 EVERY: Final = 20
 """Seconds between two launches of a periodic job."""
 
@@ -39,7 +39,7 @@ def document(kind: str, number: int, count: int) -> dict[str, Any]:
         check = {"Type": "http", "Path": "/index.html", "Interval": SECOND, "Timeout": SECOND}
         group["Services"] = [{"Name": job_id, "Provider": "nomad", "PortLabel": "http", "Checks": [check]}]
     job = {"ID": job_id, "Namespace": NAMESPACE, "Type": TYPES.get(kind, "service"), "TaskGroups": [group]}
-    if kind in ("service", "canary", "web", "template", "exec"):
+    if kind in ("service", "canary", "web", "template"):
         job["Update"] = {"MaxParallel": 2, "MinHealthyTime": SECOND // 5, "ProgressDeadline": 600 * SECOND}
     if kind == "canary":
         job["Update"] |= {"Canary": 1, "AutoPromote": True}
@@ -52,7 +52,7 @@ def _task(kind: str, job_id: str) -> dict[str, Any]:
     config: dict[str, Any] = {"command": "/bin/sh", "args": ["-c", SCRIPTS.get(kind, "exec sleep 100000")]}
     task = {
         "Name": "main",
-        "Driver": "exec" if kind == "exec" else "raw_exec",
+        "Driver": "raw_exec",  # the hosts have no cgroups
         "Config": config,
         "Env": {"VERSION": "0"},
         "LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1},

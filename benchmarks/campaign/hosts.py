@@ -57,7 +57,8 @@ server {{
   server_join {{ retry_join = {peers} }}
 }}
 client {{
-  enabled = true
+  enabled           = true
+  network_interface = "eth0"
   options {{ "cloud.metadata_url" = "off" }}
 }}
 plugin "raw_exec" {{
