@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
 import tempfile
@@ -47,6 +48,7 @@ def poll(condition: Callable[[], T], what: str, interval: float = 0.05) -> T | N
 @contextmanager
 def started(command: list[str], ready: str = "") -> Iterator[psutil.Popen]:
     """A process that has printed `ready`, and is stopped at the end. After a failure its output is shown."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the process is stopped with the benchmark
     with tempfile.NamedTemporaryFile(prefix="orch-benchmark-") as output:
         log = Path(output.name)
         process = psutil.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)

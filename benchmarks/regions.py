@@ -8,7 +8,6 @@ The regions talk over loopback without TLS, so the network's round trip is close
 from __future__ import annotations
 
 import argparse
-import signal
 import statistics
 import time
 from collections.abc import Callable
@@ -114,7 +113,6 @@ def main() -> None:
     parser.add_argument("--count", type=int, default=50, help="allocations of each job")
     parser.add_argument("--samples", type=int, default=500, help="forwarded requests; a tenth as many token changes")
     wanted = parser.parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the regions are stopped too
     with ExitStack() as stack:
         addresses = [start(region, wanted.nodes, stack) for region in ("eu", "us")]
         token = Client(addresses[0]).put("/v1/acl/bootstrap").data["SecretID"]
