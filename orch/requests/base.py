@@ -115,11 +115,11 @@ _PACKED: Final = frozenset({"Token", "Policy", "Role", "Method", "Rule", "Var", 
 def operation(name: str, *, lock: str = "") -> Callable[[K], K]:
     """Register an operation. Rare operations whose checks and responses depend on the state share a `lock`."""
 
-    def register(kind: K) -> K:
+    def register(into: K) -> K:
         assert name not in _OPERATIONS, f"two operations are named {name}"
-        kind.NAME, kind.LOCK = name, lock
-        _OPERATIONS[name] = kind
-        return kind
+        into.NAME, into.LOCK = name, lock
+        _OPERATIONS[name] = into
+        return into
 
     return register
 
