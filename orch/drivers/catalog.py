@@ -20,6 +20,7 @@ from orch.drivers.container_policy import ContainerPolicy
 from orch.drivers.cores import Cores
 from orch.drivers.java import HostJavaDriver
 from orch.drivers.mock import MockDriver
+from orch.drivers.name_lists import unknown_names
 from orch.drivers.plugin.process import PLUGIN_PREFIX
 from orch.drivers.policy import DeniedIds, denied_users
 from orch.drivers.process import RawExecDriver
@@ -155,6 +156,8 @@ def open_client(
     more_drivers, more_devices = _plugins(config, supervisors)
     known = drivers if drivers is not None else make_drivers(config, supervisors, with_disabled=True)
     known = {**known, **{driver.name: driver for driver in more_drivers}}
+    for warning in unknown_names(config.options, known):
+        log.warning("%s", warning)
     enabled = {name: one for name, one in known.items() if drivers is not None or _is_enabled(name, config.options)}
     config = replace(config, metadata_urls=metadata_urls(config.options))
     cloud = Cloud(config.metadata_urls)

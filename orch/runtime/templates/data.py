@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import Any, Final, NoReturn, TypeVar, final
 
 from msgspec.structs import replace
@@ -78,19 +79,7 @@ class TemplateData:
 
     def functions(self) -> Functions:
         """Every function that a template may call."""
-        own = {
-            "env": go("string -> string", self._env),
-            "envOrDefault": go("string, string -> string", lambda name, otherwise: self._env(name) or otherwise),
-            "mustEnv": go("string -> string", self._must_env),
-            "file": go("string -> string", self._file),
-            "nomadVar": go("string -> any", self._variable),
-            "nomadVarExists": go("string -> bool", lambda path: bool(path) and self._read(path)[2] is not None),
-            "nomadVarList": go("...string -> any", self._list),
-            "nomadVarListSafe": go("...string -> any", self._list_safely),
-            "nomadService": go("...any -> any", self._service),
-            "nomadServices": go("...string -> any", self._services),
-            "scratch": new_scratch(),
-        }
+        own = {name: go(signature, partial(function, self)) for name, (signature, function) in _OWN.items()}
         denied = {name: _rejecting("orch does not support this function") for name in DENIED}
         foreign = {
             name: _rejecting(f"this node is not connected to {owner}")
@@ -103,7 +92,7 @@ class TemplateData:
             foreign |= vault_functions(self._vault, into=self)
         if self._sources.consul is not None:
             foreign |= ConsulFunctions(self._query_consul, self.missing.append).all()
-        known = {**FUNCTIONS, **SPRIG, **foreign, **denied, **own}
+        known = {**FUNCTIONS, **SPRIG, **foreign, **denied, **own, "scratch": new_scratch()}
         for pattern in self._sources.denied_functions:
             forbidden = _rejecting("the node option template.function_denylist forbids this function")
             known |= {name: forbidden for name in known if fnmatchcase(name, pattern)}
@@ -164,7 +153,7 @@ class TemplateData:
             try:
                 if escapes:
                     raise EscapesDirectory
-                return TaskFiles(environment.folders.task).read(on_host)
+                return TaskFiles(environment.directories.task).read(on_host)
             except EscapesDirectory:
                 raise TemplateError(f"{path} is outside the allocation directory") from None
             except OSError as error:
@@ -279,6 +268,22 @@ class TemplateData:
         return Slice(
             "[]*dependency.HealthService", map(values.consul_service, self._instances(query, "health.service"))
         )
+
+
+_OWN: Final[Mapping[str, tuple[str, Callable[..., object]]]] = {
+    "env": ("string -> string", TemplateData._env),
+    "envOrDefault": ("string, string -> string", lambda data, name, otherwise: data._env(name) or otherwise),
+    "mustEnv": ("string -> string", TemplateData._must_env),
+    "file": ("string -> string", TemplateData._file),
+    "nomadVar": ("string -> any", TemplateData._variable),
+    "nomadVarExists": ("string -> bool", lambda data, path: bool(path) and data._read(path)[2] is not None),
+    "nomadVarList": ("...string -> any", TemplateData._list),
+    "nomadVarListSafe": ("...string -> any", TemplateData._list_safely),
+    "nomadService": ("...any -> any", TemplateData._service),
+    "nomadServices": ("...string -> any", TemplateData._services),
+}
+"""The functions that read a task's data, with their signatures."""
+FUNCTION_NAMES: Final = (*_OWN, "scratch", *FUNCTIONS, *SPRIG, *DENIED, *FOREIGN["Consul"], *FOREIGN["Vault"])
 
 
 def hash_of(text: str) -> str:
