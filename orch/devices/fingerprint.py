@@ -19,6 +19,7 @@ from orch.interfaces import Host
 from orch.model.cpuset import parse_cores
 from orch.model.node import Core, CPUTopology, NodeCPU, NodeNetwork, NodeNetworkAddress, Processors
 from orch.model.resources import AllocatedNetwork
+from orch.model.sizes import MIB as MIB
 from orch.platform import LINUX, host, processes
 
 DEFAULT_SPEED_MBITS: Final = 1000
@@ -26,7 +27,6 @@ DEFAULT_SPEED_MBITS: Final = 1000
 DEFAULT_MHZ: Final = 1000
 HELD_CLASSES: Final = ("0x02", "0x03", "0x0b", "0x12")
 """PCI classes of devices that tasks can reserve: network, display, processor, accelerator."""
-MIB: Final = 1024 * 1024
 ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64", "i686": "386", "armv7l": "arm"}
 
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from orch.devices import nvml
 from orch.devices.nvidia_files import device_files
 from orch.interfaces import DeviceNode, DeviceReservation
+from orch.interfaces.drivers import Measurements
 from orch.model.errors import DriverError
 from orch.model.node import STATE_UNKNOWN, UNIDENTIFIED, DeviceAttribute, DeviceGroup, DeviceInstance
 
@@ -111,7 +112,7 @@ class NvidiaDevice:
             devices=tuple(DeviceNode(host_path=path, task_path=path) for path in present),
         )
 
-    def stats(self) -> Mapping[str, Mapping[str, Any]]:
+    def stats(self) -> Measurements:
         return self._query(nvml.statistics)
 
     def process_memory(self) -> Mapping[str, Mapping[int, int]]:
@@ -204,11 +205,11 @@ def _read_card(uuid: str, handles: Mapping[str, tuple[int, Any]]) -> tuple[_Devi
     index, card = handles[uuid]
     errors = nvml.memory_errors(card)
     minor = nvml.optional(pynvml.nvmlDeviceGetMinorNumber, card)
-    locality: dict[str, Any] = {"Index": index}
+    locality: dict[str, int | str | list[str]] = {"Index": index}
     if pci := nvml.optional(pynvml.nvmlDeviceGetPciInfo, card):
         locality["PciBusID"] = nvml.text(pci.busId)
 
-    def device(handle: Any, more: Mapping[str, Any], capabilities: tuple[str, ...] = ()) -> _Device:
+    def device(handle: Any, more: Mapping[str, int | str | list[str]], capabilities: tuple[str, ...] = ()) -> _Device:
         instance = DeviceInstance(
             id=nvml.text(pynvml.nvmlDeviceGetUUID(handle)),
             healthy=not errors,

@@ -13,8 +13,8 @@ from typing import Any, Final
 import pynvml as nvml
 
 from orch.model.node import DeviceAttribute
+from orch.model.sizes import MIB
 
-MIB: Final = 1024 * 1024
 HARDWARE_ERRORS: Final = {
     8: "its power cables are not attached",
     11: "the kernel reports an interrupt problem",
@@ -105,7 +105,7 @@ def has_nvlink(first: Any, second: Any) -> bool:
     return bool(status == nvml.NVML_P2P_STATUS_OK)
 
 
-def statistics(handle: Any) -> dict[str, Any]:
+def statistics(handle: Any) -> dict[str, float | str]:
     """Current measurements, under the names of Nomad's NVIDIA plugin."""
     memory = optional(nvml.nvmlDeviceGetMemoryInfo, handle)
     usage = optional(nvml.nvmlDeviceGetUtilizationRates, handle)

@@ -6,12 +6,13 @@ number of slots, and every slot grants the same device files.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, final
+from typing import final
 
 from orch.devices.pci_kinds import read
 from orch.interfaces import DeviceNode, DeviceReservation
+from orch.interfaces.drivers import Measurements
 from orch.model.errors import DriverError
 from orch.model.node import DeviceAttribute, DeviceGroup, DeviceInstance
 from orch.options.node import RDMA_SLOTS
@@ -49,7 +50,7 @@ class RdmaDevices:
         files = (*adapters, *self._files("rdma_cm"))
         return DeviceReservation(devices=tuple(DeviceNode(host_path=path, task_path=path) for path in files))
 
-    def stats(self) -> Mapping[str, Mapping[str, Any]]:
+    def stats(self) -> Measurements:
         return {}
 
     def _files(self, pattern: str) -> list[str]:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
 from orch.devices.pci_kinds import KINDS, Kind, read
 from orch.interfaces import DeviceNode, DeviceReservation
+from orch.interfaces.drivers import Measurements
 from orch.model.errors import DriverError
 from orch.model.node import DeviceAttribute, DeviceGroup, DeviceInstance
+from orch.model.sizes import MIB
 
-MIB: Final = 1024 * 1024
 INTEL_INTEGRATED: Final = "0000:00:02.0"
 """The fixed PCI address of the integrated graphics of an Intel CPU."""
 
@@ -72,7 +73,7 @@ class PciDevices:
             devices=tuple(DeviceNode(host_path=path, task_path=path) for path in files),
         )
 
-    def stats(self) -> Mapping[str, Mapping[str, Any]]:
+    def stats(self) -> Measurements:
         return {device.directory.name: found for device in self._all() if (found := _statistics(device.directory))}
 
     def _all(self) -> Iterator[_PciDevice]:
@@ -115,7 +116,7 @@ def _attributes(devices: Sequence[_PciDevice]) -> dict[str, DeviceAttribute]:
     return {"memory": DeviceAttribute(int_=min(sizes) // MIB, unit="MiB")} if sizes else {}
 
 
-def _statistics(directory: Path) -> dict[str, Any]:
+def _statistics(directory: Path) -> dict[str, int | str]:
     """What the amdgpu driver and hwmon report."""
     used, total = _number(directory / "mem_info_vram_used"), _number(directory / "mem_info_vram_total")
     millidegrees = next(map(_number, sorted(directory.glob("hwmon/hwmon*/temp*_input"))), None)
@@ -157,7 +158,7 @@ class UsbDevices:
                 nodes.append(DeviceNode(host_path=path, task_path=path))
         return DeviceReservation(devices=tuple(nodes))
 
-    def stats(self) -> Mapping[str, Mapping[str, Any]]:
+    def stats(self) -> Measurements:
         return {}
 
     def _all(self) -> Iterator[Path]:

@@ -7,13 +7,15 @@ import re
 import resource
 import stat
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from orch.drivers.container_mounts import LOGS, PROPAGATION
 from orch.drivers.policy import ALL, DEFAULT_CAPS, capability_names
+from orch.drivers.process_schema import IsolationConfig
 from orch.drivers.resources import limits_of, locked_memory, shared_memory
+from orch.drivers.schema import config_of
 from orch.interfaces import Mount, TaskConfig
 from orch.model.errors import DriverError
 from orch.platform import users
@@ -33,6 +35,13 @@ MASKED: Final = (
 READ_ONLY: Final = ("/proc/asound", "/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
 
 
+class OciMount(TypedDict):
+    destination: str
+    type: str
+    source: str
+    options: list[str]
+
+
 def bundle_config(
     task: TaskConfig,
     argv: Sequence[str],
@@ -42,9 +51,9 @@ def bundle_config(
     shown: Sequence[Mount],
     masked: Sequence[str],
     cpuset: str = "",
-) -> dict[str, Any]:
+) -> dict[str, object]:
     """The content of config.json. `shown`: the mounts of the host's system directories."""
-    config = task.config
+    config = config_of(task, IsolationConfig)
     namespaces = [{"type": "mount"}]
     if cgroups.version() == "v2":  # with v1 the runtime mounts the task's own cgroups without a namespace
         namespaces.append({"type": "cgroup"})
@@ -83,7 +92,7 @@ def bundle_config(
     }
 
 
-def _rlimits(task: TaskConfig) -> list[dict[str, Any]]:
+def _rlimits(task: TaskConfig) -> list[dict[str, object]]:
     """The container runtime may lower the limit on open files that it inherits, so the limit is stated."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     limits = [{"type": "RLIMIT_NOFILE", "soft": max(soft, min(hard, OPEN_FILES)), "hard": hard}]
@@ -93,16 +102,16 @@ def _rlimits(task: TaskConfig) -> list[dict[str, Any]]:
     return limits
 
 
-def capabilities(config: Mapping[str, Any], is_root: bool, allowed: Sequence[str]) -> list[str]:
+def capabilities(config: IsolationConfig, is_root: bool, allowed: Sequence[str]) -> list[str]:
     """The capabilities that a task holds. Raises: DriverError."""
-    added, dropped = (capability_names(config.get(key, ())) for key in ("cap_add", "cap_drop"))
+    added, dropped = capability_names(config.get("cap_add", ())), capability_names(config.get("cap_drop", ()))
     default = {cap for cap in (DEFAULT_CAPS if is_root else AMBIENT_CAPS) if cap in allowed or ALL in allowed}
     if ALL in added:
         raise DriverError('cap_add = ["all"] is not supported by this driver; list the capabilities')
     return sorted((set() if ALL in dropped else default - dropped) | added)
 
 
-def _system_mounts(task: TaskConfig) -> list[dict[str, Any]]:
+def _system_mounts(task: TaskConfig) -> list[OciMount]:
     plain = ["nosuid", "noexec", "nodev"]
     return [
         _mount("/proc", "proc", "proc", plain),
@@ -115,11 +124,11 @@ def _system_mounts(task: TaskConfig) -> list[dict[str, Any]]:
     ]
 
 
-def _mount(target: str, kind: str, source: str, options: Sequence[str]) -> dict[str, Any]:
+def _mount(target: str, kind: str, source: str, options: Sequence[str]) -> OciMount:
     return {"destination": target, "type": kind, "source": source, "options": list(options)}
 
 
-def _bind(mount: Mount, *options: str) -> dict[str, Any]:
+def _bind(mount: Mount, *options: str) -> OciMount:
     access, propagation = "ro" if mount.read_only else "rw", PROPAGATION.get(mount.propagation, "rprivate")
     # `pin_read_only` cannot cover a mount that keeps receiving the host's mounts; `rro` needs Linux 5.12
     is_recursive = mount.read_only and propagation != "rprivate" and _kernel() >= (5, 12)
@@ -131,7 +140,7 @@ def _kernel() -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 
 
-def _own_mounts(task: TaskConfig) -> list[dict[str, Any]]:
+def _own_mounts(task: TaskConfig) -> list[OciMount]:
     """No source is in the task directory, where the task could replace it with a symlink to the host."""
     own = [
         _mount("/alloc", "bind", task.alloc_dir, ["rbind", "rw", "nosuid", "nodev"]),
@@ -144,11 +153,12 @@ def _own_mounts(task: TaskConfig) -> list[dict[str, Any]]:
     return own
 
 
-def _resources(task: TaskConfig, cpuset: str) -> dict[str, Any]:
+def _resources(task: TaskConfig, cpuset: str) -> dict[str, object]:
     """CPU and process limits are left out where the host lacks the controller. The memory limit never is."""
     limits, available = limits_of(task, cpuset), cgroups.controllers()
-    resources: dict[str, Any] = {
-        "cpu": {},
+    cpu: dict[str, int | str] = {}
+    resources: dict[str, object] = {
+        "cpu": cpu,
         "devices": [
             {"allow": False, "access": "rwm"},
             *(_rule(node.host_path, node.permissions) for node in task.devices),
@@ -157,9 +167,9 @@ def _resources(task: TaskConfig, cpuset: str) -> dict[str, Any]:
     if "cpu" in available and cgroups.version() == "v2":  # runtimes differ in how they convert shares
         resources["unified"] = {"cpu.weight": str(limits.weight)}
     elif "cpu" in available:
-        resources["cpu"]["shares"] = limits.shares
+        cpu["shares"] = limits.shares
     if limits.cpuset and "cpuset" in available:
-        resources["cpu"]["cpus"] = limits.cpuset
+        cpu["cpus"] = limits.cpuset
     memory = {"limit": limits.memory, "reservation": limits.reservation}
     if cgroups.counts_swap():  # otherwise the task could grow into swap
         memory["swap"] = limits.memory
@@ -177,12 +187,12 @@ def _numbers(path: str) -> tuple[str, int, int]:
     return "b" if stat.S_ISBLK(found.st_mode) else "c", os.major(found.st_rdev), os.minor(found.st_rdev)
 
 
-def _rule(path: str, access: str) -> dict[str, Any]:
+def _rule(path: str, access: str) -> dict[str, object]:
     kind, major, minor = _numbers(path)
     return {"allow": True, "type": kind, "major": major, "minor": minor, "access": access}
 
 
-def _device(path: str, inside: str, user: User) -> dict[str, Any]:
+def _device(path: str, inside: str, user: User) -> dict[str, object]:
     kind, major, minor = _numbers(path)
     owner = {"uid": user.uid, "gid": user.gid}
     return {"path": inside, "type": kind, "major": major, "minor": minor, "fileMode": 0o660, **owner}

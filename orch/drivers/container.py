@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final
@@ -20,17 +20,18 @@ from docker.errors import APIError, DockerException, NotFound
 from docker.tls import TLSConfig
 from docker.utils import version_gte
 
+from orch.drivers.container_api import CreateRequest, HostConfig
 from orch.drivers.container_mounts import pin_read_only_binds, pin_sources
 from orch.drivers.container_network import driver_network, ignored_keys, with_own_files
 from orch.drivers.container_options import READABLE_LOGS, ContainerPolicy, container_request
-from orch.drivers.container_schema import DOCKER
+from orch.drivers.container_schema import DOCKER, ContainerConfig
 from orch.drivers.container_session import ContainerSession
 from orch.drivers.cores import Cores
 from orch.drivers.images import Images, explain, image_name
 from orch.drivers.pause import IMAGE, PROGRAM, pause_archive
 from orch.drivers.policy import check_user
 from orch.drivers.resources import nvidia_gpus
-from orch.drivers.schema import Field, typed
+from orch.drivers.schema import Field, config_of, typed
 from orch.drivers.session import run_to_end
 from orch.drivers.supervised import WatchedDriver, check_log_directory, log_spec, signal_number
 from orch.interfaces import ExecResult, ExecSession, Sandbox, TaskConfig, TaskHandle, TaskStatus, TaskUsage
@@ -41,8 +42,9 @@ from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.run_directory import is_supervised, read_exit
-from orch.runtime.supervisor.follow import nanoseconds
+from orch.runtime.supervisor.follow import ContainerState, nanoseconds
 from orch.runtime.supervisor.kill import read_control
+from orch.runtime.supervisor.messages import Container
 from orch.runtime.usage import CpuTime
 
 API_TIMEOUT: Final = 120
@@ -51,7 +53,7 @@ MAX_CONNECTIONS: Final = 64
 RETRY_DELAYS: Final = (0.01, 0.1, 0.5)
 INSTALL_TOOLKIT: Final = "install the NVIDIA Container Toolkit on this node and restart the daemon"
 GENERATE_CDI: Final = "run `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml` on this node"
-REMOVED: Final[Mapping[str, Any]] = {"Running": False, "Pid": 0, "StartedAt": "", "FinishedAt": ""}
+REMOVED: Final[ContainerState] = {"Running": False, "Pid": 0, "StartedAt": "", "FinishedAt": ""}
 """The state of a container that was removed outside orch. Its supervisor still has a record of the exit."""
 REAP_GRACE: Final = 300.0
 """Seconds after which a container of this node that no task owns is removed."""
@@ -188,22 +190,24 @@ class ContainerDriver(WatchedDriver):
         check_user(task.user, self._policy.denied_users)
         check_log_directory(task)
         reserved = task.resources.cpu.reserved_cores
-        cpuset, image, name = self._cores.cpuset(reserved), image_name(task.config), f"{task.task_name}-{task.alloc_id}"
+        config = config_of(task, ContainerConfig)
+        cpuset, image, name = self._cores.cpuset(reserved), image_name(config), f"{task.task_name}-{task.alloc_id}"
         request = self._request(task, cpuset)
         for message in ignored_keys(task):
             tell(message)
-        state: dict[str, Any] = {"image": image} | ({} if task.config.get("cpuset_cpus") else {"cores": list(reserved)})
+        state = {"image": image} | ({} if config.get("cpuset_cpus") else {"cores": list(reserved)})
         unstarted = TaskHandle(driver=self.name, id=task.id, state={**state, "container": name})
         if gpus := nvidia_gpus(task):
             with self._asking(unstarted, "find GPUs for"):
-                request["HostConfig"] |= self._gpu_settings(gpus, task.config.get("runtime", ""))
+                request["HostConfig"] |= self._gpu_settings(gpus, config.get("runtime", ""))
         try:
-            config = {"image_pull_timeout": self._policy.pull_timeout, **task.config}
+            config = {"image_pull_timeout": self._policy.pull_timeout, **config}
             request["Image"] = self._images.provide(config, task.task_dir, tell, cancellation)
             container = self._start_container(request, name, task)
             self._follow(task, container, self._has_log(container, request["HostConfig"]["LogConfig"]["Type"], tell))
-            network = driver_network(task, found := self._client.inspect_container(container))
-            if task.config.get("memory_reservation") and _lacks_soft_limit(found["State"]["Pid"]):
+            found = self._client.inspect_container(container)
+            network = driver_network(task, found.get("NetworkSettings"))
+            if config.get("memory_reservation") and _lacks_soft_limit(found["State"]["Pid"]):
                 tell("memory_reservation has no effect: this node's kernel has soft memory limits only on cgroup v2")
         except (APIError, requests.RequestException) as error:
             self.destroy_task(unstarted)
@@ -215,13 +219,13 @@ class ContainerDriver(WatchedDriver):
         self.share_cores(handle, cpuset)
         return handle
 
-    def _gpu_settings(self, gpus: Sequence[str], runtime: str) -> dict[str, Any]:
+    def _gpu_settings(self, gpus: Sequence[str], runtime: str) -> HostConfig:
         """Host settings that make NVIDIA's container toolkit add the GPUs' driver libraries. Raises: DriverError."""
         if runtime == "nvidia" or (not runtime and "nvidia" in (self._client.info().get("Runtimes") or {})):
             return {"Runtime": "nvidia"}
         return {"DeviceRequests": [{"Driver": "nvidia", "DeviceIDs": list(gpus), "Capabilities": [["gpu"]]}]}
 
-    def _start_container(self, request: dict[str, Any], name: str, task: TaskConfig) -> str:
+    def _start_container(self, request: CreateRequest, name: str, task: TaskConfig) -> str:
         """Create and start the container. Once running, the container has its own mounts and needs no pins."""
         pins = self._supervisors.pin_directory(task.id)
         try:
@@ -243,7 +247,7 @@ class ContainerDriver(WatchedDriver):
     def _update_cpuset(self, container: str, cpuset: str) -> None:
         self._client.update_container(container, cpuset_cpus=cpuset)
 
-    def _create(self, request: Mapping[str, Any], name: str) -> str:
+    def _create(self, request: Mapping[str, object], name: str) -> str:
         """Create a container and return its id. A container with the same name is left from an earlier start."""
         if version_gte(self._client.api_version, "1.44"):  # it reads the network's address; 1.52 rejects this field
             request = {key: value for key, value in request.items() if key != "MacAddress"}
@@ -265,11 +269,11 @@ class ContainerDriver(WatchedDriver):
             cgroups.kill_members(found["Id"])
         self._client.remove_container(found["Id"], force=True, v=True)
 
-    def _request(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
+    def _request(self, task: TaskConfig, cpuset: str = "") -> CreateRequest:
         """The create request; a subclass adapts it to its daemon."""
         return container_request(task, self._policy, cpuset)
 
-    def _has_log(self, container: str, log_driver: str, tell: Callable[[str], None]) -> bool:
+    def _has_log(self, container: str, log_driver: str, report: Callable[[str], None]) -> bool:
         """Whether the daemon can return the container's output. Docker keeps a copy of what it sends elsewhere."""
         if not self._policy.collects_logs:
             return False
@@ -277,12 +281,12 @@ class ContainerDriver(WatchedDriver):
             if log_driver not in (*READABLE_LOGS, "none"):
                 self._client.logs(container, tail=1)
         except APIError:
-            tell(f"The task's log files stay empty: the daemon keeps no copy of the output that goes to {log_driver}")
+            report(f"The task's log files stay empty: the daemon keeps no copy of the output that goes to {log_driver}")
             return False
         return log_driver != "none"
 
     def _follow(self, task: TaskConfig, container: str, has_log: bool) -> None:
-        spec = {
+        spec: Container = {
             "daemon": self._address,
             "tls": list(self._tls),
             "container": container,
@@ -421,7 +425,7 @@ class ContainerDriver(WatchedDriver):
         return bool(self._client.inspect_container(_container(handle))["State"]["Running"])
 
     @contextlib.contextmanager
-    def _asking(self, handle: TaskHandle, verb: str) -> Any:
+    def _asking(self, handle: TaskHandle, verb: str) -> Iterator[None]:
         """Convert the client's errors to DriverError."""
         try:
             yield

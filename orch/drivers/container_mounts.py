@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import posixpath
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from orch.drivers.container_api import DaemonMount, HostConfig
 from orch.drivers.container_policy import ContainerPolicy
+from orch.drivers.container_schema import ContainerConfig, MountConfig
 from orch.drivers.read_only import pin_read_only
+from orch.drivers.schema import config_of
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.platform import LINUX, users
@@ -25,9 +28,9 @@ SAFE_OPTIONS: Final = frozenset((
 LOGS: Final = "/alloc/logs"
 
 
-def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, Any]:
+def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, object]:
     """The task's directories, the group's volumes, and the `volumes`, `mount` and `tmpfs` keys. Raises: DriverError."""
-    config, label = task.config, policy.selinux_label
+    config, label = config_of(task, ContainerConfig), policy.selinux_label
     if config.get("volume_driver") and not policy.allows_host_volumes:
         raise DriverError(policy.volumes_disabled(f'use volume driver "{config["volume_driver"]}"'))
     binds = [
@@ -97,23 +100,23 @@ def _host_path(path: str, task: TaskConfig, policy: ContainerPolicy) -> str:
     return str(full)
 
 
-def _mount(mount: Mapping[str, Any], task: TaskConfig, policy: ContainerPolicy) -> dict[str, Any]:
+def _mount(mount: MountConfig, task: TaskConfig, policy: ContainerPolicy) -> DaemonMount:
     kind, source, target = mount.get("type") or "volume", mount.get("source", ""), mount["target"]
-    options = mount.get(f"{kind}_options", {})
-    made: dict[str, Any] = {"Type": kind, "Target": target, "ReadOnly": mount.get("readonly", False)}
+    made: DaemonMount = {"Type": kind, "Target": target, "ReadOnly": mount.get("readonly", False)}
     if kind == "tmpfs":
-        return made | {"TmpfsOptions": {"SizeBytes": options.get("size", 0), "Mode": options.get("mode") or 0o777}}
+        tmpfs = mount.get("tmpfs_options", {})
+        return made | {"TmpfsOptions": {"SizeBytes": tmpfs.get("size", 0), "Mode": tmpfs.get("mode") or 0o777}}
     if kind == "bind":
         if not source:
             raise DriverError(f'the mount at "{target}" is of type bind, and needs a source')
-        if propagation := options.get("propagation"):
+        if propagation := mount.get("bind_options", {}).get("propagation"):
             if propagation not in SAFE_OPTIONS and not policy.allows_host_volumes:
                 raise DriverError(policy.volumes_disabled(f'use the propagation mode "{propagation}"'))
             made["BindOptions"] = {"Propagation": propagation}
         return made | {"Source": _host_path(source, task, policy)}
     if not policy.allows_host_volumes:  # names are host-wide, and the local driver's options can bind any directory
         raise DriverError(policy.volumes_disabled(f'mount a volume at "{target}"'))
-    if options:
+    if options := mount.get("volume_options"):
         driver = options.get("driver_config", {})
         made["VolumeOptions"] = {
             "NoCopy": options.get("no_copy", False),
@@ -123,7 +126,7 @@ def _mount(mount: Mapping[str, Any], task: TaskConfig, policy: ContainerPolicy) 
     return made | {"Source": source}
 
 
-def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, directory: Path) -> dict[str, Any]:
+def pin_sources(host_config: HostConfig, task: TaskConfig, directory: Path) -> HostConfig:
     """`Binds` and `Mounts` with each source that a sibling can change replaced by a pin in `directory`.
 
     The daemon resolves a source after the policy check. In between, a sibling task could swap the source for a symlink
@@ -156,7 +159,7 @@ def pin_sources(host_config: Mapping[str, Any], task: TaskConfig, directory: Pat
     }
 
 
-def pin_read_only_binds(host_config: Mapping[str, Any], task: TaskConfig, directory: Path) -> dict[str, Any]:
+def pin_read_only_binds(host_config: HostConfig, task: TaskConfig, directory: Path) -> HostConfig:
     """`Binds` with the group's read-only volumes read-only throughout; podman and Docker before 25 do not do that."""
     if not (LINUX and users.is_root()):
         return {}

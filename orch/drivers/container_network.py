@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
+from orch.drivers.container_api import NetworkSettings
 from orch.drivers.container_options import joins_sandbox, port_map
+from orch.drivers.container_schema import ContainerConfig
+from orch.drivers.schema import config_of
 from orch.interfaces import DriverNetwork, TaskConfig
 from orch.runtime.networking.resolv import Resolver
 
@@ -18,14 +21,16 @@ DEFAULT_NETWORKS: Final = ("bridge", "podman", "nat")
 
 def with_own_files(task: TaskConfig) -> TaskConfig:
     """Give the task its own copies of the allocation's `hosts` and `resolv.conf`, where its keys add to them."""
-    config, network = task.config, task.network
+    config, network = config_of(task, ContainerConfig), task.network
     if network.hosts_file and config.get("extra_hosts"):
         lines = [" ".join(reversed(entry.split(":", 1))) for entry in config["extra_hosts"]]
         own = Path(f"{network.hosts_file}.{task.task_name}")
         own.write_text("\n".join([Path(network.hosts_file).read_text().rstrip(), *lines, ""]))
         own.chmod(0o644)
         network = replace(network, hosts_file=str(own))
-    wanted = Resolver(*(config.get(key, ()) for key in ("dns_servers", "dns_search_domains", "dns_options")))
+    wanted = Resolver(
+        config.get("dns_servers", ()), config.get("dns_search_domains", ()), config.get("dns_options", ())
+    )
     if network.resolv_file and any(wanted):
         own = Path(f"{network.resolv_file}.{task.task_name}")
         own.write_text(wanted.over(Resolver.read(Path(network.resolv_file))).text())
@@ -42,10 +47,10 @@ def ignored_keys(task: TaskConfig) -> Iterator[str]:
         yield "The task's port_map has no effect in the group's network; set `to` in the group's port blocks"
 
 
-def driver_network(task: TaskConfig, container: Mapping[str, Any]) -> DriverNetwork | None:
+def driver_network(task: TaskConfig, settings: NetworkSettings | None) -> DriverNetwork | None:
     """The address of an inspected container, if a network of the daemon gave it an address."""
     wants_ipv6 = task.config.get("advertise_ipv6_address", False)
-    for name, endpoint in ((container.get("NetworkSettings") or {}).get("Networks") or {}).items():
+    for name, endpoint in ((settings or {}).get("Networks") or {}).items():
         ipv6 = endpoint.get("GlobalIPv6Address") if wants_ipv6 else ""
         if address := ipv6 or endpoint.get("IPAddress"):
             is_routable = bool(ipv6) or name not in DEFAULT_NETWORKS

@@ -5,20 +5,22 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from fnmatch import fnmatchcase
-from typing import Any, Final
+from typing import Final, cast
 
 from msgspec.structs import replace
 
+from orch.drivers.container_api import CreateRequest, Ulimit
 from orch.drivers.container_mounts import container_mounts
 from orch.drivers.container_policy import ContainerPolicy as ContainerPolicy
 from orch.drivers.container_policy import rejections, requested_devices, security_options
+from orch.drivers.container_schema import ContainerConfig, Logging
 from orch.drivers.policy import ALL, capability_names
 from orch.drivers.policy import DEFAULT_CAPS as DEFAULT_CAPS
-from orch.drivers.resources import MIB as MIB
 from orch.drivers.resources import VISIBLE_GPUS, limits_of, locked_memory, nvidia_gpus, shared_memory
-from orch.drivers.schema import whole_number
+from orch.drivers.schema import config_of, whole_number
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
+from orch.model.sizes import MIB
 
 DAEMON_CAPS: Final = (*DEFAULT_CAPS, "NET_RAW")
 """The capabilities that Docker grants unless they are dropped; podman's are a subset."""
@@ -28,22 +30,22 @@ LEAST_QUOTA: Final = 1000
 OWN_IPC: Final = ("", "private", "shareable")
 OTHER_TASK: Final = "task:"
 """The prefix of a network mode that names another task of the allocation."""
-DEFAULT_LOGGING: Final = {"type": "json-file", "config": {"max-file": "2", "max-size": "2m"}}
+DEFAULT_LOGGING: Final[Logging] = {"type": "json-file", "config": {"max-file": "2", "max-size": "2m"}}
 READABLE_LOGS: Final = ("", "json-file", "local", "journald", "k8s-file")
 
 
-def container_request(task: TaskConfig, policy: ContainerPolicy, cpuset: str = "") -> dict[str, Any]:
+def container_request(task: TaskConfig, policy: ContainerPolicy, cpuset: str = "") -> CreateRequest:
     """The body of the create request, for a task whose configuration is converted (`schema.typed`).
 
     Raises: DriverError with every reason for which the node rejects the task.
     """
     if problems := list(rejections(task, policy)):
         raise DriverError("; ".join(problems))
-    config = {**task.config, **{key: value for key, value in policy.defaults.items() if not task.config.get(key)}}
-    task = replace(task, config=config)
-    ports = _ports(task)
+    defaults = {key: value for key, value in policy.defaults.items() if not task.config.get(key)}
+    task = replace(task, config={**task.config, **defaults})
+    config, ports = config_of(task, ContainerConfig), _ports(task)
     host = {**_limits(task, cpuset), **_isolation(task, policy), **_network(task), **container_mounts(task, policy)}
-    request: dict[str, Any] = {
+    request = {
         "Image": config["image"],
         "Env": [f"{name}={value}" for name, value in _environment(task).items()],
         "Labels": {
@@ -66,7 +68,7 @@ def container_request(task: TaskConfig, policy: ContainerPolicy, cpuset: str = "
         "Entrypoint": config.get("entrypoint"),
         "Healthcheck": config.get("healthchecks", {}).get("disable") and {"Test": ["NONE"]},
     }
-    return {**request, **_present(optional), **_endpoint(config)}
+    return cast(CreateRequest, {**request, **_present(optional), **_endpoint(config)})
 
 
 def _extra_labels(task: TaskConfig, policy: ContainerPolicy) -> dict[str, str]:
@@ -100,7 +102,7 @@ def port_map(task: TaskConfig) -> dict[str, int]:
     return found
 
 
-def _present(values: Mapping[str, Any]) -> dict[str, Any]:
+def _present(values: Mapping[str, object]) -> dict[str, object]:
     return {name: value for name, value in values.items() if value}
 
 
@@ -114,8 +116,8 @@ def _environment(task: TaskConfig) -> dict[str, str]:
     return env
 
 
-def _limits(task: TaskConfig, cpuset: str) -> dict[str, Any]:
-    config, limits = task.config, limits_of(task, cpuset)
+def _limits(task: TaskConfig, cpuset: str) -> dict[str, object]:
+    config, limits = config_of(task, ContainerConfig), limits_of(task, cpuset)
     if hard := config.get("memory_hard_limit", 0):
         limits = limits._replace(memory=max(hard, 0) * MIB, reservation=task.resources.memory.memory_mb * MIB)
     period = (config.get("cpu_cfs_period") or CFS_PERIOD) if config.get("cpu_hard_limit") else 0
@@ -135,8 +137,8 @@ def _limits(task: TaskConfig, cpuset: str) -> dict[str, Any]:
     })  # fmt: skip
 
 
-def _isolation(task: TaskConfig, policy: ContainerPolicy) -> dict[str, Any]:
-    config = task.config
+def _isolation(task: TaskConfig, policy: ContainerPolicy) -> dict[str, object]:
+    config = config_of(task, ContainerConfig)
     locked = {"memlock": str(locked_memory())} if task.resources.devices else {}
     ulimits = {**locked, **policy.extra_ulimits, **config.get("ulimit", {})}
     logging = config.get("logging") or DEFAULT_LOGGING
@@ -167,29 +169,29 @@ def _isolation(task: TaskConfig, policy: ContainerPolicy) -> dict[str, Any]:
     })  # fmt: skip
 
 
-def _capabilities(config: Mapping[str, Any], policy: ContainerPolicy) -> dict[str, list[str]]:
+def _capabilities(config: ContainerConfig, policy: ContainerPolicy) -> dict[str, list[str]]:
     """A default capability of the daemon is dropped unless it is both a default of orch and on the allowlist."""
-    added, dropped = (capability_names(config.get(key, ())) for key in ("cap_add", "cap_drop"))
+    added, dropped = capability_names(config.get("cap_add", ())), capability_names(config.get("cap_drop", ()))
     if ALL not in added | dropped and not config.get("privileged"):
         kept = [cap for cap in DEFAULT_CAPS if cap in policy.allowed_caps or ALL in policy.allowed_caps]
         dropped |= set(DAEMON_CAPS).difference(kept)
     return {"CapAdd": sorted(added), "CapDrop": sorted(dropped - added)}
 
 
-def amount_of_memory(key: str, value: Any) -> int:
+def amount_of_memory(key: str, value: int | str) -> int:
     """The bytes in an amount such as `100m`, or in a plain number."""
     number, unit = str(value).rstrip("bBkKmMgG"), str(value).lower().rstrip("b")[-1:]
     return whole_number(key, number) << {"k": 10, "m": 20, "g": 30}.get(unit, 0)
 
 
-def _ulimit(name: str, value: str) -> dict[str, Any]:
+def _ulimit(name: str, value: str) -> Ulimit:
     soft, _, hard = value.partition(":")
     key = f"ulimit.{name}"
     return {"Name": name, "Soft": whole_number(key, soft), "Hard": whole_number(key, hard or soft)}
 
 
-def _network(task: TaskConfig) -> dict[str, Any]:
-    config = task.config
+def _network(task: TaskConfig) -> dict[str, object]:
+    config = config_of(task, ContainerConfig)
     if joins_sandbox(task):  # the DNS keys and extra_hosts are in the mounted files
         return {"NetworkMode": f"container:{task.network.sandbox}"}
     mode = config.get("network_mode", "")
@@ -204,7 +206,7 @@ def _network(task: TaskConfig) -> dict[str, Any]:
     })  # fmt: skip
 
 
-def _endpoint(config: Mapping[str, Any]) -> dict[str, Any]:
+def _endpoint(config: ContainerConfig) -> dict[str, object]:
     """The container's network endpoint settings: addresses and aliases."""
     addresses = {"IPv4Address": config.get("ipv4_address"), "IPv6Address": config.get("ipv6_address")}
     endpoint = {

@@ -7,17 +7,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from orch.drivers.policy import (
-    DEFAULT_CAPS,
-    allowed_capabilities,
-    capability_problems,
-    denied_users,
-    work_dir_problems,
-)
+from orch.drivers.container_schema import ContainerConfig
+from orch.drivers.policy import DEFAULT_CAPS, allowed_capabilities, capability_problems, denied_users, work_dir_problems
 from orch.drivers.registry_login import Credentials
 from orch.drivers.resources import VISIBLE_GPUS, nvidia_gpus
+from orch.drivers.schema import config_of
 from orch.interfaces import TaskConfig
 from orch.model.values import SECOND
 from orch.options import drivers
@@ -62,7 +58,7 @@ class ContainerPolicy:
     pull_activity_seconds: float = 0
     extra_ulimits: Mapping[str, str] = field(default_factory=dict)
     collects_logs: bool = True
-    defaults: Mapping[str, Any] = field(default_factory=dict)
+    defaults: Mapping[str, object] = field(default_factory=dict)
     """The `config` keys of tasks that set none. The node's operator chose them, so no gate applies."""
     tls: tuple[str, ...] = ()
     """The files of the CA, the client certificate and its key, for a daemon at a TCP address; empty: no TLS."""
@@ -97,7 +93,7 @@ class ContainerPolicy:
         return f"this node does not let a task {action}; set the node option {self.driver}.volumes.enabled"
 
 
-def _defaults(options: Mapping[str, str], driver: str) -> dict[str, Any]:
+def _defaults(options: Mapping[str, str], driver: str) -> dict[str, object]:
     kind, settings = drivers.DOCKER_LOG_DRIVER, drivers.DOCKER_LOG_OPTIONS
     if driver == "podman":
         kind, settings = drivers.PODMAN_LOG_DRIVER, drivers.PODMAN_LOG_OPTIONS
@@ -122,8 +118,8 @@ def _tls_files(options: Mapping[str, str]) -> tuple[str, ...]:
 
 def rejections(task: TaskConfig, policy: ContainerPolicy) -> Iterator[str]:
     """Why the node does not allow this task, whose configuration is converted. Mounts are checked as they are built."""
-    config, driver = task.config, policy.driver
-    yield from capability_problems(config, policy.allowed_caps, f"{driver}.caps.allowlist")
+    config, driver = config_of(task, ContainerConfig), policy.driver
+    yield from capability_problems(config.get("cap_add", ()), policy.allowed_caps, f"{driver}.caps.allowlist")
     yield from work_dir_problems(config.get("work_dir") or config.get("working_dir") or "")
     if (runtime := config.get("runtime")) and runtime not in policy.allowed_runtimes:
         yield f'requested runtime "{runtime}" is not allowed; add it to the node option {driver}.allow_runtimes'
@@ -140,13 +136,13 @@ def rejections(task: TaskConfig, policy: ContainerPolicy) -> Iterator[str]:
 
 def _privileges(task: TaskConfig, policy: ContainerPolicy) -> Iterator[str]:
     """Requests that a privileged container could grant itself anyway."""
-    config, driver = task.config, policy.driver
+    config, driver = config_of(task, ContainerConfig), policy.driver
     if config.get("privileged"):
         yield f"this node allows no privileged {driver} containers; set the node option {driver}.privileged.enabled"
     if config.get("oom_score_adj", 0) < 0:
         yield f"a negative oom_score_adj needs the node option {driver}.privileged.enabled"
     for key, namespace in MODES.items():
-        mode = config.get(key, "")
+        mode = str(config.get(key, ""))
         if _is_shared(namespace, mode) and not _matches(mode, policy.allowed_modes.get(namespace, ())):
             yield f'{key} "{mode}" is not allowed; add it to the node option {driver}.allowed_modes.{namespace}'
     for option in security_options(config):
@@ -175,16 +171,16 @@ def _matches(text: str, patterns: Sequence[str]) -> bool:
     return any(fnmatchcase(text, pattern) for pattern in patterns)
 
 
-def security_options(config: Mapping[str, Any]) -> list[str]:
+def security_options(config: ContainerConfig) -> list[str]:
     """`security_opt`, with podman's `selinux_opts` and `apparmor_profile` in the same notation."""
     profile = [f"apparmor={config['apparmor_profile']}"] if config.get("apparmor_profile") else []
     return [*config.get("security_opt", ()), *(f"label={one}" for one in config.get("selinux_opts", ())), *profile]
 
 
-def requested_devices(config: Mapping[str, Any]) -> Iterator[dict[str, str]]:
+def requested_devices(config: ContainerConfig) -> Iterator[dict[str, str]]:
     """`devices` in the API's form, from blocks (docker) or from `host[:container[:permissions]]` (podman)."""
     for wanted in config.get("devices", ()):
         keys = ("host_path", "container_path", "cgroup_permissions")
-        parts = wanted.split(":", 2) if isinstance(wanted, str) else [wanted.get(key, "") for key in keys]
+        parts = wanted.split(":", 2) if isinstance(wanted, str) else [str(wanted.get(key, "")) for key in keys]
         host, inside, permissions = (*parts, "", "")[:3]
         yield {"PathOnHost": host, "PathInContainer": inside or host, "CgroupPermissions": permissions or "rwm"}

@@ -12,8 +12,9 @@ import threading
 import time
 import urllib.parse
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
+from orch.drivers.container_api import PullProgress
 from orch.model.errors import DriverError
 from orch.runtime.supervisor.follow import connect_daemon
 
@@ -32,7 +33,7 @@ def download(
     cancellation: threading.Event,
     idle_seconds: float = 0,
     tls: Sequence[str] = (),
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[PullProgress]:
     """The daemon's progress messages during a pull; a message with `error` reports a failure.
 
     `idle_seconds` limits the time between two messages; 0: no limit.

@@ -7,7 +7,7 @@ import re
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, final
@@ -17,10 +17,13 @@ import requests
 from docker.credentials.errors import StoreError
 from docker.errors import APIError, DockerException, ImageNotFound, NotFound
 
+from orch.drivers.container_api import PullProgress
+from orch.drivers.container_schema import CommonConfig
 from orch.drivers.download import POLL_INTERVAL, check, download
 from orch.drivers.registry_login import Credentials
 from orch.drivers.schema import is_true, merged
 from orch.model.errors import DriverError
+from orch.model.sizes import MIB
 from orch.model.values import SECOND
 from orch.options.drivers import IMAGE_DELAY, PULL_TIMEOUT
 from orch.runtime.fs.confined import Confined, EscapesDirectory
@@ -32,7 +35,6 @@ PROGRESS_PERIOD: Final = 10.0
 REMOVE_DELAY: Final = IMAGE_DELAY.default / SECOND
 IN_USE: Final = 409
 """The status with which a daemon rejects the removal of an image that a container uses."""
-MIB: Final = 1024 * 1024
 LOGIN: Final = {"username": "username", "password": "password", "email": "email", "server_address": "serveraddress"}
 """Maps the keys of an `auth` block to the daemon's field names."""
 SCHEMES: Final = ("https://", "http://", "docker://")
@@ -69,7 +71,7 @@ class Images:
         for name in tuple(self._pulled.names):  # a timer may already remove a name
             self._remove_later(name)
 
-    def provide(self, config: Mapping[str, Any], task_dir: str, report: Reporter, cancellation: threading.Event) -> str:
+    def provide(self, config: CommonConfig, task_dir: str, report: Reporter, cancellation: threading.Event) -> str:
         """Pull or load the task's image if necessary. Returns the daemon's name for the image.
 
         `report` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
@@ -159,10 +161,10 @@ class Images:
         return names
 
     def _pull(
-        self, name: str, config: Mapping[str, Any], report: Reporter, cancellation: threading.Event, *, is_here: bool
+        self, name: str, config: CommonConfig, report: Reporter, cancellation: threading.Event, *, is_here: bool
     ) -> None:
         auth = merged(config.get("auth"))
-        login = {inside: auth[key] for key, inside in LOGIN.items() if auth.get(key)} or None
+        login = {inside: str(auth[key]) for key, inside in LOGIN.items() if auth.get(key)} or None
         seconds = parse_duration(str(config.get("image_pull_timeout") or PULL_TIMEOUT.default_text)) / SECOND
         report("Downloading image")
         header: str | None = None
@@ -234,7 +236,7 @@ class _Progress:
         self._next = time.monotonic() + PROGRESS_PERIOD
         self._layers: dict[str, tuple[int, int]] = {}
 
-    def note(self, step: Mapping[str, Any]) -> None:
+    def note(self, step: PullProgress) -> None:
         """Process one pull progress message from the daemon."""
         detail = step.get("progressDetail") or {}
         if step.get("status") == "Downloading" and detail.get("total"):
@@ -245,7 +247,7 @@ class _Progress:
             self._report(f"Downloading image: {here} of {total} MiB")
 
 
-def image_name(config: Mapping[str, Any]) -> str:
+def image_name(config: CommonConfig) -> str:
     """The task's image name, which jobs may write as a URL."""
     name = str(config["image"])
     return next((name.removeprefix(scheme) for scheme in SCHEMES if name.startswith(scheme)), name)

@@ -1,7 +1,8 @@
 """exec and java: processes with their own root, namespaces and limits, started by runc or crun.
 
-A task's bundle is `<folder>/<task id>`. The OCI configuration and the runtime's state contain the task's environment,
-so both are on a tmpfs at `<bundle>/memory`. A bundle without that directory keeps its state in `<folder>/.state`.
+A task's bundle is `<directory>/<task id>`. The OCI configuration and the runtime's state contain the task's
+environment, so both are on a tmpfs at `<bundle>/memory`. A bundle without that directory keeps its state in
+`<directory>/.state`.
 """
 
 # ruff: noqa: E402
@@ -19,9 +20,11 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 assert sys.platform == "linux"
+
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -40,9 +43,9 @@ from orch.drivers.policy import (
     denies_root,
     work_dir_problems,
 )
-from orch.drivers.process_schema import EXEC, JAVA
+from orch.drivers.process_schema import EXEC, JAVA, IsolationConfig
 from orch.drivers.read_only import pin_read_only
-from orch.drivers.schema import Field, convert
+from orch.drivers.schema import Field, Written, config_of, convert
 from orch.drivers.session import SupervisedSession
 from orch.drivers.supervised import SupervisedDriver, make_executable, search_path
 from orch.drivers.task_root import SHOWN, HostView, prepare_root
@@ -58,6 +61,7 @@ from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs import mounts
 from orch.runtime.fs.confined import Confined
+from orch.runtime.supervisor.messages import Launch
 
 OWN_PROGRAMS: Final = ("/usr/local/bin", "/usr/bin", "/bin")
 """The directories of the task's root in which a template or an artifact can provide a command."""
@@ -104,7 +108,7 @@ class IsolatedDriver(SupervisedDriver):
     def __init__(
         self,
         supervisors: Supervisors,
-        folder: Path,
+        directory: Path,
         shown: Sequence[str] = SHOWN,
         *,
         hidden: Sequence[str] = (),
@@ -113,7 +117,7 @@ class IsolatedDriver(SupervisedDriver):
     ) -> None:
         self._policy = policy or IsolationPolicy()
         super().__init__(supervisors, cores=cores, denied_users=self._policy.denied_users)
-        self._directory = folder
+        self._directory = directory
         self._shown = tuple(shown)
         self._view = HostView(self._shown, tuple(hidden))
         self._runtime: str | None = None
@@ -181,17 +185,17 @@ class IsolatedDriver(SupervisedDriver):
         mounts.unpin(directory / PINS)
         Confined(directory.parent).remove(directory.name)
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         if problems := super().validate(config):
             return problems
-        config = convert(config, self.fields)
+        given = cast(IsolationConfig, convert(config, self.fields))
         modes = [
             f'{kind}_mode "host" is not allowed; add it to the node option {self.name}.allowed_modes.{kind}'
             for kind in ("pid", "ipc")
-            if config.get(f"{kind}_mode") == "host" and kind not in self._policy.host_namespaces
+            if given.get(f"{kind}_mode") == "host" and kind not in self._policy.host_namespaces
         ]
-        caps = capability_problems(config, self._policy.allowed_caps, f"{self.name}.allow_caps")
-        return (*modes, *caps, *work_dir_problems(config.get("work_dir", "")))
+        caps = capability_problems(given.get("cap_add", ()), self._policy.allowed_caps, f"{self.name}.allow_caps")
+        return (*modes, *caps, *work_dir_problems(given.get("work_dir", "")))
 
     def command(self, task: TaskConfig) -> list[str]:
         """The program and its arguments, with the program's path as seen inside the task."""
@@ -222,7 +226,7 @@ class IsolatedDriver(SupervisedDriver):
         visible = [one for one in search_path(path).split(":") if any(map(Path(one).is_relative_to, self._shown))]
         return shutil.which(command, path=":".join(visible))
 
-    def plan(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
+    def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
         self._require_runtime()  # before any file exists that only the runtime can clean up
         self._policy.denied_ids.check(task.user or DEFAULT_USER)
         modes = {key: task.config.get(key) or mode for key, mode in self._policy.default_modes.items()}
@@ -235,17 +239,13 @@ class IsolatedDriver(SupervisedDriver):
         mounts.mount_memory(memory)
         (memory / "config.json").write_text(json.dumps(config))
         run = ["run", "--detach", "--bundle", str(memory), "--pid-file", f"{memory}/pid", task.id]
-        return {
-            **self._runtime_spec(task.id, ["--log", f"{memory}/log", *run]),
-            "pid_file": f"{memory}/pid",
-            "error_file": f"{memory}/log",
-            "made_cgroups": _groups(task.id),
-        }
+        runtime = self._runtime_spec(task.id, ["--log", f"{memory}/log", *run])
+        return {**runtime, "pid_file": f"{memory}/pid", "error_file": f"{memory}/log", "made_cgroups": _groups(task.id)}
 
-    def _configure(self, task: TaskConfig, argv: Sequence[str], pins: Path, cpuset: str = "") -> dict[str, Any]:
+    def _configure(self, task: TaskConfig, argv: Sequence[str], pins: Path, cpuset: str = "") -> dict[str, object]:
         """Prepare the task's root and mounts, and return its OCI configuration. Raises: DriverError."""
         user = self._user(task.user or DEFAULT_USER)
-        caps = capabilities(task.config, user.uid == 0, self._policy.allowed_caps)
+        caps = capabilities(config_of(task, IsolationConfig), user.uid == 0, self._policy.allowed_caps)
         shown = prepare_root(task, self._view, user.gid, can_change_user="SETUID" in caps)
         masked = self._view.masks((*shown, *task.mounts))
         pinned = pin_read_only((*shown, *task.mounts), pins)
@@ -299,7 +299,7 @@ class IsolatedDriver(SupervisedDriver):
                 raise DriverError(f"the {self.name} driver does not work here: {info.health_description}")
         return self._runtime
 
-    def _runtime_spec(self, task_id: str, arguments: Sequence[str]) -> dict[str, Any]:
+    def _runtime_spec(self, task_id: str, arguments: Sequence[str]) -> Launch:
         """The launch of the container runtime for one task's container."""
         runtime = self._require_runtime()
         memory = self._bundle(task_id) / "memory"
@@ -336,7 +336,7 @@ class JavaDriver(IsolatedDriver):
         base = super().fingerprint()
         return java_info(found) if base.detected else base
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         return (*super().validate(config), *java_problems(config))
 
     def command(self, task: TaskConfig) -> list[str]:

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
 from orch.drivers.process import RawExecDriver
-from orch.drivers.process_schema import JAVA
+from orch.drivers.process_schema import JAVA, JavaConfig
+from orch.drivers.schema import Written, config_of
 from orch.drivers.supervised import program_version, search_path
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.runtime.supervisor.messages import Launch
 
 ISOLATION_KEYS: Final = ("pid_mode", "ipc_mode", "cap_add", "cap_drop")
 
@@ -30,11 +31,11 @@ class HostJavaDriver(RawExecDriver):
     def fingerprint(self) -> DriverInfo:
         return java_info(shutil.which("java", path=search_path()))
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         isolation = (f"{key} needs a Linux node" for key in ISOLATION_KEYS if config.get(key))
         return (*super().validate(config), *isolation, *java_problems(config))
 
-    def plan(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
+    def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
         java = shutil.which("java", path=search_path(task.env.get("PATH", "")))
         if java is None:
             raise DriverError("java is not installed")
@@ -65,7 +66,7 @@ def java_info(program: str | None) -> DriverInfo:
     return DriverInfo(attributes=attributes, detected=True, healthy=True, health_description="Healthy")
 
 
-def java_problems(config: Mapping[str, Any]) -> tuple[str, ...]:
+def java_problems(config: Written) -> tuple[str, ...]:
     """What the schema cannot check."""
     return (
         () if config.get("jar_path") or config.get("class") else ("set jar_path or class in the task's config block",)
@@ -74,7 +75,7 @@ def java_problems(config: Mapping[str, Any]) -> tuple[str, ...]:
 
 def java_arguments(task: TaskConfig, jar: str) -> list[str]:
     """The JVM's arguments. The heap follows the task's memory."""
-    config = task.config
+    config = config_of(task, JavaConfig)
     arguments = list(config.get("jvm_options") or ())
     memory = task.resources.memory.memory_max_mb or task.resources.memory.memory_mb
     if memory > 0 and not any(option.startswith(("-Xmx", "-XX:MaxRAM")) for option in arguments):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NoReturn, final
+from collections.abc import Callable, Sequence
+from typing import NoReturn, final
 
-from orch.drivers.process_schema import MOCK
-from orch.drivers.schema import check_config, is_true
+from orch.drivers.process_schema import MOCK, MockConfig
+from orch.drivers.schema import Written, check_config, config_of, is_true
 from orch.interfaces import ExecResult, ExecSession, ExitResult, TaskConfig, TaskHandle, TaskStatus, TaskUsage
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
@@ -20,7 +20,7 @@ from orch.spec.durations import parse_duration
 class _MockTask:
     """One simulated task: a result that comes after a while, or when it is stopped."""
 
-    def __init__(self, config: Mapping[str, Any], started: int) -> None:
+    def __init__(self, config: MockConfig, started: int) -> None:
         self.config = config
         self.started = started
         self.ended = threading.Event()
@@ -73,11 +73,11 @@ class MockDriver:
         attributes = {"driver.mock_driver": "1"}
         return DriverInfo(attributes=attributes, detected=True, healthy=True, health_description="Healthy")
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         return check_config(config, MOCK)
 
     def start_task(self, task: TaskConfig) -> TaskHandle:
-        config = task.config
+        config = config_of(task, MockConfig)
         if config.get("start_block_for"):
             time.sleep(parse_duration(str(config["start_block_for"])) / 1e9)
         if config.get("start_error"):

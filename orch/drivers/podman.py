@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import Any, Final, final
 
 from orch.drivers.container import ContainerDriver
+from orch.drivers.container_api import CreateRequest, HostConfig, Ulimit
 from orch.drivers.container_options import DEFAULT_LOGGING, ContainerPolicy, amount_of_memory, container_request
-from orch.drivers.container_schema import PODMAN
+from orch.drivers.container_schema import PODMAN, PodmanConfig
 from orch.drivers.cores import Cores
+from orch.drivers.schema import config_of
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
 from orch.options.drivers import PODMAN_SOCKET
@@ -67,7 +69,7 @@ class PodmanDriver(ContainerDriver):
         response.raise_for_status()
         return {"version": response.headers.get("Libpod-API-Version", ""), "os_type": "linux"}
 
-    def _gpu_settings(self, gpus: Sequence[str], runtime: str) -> dict[str, Any]:
+    def _gpu_settings(self, gpus: Sequence[str], runtime: str) -> HostConfig:
         version = self.facts(self._client)["version"]
         if tuple(map(int, re.findall(r"\d+", version)[:3])) < CDI_SINCE:
             needed = ".".join(map(str, CDI_SINCE))
@@ -82,25 +84,26 @@ class PodmanDriver(ContainerDriver):
             raise DriverError(f"the cpuset of container {container[:12]} is not writable")
         write_control(f"{group}/cpuset.cpus", cpuset)
 
-    def _request(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
+    def _request(self, task: TaskConfig, cpuset: str = "") -> CreateRequest:
         """Set every ulimit: Podman raises unset limits to its own defaults, which not every host allows."""
         request = container_request(task, self._policy, cpuset)
-        host = request["HostConfig"]
+        config, host = config_of(task, PodmanConfig), request["HostConfig"]
         given = {limit["Name"] for limit in host.get("Ulimits", ())}
         host["Ulimits"] = [*host.get("Ulimits", ()), *(_limit(name) for name in LIMITS if name not in given)]
         if host["LogConfig"] == _BY_DEFAULT or host["LogConfig"]["Type"] == OUR_LOGS:
             host["LogConfig"] = {"Type": "k8s-file", "Config": {}}
-        if task.config.get("memory_swappiness") is not None:
-            host["MemorySwappiness"] = task.config["memory_swappiness"]
-        for key, name in (("memory_reservation", "MemoryReservation"), ("memory_swap", "MemorySwap")):
-            if task.config.get(key):
-                host[name] = amount_of_memory(key, task.config[key])
+        if "memory_swappiness" in config:
+            host["MemorySwappiness"] = config["memory_swappiness"]
+        if reservation := config.get("memory_reservation"):
+            host["MemoryReservation"] = amount_of_memory("memory_reservation", reservation)
+        if swap := config.get("memory_swap"):
+            host["MemorySwap"] = amount_of_memory("memory_swap", swap)
         if host.get("MemorySwap", 0) < 0:
             host["MemorySwap"] = UNLIMITED_SWAP
         return request
 
 
-def _limit(name: str) -> dict[str, Any]:
+def _limit(name: str) -> Ulimit:
     soft, hard = resource.getrlimit(LIMITS[name])
     if name == "nproc":  # Podman lowers its own limit to pid_max and cannot grant more
         highest = int(Path("/proc/sys/kernel/pid_max").read_text())

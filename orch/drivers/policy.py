@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from orch.model.errors import DriverError
 from orch.options.drivers import CHECKED_DRIVERS, DENIED_GIDS, DENIED_UIDS, RAW_EXEC_IDS, USER_DENYLIST
@@ -36,9 +36,9 @@ def allowed_capabilities(names: Sequence[str] | None) -> tuple[str, ...]:
     return DEFAULT_CAPS if names is None else tuple(sorted(capability_names(names)))
 
 
-def capability_problems(config: Mapping[str, Any], allowed: Sequence[str], option: str) -> list[str]:
+def capability_problems(added: Iterable[str], allowed: Sequence[str], option: str) -> list[str]:
     """The rejection of the capabilities in `cap_add` that the node does not allow, if there are any."""
-    denied = capability_names(config.get("cap_add", ())) - set(allowed)
+    denied = capability_names(added) - set(allowed)
     if not denied or ALL in allowed:
         return []
     names = ", ".join(sorted(denied)).lower()

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from orch.drivers.cores import Cores
-from orch.drivers.process_schema import RAW_EXEC
+from orch.drivers.process_schema import RAW_EXEC, RawExecConfig
 from orch.drivers.resources import limits_of
+from orch.drivers.schema import Written, config_of
 from orch.drivers.supervised import SupervisedDriver, find_program, host_process, search_path
 from orch.interfaces import TaskConfig
 from orch.model.errors import DriverError
@@ -18,6 +19,7 @@ from orch.model.node import DriverInfo
 from orch.platform import LINUX, processes, users
 from orch.runtime import cgroups
 from orch.runtime.executor import Supervisors
+from orch.runtime.supervisor.messages import Launch
 
 LINUX_KEYS: Final = ("cgroup_v1_override", "cgroup_v2_override", "oom_score_adj")
 
@@ -48,29 +50,29 @@ class RawExecDriver(SupervisedDriver):
         attributes = {"driver.raw_exec": "1", "driver.raw_exec.limits": ",".join(enforced) or "none"}
         return DriverInfo(attributes=attributes, detected=True, healthy=True, health_description="Healthy")
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         unsupported = (f"{key} needs a Linux node" for key in LINUX_KEYS if config.get(key) and not LINUX)
         return (*super().validate(config), *unsupported)
 
     def has_cpuset(self, task: TaskConfig) -> bool:
-        return LINUX and self._has_limits and not _chosen_groups(task.config)
+        return LINUX and self._has_limits and not _chosen_groups(task)
 
-    def plan(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
+    def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
         self._check_ids(task.user)
-        config, chosen = task.config, _chosen_groups(task.config)
+        config, chosen = config_of(task, RawExecConfig), _chosen_groups(task)
         env = {**processes.TASK_ENVIRONMENT, "PATH": search_path(), **_account(task.user), **task.env}
         denied = (*self._denied_variables, *config.get("denied_envvars", ()))
-        spec = {
+        spec: Launch = {
             "argv": [config["command"], *config.get("args", ())],
             "path": find_program(config["command"], task.task_dir, env["PATH"]),
             "env": {name: value for name, value in env.items() if not any(fnmatchcase(name, one) for one in denied)},
             "cwd": os.path.join(task.task_dir or "/", config.get("work_dir", "")),  # noqa: PTH118
             "oom_score_adj": config.get("oom_score_adj", 0),
-            "joined_cgroups": chosen,
+            "joined_cgroups": list(chosen),
         }
         limits = limits_of(task, cpuset) if self._has_limits and not chosen else cgroups.NO_LIMITS
         has_own_group = not (chosen and cgroups.version() == "v2")  # with v2 a process is in only one cgroup
-        return spec | host_process(task, limits if has_own_group else None)
+        return {**spec, **host_process(task, limits if has_own_group else None)}
 
 
 def _account(name: str) -> dict[str, str]:
@@ -79,8 +81,9 @@ def _account(name: str) -> dict[str, str]:
     return {"USER": user.name, "LOGNAME": user.name} if user else {}
 
 
-def _chosen_groups(config: Mapping[str, Any]) -> tuple[str, ...]:
+def _chosen_groups(task: TaskConfig) -> tuple[str, ...]:
     """The host cgroups that the job names. They replace its limits and outlive the task. Raises: DriverError."""
+    config = config_of(task, RawExecConfig)
     if cgroups.version() == "v2":
         names = [config.get("cgroup_v2_override", "").removeprefix(f"{cgroups.ROOT}/")]
     else:

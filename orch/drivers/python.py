@@ -10,7 +10,7 @@ import json
 import os
 import shutil
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from orch.drivers.policy import DEFAULT_USER, RUNTIMES
 from orch.drivers.process_schema import PYTHON
 from orch.drivers.python_cache import PythonCaches
-from orch.drivers.schema import check_config, is_true
+from orch.drivers.schema import Written, check_config, is_true
 from orch.drivers.supervised import user_identity
 from orch.interfaces import Driver, Mount, TaskConfig, TaskHandle
 from orch.model.errors import DriverError
@@ -98,7 +98,7 @@ class PythonDriver:
         }
         return replace(info, attributes=attributes)
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         return check_config(config, PYTHON)
 
     def start_task(self, task: TaskConfig) -> TaskHandle:
@@ -137,7 +137,7 @@ class PythonDriver:
         return cache
 
 
-def _plan(config: Mapping[str, Any]) -> dict[str, Any]:
+def _plan(config: Written) -> dict[str, object]:
     """What the launcher of Python runs prepares for a task of a job file; empty if the task needs nothing."""
     files = [config["requirements"]] if config.get("requirements") else []
     plan = {"pip": config.get("pip"), "requirements": files, "project": config.get("project")}

@@ -10,22 +10,24 @@ import re
 import shutil
 import socket
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, cast, final
 
 from orch.drivers.cores import Cores
 from orch.drivers.policy import DENIED_USERS
-from orch.drivers.process_schema import QEMU
+from orch.drivers.process_schema import QEMU, QemuConfig
 from orch.drivers.qemu_image import drive_source
-from orch.drivers.resources import MIB, limits_of
-from orch.drivers.schema import convert, whole_number
+from orch.drivers.resources import limits_of
+from orch.drivers.schema import Written, config_of, convert, whole_number
 from orch.drivers.supervised import SupervisedDriver, host_process, program_version, search_path, user_identity
 from orch.interfaces import TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
+from orch.model.sizes import MIB
 from orch.options.drivers import QEMU_EMULATORS
 from orch.runtime.executor import Supervisors
+from orch.runtime.supervisor.messages import Launch
 
 assert sys.platform == "linux"
 
@@ -70,24 +72,24 @@ class QemuDriver(SupervisedDriver):
         attributes = {"driver.qemu": "1", "driver.qemu.version": version, "driver.qemu.emulators": ",".join(found)}
         return DriverInfo(attributes=attributes, detected=True, healthy=True, health_description="Healthy")
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         if problems := super().validate(config):
             return problems
-        config, found = convert(config, QEMU), []
-        args = config.get("args", ())
+        given, found = cast(QemuConfig, convert(config, QEMU)), []
+        args = given.get("args", ())
         for before, arg in zip(("", *args), args, strict=False):
             is_value = before.startswith("-") and not arg.startswith("-")  # qemu opens a bare argument as a disk
             if self._allowed_args is not None and not is_value and arg not in self._allowed_args:
                 found.append(f'the argument "{arg}" is not allowed; add it to the node option qemu.args_allowlist')
-        if (emulator := config.get("emulator")) and _program(emulator) not in self._emulators:
+        if (emulator := given.get("emulator")) and _program(emulator) not in self._emulators:
             found.append(f'emulator "{emulator}" is not allowed; add it to the node option qemu.emulators_allowlist')
         for key in ("machine_type", "accelerator"):  # a comma would add machine options, some of which name host files
-            if not re.fullmatch(r"[\w.:-]*", config.get(key, "")):
-                found.append(f'"{key}" must be a plain name, but is {config[key]!r}')
+            if not re.fullmatch(r"[\w.:-]*", str(given.get(key, ""))):
+                found.append(f'"{key}" must be a plain name, but is {given.get(key)!r}')
         return tuple(found)
 
-    def plan(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
-        config = task.config
+    def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
+        config = config_of(task, QemuConfig)
         program = _program(config.get("emulator") or next(iter(self._emulators), QEMU_EMULATORS.default[0]))
         emulator = shutil.which(program, path=search_path())
         if emulator is None:
@@ -109,13 +111,8 @@ class QemuDriver(SupervisedDriver):
         argv += [*_network(task), *config.get("args", ())]
         limits = limits_of(task, cpuset)
         limits = limits._replace(memory=limits.memory and limits.memory + limits.memory // 32 + OVERHEAD)
-        return {
-            "argv": argv,
-            "path": emulator,
-            "env": dict(task.env),
-            "cwd": task.task_dir,
-            **host_process(task, limits),
-        }
+        spec = Launch(argv=argv, path=emulator, env=dict(task.env), cwd=task.task_dir)
+        return {**spec, **host_process(task, limits)}
 
     def stop_task(self, handle: TaskHandle, signal: str, timeout: float) -> None:
         if self.press_power_button(handle.id):
@@ -162,7 +159,7 @@ def _monitor(task_id: str) -> Path:
 def _network(task: TaskConfig) -> list[str]:
     """Forward host ports to the guest."""
     forwards = []
-    for label, inside in task.config.get("port_map", {}).items():
+    for label, inside in config_of(task, QemuConfig).get("port_map", {}).items():
         if label not in task.network.ports:
             raise DriverError(f'the group\'s network has no port "{label}"')
         address, port, _ = task.network.ports[label]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from docker import APIClient, auth
 from docker.errors import DockerException
@@ -17,7 +17,7 @@ class Credentials(NamedTuple):
     file: str = ""
     helper: str = ""
 
-    def header(self, client: APIClient, repository: str, login: Mapping[str, Any] | None) -> str:
+    def header(self, client: APIClient, repository: str, login: Mapping[str, str] | None) -> str:
         """The HTTP header with the task's login, or else the first that the node has. Raises: DockerException."""
         registry, _ = auth.resolve_repository_name(repository)
         if not login and self.file:

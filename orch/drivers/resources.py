@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Final
 
 from orch.interfaces import TaskConfig
+from orch.model.sizes import MIB
 from orch.platform import LINUX
 from orch.runtime.cgroups import MAX_SHARES, MIN_SHARES, Limits
 
-MIB: Final = 1024 * 1024
 MIN_SHARED_MEMORY: Final = 64 * MIB
 VISIBLE_GPUS: Final = "NVIDIA_VISIBLE_DEVICES"
 CAP_SYS_RESOURCE: Final = 24

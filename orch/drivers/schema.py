@@ -7,7 +7,22 @@ import math
 import re
 from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from types import UnionType
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Final,
+    Literal,
+    NamedTuple,
+    Required,
+    TypeVar,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
 
 from msgspec.structs import replace
 
@@ -29,7 +44,7 @@ HARMLESS: Final = "harmless"
 class Field(NamedTuple):
     """One key of a driver's configuration. A map without `fields` maps strings to strings."""
 
-    kind: Kind
+    kind: Kind = "anything"
     required: bool = False
     choices: tuple[str, ...] = ()
     fields: Mapping[str, Field] = {}
@@ -40,9 +55,40 @@ class Field(NamedTuple):
     is_fatal: bool = False
 
 
-def harmless(kind: Kind, **details: Any) -> Field:
-    """A key whose values affect only the task itself."""
-    return Field(kind, gate=HARMLESS, **details)
+T = TypeVar("T")
+Harmless = Annotated[T, Field(gate=HARMLESS)]
+"""A key whose values affect only the task itself."""
+Written = Mapping[str, object]
+"""A configuration as the job has it: not validated yet, and not converted."""
+_KINDS: Final[Mapping[object, Kind]] = {
+    str: "string", int: "whole number", float: "number", bool: "bool", list[str]: "list of strings",
+    dict[str, str]: "map",
+}  # fmt: skip
+
+
+def fields_of(config: type) -> dict[str, Field]:
+    """The schema of a converted configuration's TypedDict. A `Field` in `Annotated` adds what the type does not say."""
+    return {name: _field(hint) for name, hint in get_type_hints(config, include_extras=True).items()}
+
+
+def _field(hint: Any) -> Field:
+    origin, inner = get_origin(hint), get_args(hint)
+    if origin is Required:
+        return _field(inner[0])._replace(required=True)
+    if origin is Annotated:
+        given = {
+            name: value for one in inner[1:] for name, value in one._asdict().items() if value != getattr(Field(), name)
+        }
+        return _field(inner[0])._replace(**given)
+    if origin is UnionType:  # the other types are those of other drivers
+        return _field(inner[0])
+    if hint in _KINDS:
+        return Field(_KINDS[hint])
+    return (
+        Field("map", fields=fields_of(hint))
+        if is_typeddict(hint)
+        else Field("list of maps", fields=fields_of(inner[0]))
+    )
 
 
 class Wrong(NamedTuple):
@@ -52,14 +98,14 @@ class Wrong(NamedTuple):
     text: str
 
 
-def check_config(config: Mapping[str, Any], fields: Mapping[str, Field]) -> tuple[str, ...]:
+def check_config(config: Written, fields: Mapping[str, Field]) -> tuple[str, ...]:
     """Every problem that keeps a task with this configuration from starting."""
     fatal = (wrong for wrong, is_fatal in find_unsupported(config, fields) if is_fatal)
     return tuple(wrong.text for wrong in (*find_wrong(config, fields), *fatal))
 
 
 def find_wrong(
-    config: Mapping[str, Any], fields: Mapping[str, Field], where: str = "", *, is_file: bool = False
+    config: Written, fields: Mapping[str, Field], where: str = "", *, is_file: bool = False
 ) -> Iterator[Wrong]:
     """Missing keys, unknown keys and values of the wrong type. In a job file, any value may still be a reference."""
     meant = {name: difflib.get_close_matches(name, fields, 1) for name in config if name not in fields}
@@ -75,9 +121,7 @@ def find_wrong(
             yield from _check_value(where + name, value, fields[name], is_file)
 
 
-def find_unsupported(
-    config: Mapping[str, Any], fields: Mapping[str, Field], where: str = ""
-) -> Iterator[tuple[Wrong, bool]]:
+def find_unsupported(config: Written, fields: Mapping[str, Field], where: str = "") -> Iterator[tuple[Wrong, bool]]:
     """The unsupported keys that a configuration sets, each with whether that is an error."""
     for name, value in config.items():
         field = fields.get(name)
@@ -160,7 +204,12 @@ def typed(task: TaskConfig, fields: Mapping[str, Field]) -> TaskConfig:
     return replace(task, config=convert(task.config, fields))
 
 
-def convert(config: Mapping[str, Any], fields: Mapping[str, Field]) -> dict[str, Any]:
+def config_of(task: TaskConfig, kind: type[T]) -> T:
+    """The configuration of a task that `typed` has converted with the fields of `kind`."""
+    return cast(T, task.config)
+
+
+def convert(config: Written, fields: Mapping[str, Field]) -> dict[str, Any]:
     """A valid configuration with each value in the type of its field. Null values are dropped."""
     return {name: _convert(value, fields[name]) for name, value in config.items() if value is not None}
 
@@ -206,14 +255,14 @@ _CONVERT: Final[dict[str, Callable[[Any], Any]]] = {
 }
 
 
-def merged(value: Any) -> dict[str, Any]:
+def merged(value: Any) -> dict[str, object]:
     """Merge a map that a job file may write as one block or as several."""
     if isinstance(value, Mapping):
         return dict(value)
     return {key: item for block in value or () for key, item in block.items()}
 
 
-def blocks(value: Any) -> tuple[Mapping[str, Any], ...]:
+def blocks(value: Any) -> tuple[Written, ...]:
     """Normalize a block that a job file may write once or several times to a tuple."""
     return (value,) if isinstance(value, Mapping) else tuple(value or ())
 

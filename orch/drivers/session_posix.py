@@ -12,12 +12,13 @@ import struct
 import sys
 import termios
 from collections.abc import Iterator
-from typing import Any, Final, final
+from typing import Final, final
 
 from orch.model.errors import DriverError
 from orch.runtime.executor import Supervisors
 from orch.runtime.run_directory import exit_result
 from orch.runtime.supervisor import wire
+from orch.runtime.supervisor.messages import Command
 
 assert sys.platform != "win32"
 
@@ -28,8 +29,8 @@ READ_SIZE: Final = 64 * 1024
 class SupervisedSession:
     """An exec session run by a task's supervisor, over pipes or a pseudo-terminal."""
 
-    def __init__(self, supervisors: Supervisors, task_id: str, spec: dict[str, Any]) -> None:
-        self._tty: bool = spec["tty"]
+    def __init__(self, supervisors: Supervisors, task_id: str, spec: Command) -> None:
+        self._tty = spec["tty"]
         theirs: list[int]
         if self._tty:
             ours, slave = pty.openpty()
@@ -87,12 +88,12 @@ class SupervisedSession:
     def wait(self) -> int:
         if self._exit_code is None:
             self._connection.settimeout(None)
-            received = wire.receive(self._connection)
-            if received is None:
+            response = wire.receive_response(self._connection)
+            if response is None:
                 raise DriverError("the task exited while the command ran")
-            if "error" in received[0]:
-                raise DriverError(str(received[0]["error"]))
-            self._exit_code = exit_result(received[0]["exited"]).exit_code
+            if "error" in response:
+                raise DriverError(response["error"])
+            self._exit_code = exit_result(response["exited"]).exit_code
         return self._exit_code
 
     def kill(self) -> None:

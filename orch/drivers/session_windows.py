@@ -13,7 +13,7 @@ import socket
 import sys
 import threading
 from collections.abc import Iterator
-from typing import Any, Final, final
+from typing import Final, final
 
 assert sys.platform == "win32"
 
@@ -22,6 +22,7 @@ from orch.platform import processes
 from orch.runtime.executor import Supervisors
 from orch.runtime.run_directory import exit_result
 from orch.runtime.supervisor import wire
+from orch.runtime.supervisor.messages import Command, Exec, Response
 
 READ_SIZE: Final = 64 * 1024
 READ_AHEAD: Final = 8
@@ -37,8 +38,8 @@ MAX_CELLS: Final = 32767
 class SupervisedSession:
     """A command that a task's supervisor runs; input and output are pipes, or a pseudoconsole."""
 
-    def __init__(self, supervisors: Supervisors, task_id: str, spec: dict[str, Any]) -> None:
-        self._tty: bool = spec["tty"]
+    def __init__(self, supervisors: Supervisors, task_id: str, spec: Command) -> None:
+        self._tty = spec["tty"]
         their_input, self._input = os.pipe()
         pipes = {name: os.pipe() for name in (("stdout",) if self._tty else ("stdout", "stderr"))}
         theirs = [their_input, *(write for _, write in pipes.values())]
@@ -47,7 +48,7 @@ class SupervisedSession:
         self._is_killed = False
         self._streams = len(pipes)
         self._exit_code: int | None = None
-        request = {"op": "exec", "spec": spec, "pid": os.getpid(), "handles": list(map(msvcrt.get_osfhandle, theirs))}
+        request = Exec(op="exec", spec=spec, pid=os.getpid(), handles=list(map(msvcrt.get_osfhandle, theirs)))
         try:
             self._connection = supervisors.ask(task_id, request)
             self._start = self._receive()
@@ -61,13 +62,13 @@ class SupervisedSession:
         for name, (read, _) in pipes.items():
             threading.Thread(target=self._read, args=(name, read), name="exec-output", daemon=True).start()
 
-    def _receive(self) -> dict[str, Any]:
+    def _receive(self) -> Response:
         self._connection.settimeout(None)
         try:
-            received = wire.receive(self._connection)
+            received = wire.receive_response(self._connection)
         except OSError:
             received = None
-        return received[0] if received else {"error": "the task exited while the command ran"}
+        return received or {"error": "the task exited while the command ran"}
 
     def _read(self, name: str, pipe: int) -> None:
         """A thread for each pipe, because Windows cannot select on pipes."""
@@ -115,7 +116,7 @@ class SupervisedSession:
         if self._exit_code is None:
             response = self._start if "error" in self._start else self._receive()
             if "error" in response:
-                raise DriverError(str(response["error"]))
+                raise DriverError(response["error"])
             self._exit_code = exit_result(response["exited"]).exit_code
         return self._exit_code
 

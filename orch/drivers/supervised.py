@@ -14,12 +14,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from orch.drivers.cores import Cores
 from orch.drivers.policy import check_user
 from orch.drivers.resources import locked_memory
-from orch.drivers.schema import Field, check_config, typed
+from orch.drivers.schema import Field, Written, check_config, typed
 from orch.drivers.session import SupervisedSession, run_to_end
 from orch.interfaces import ExecResult, ExecSession, ExitResult, TaskConfig, TaskHandle, TaskStatus, TaskUsage
 from orch.model.errors import DriverError
@@ -29,6 +29,7 @@ from orch.runtime import cgroups, usage
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.runtime.run_directory import is_alive, is_supervised, read_exit, read_state
+from orch.runtime.supervisor.messages import Command, Confinement, Launch, Logs
 
 VERSION_TIMEOUT: Final = 10
 """Seconds that a program may take to print its version."""
@@ -44,7 +45,7 @@ class WatchedDriver:
         self._meter = usage.Meter()
         self._cores = cores or Cores()
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         return check_config(config, self.fields)
 
     def set_cpuset(self, handle: TaskHandle, cpuset: str) -> None:
@@ -87,8 +88,8 @@ class SupervisedDriver(WatchedDriver, ABC):
     def fingerprint(self) -> DriverInfo: ...
 
     @abstractmethod
-    def plan(self, task: TaskConfig, cpuset: str = "") -> dict[str, Any]:
-        """The process as a `supervisor.launch.Spec`. May create files that `clean_up` removes."""
+    def plan(self, task: TaskConfig, cpuset: str = "") -> Launch:
+        """The task's process. May create files that `clean_up` removes."""
 
     def has_cpuset(self, task: TaskConfig) -> bool:
         """Whether the driver decides on which cores this task runs."""
@@ -106,17 +107,18 @@ class SupervisedDriver(WatchedDriver, ABC):
         check_log_directory(task)
         self._supervisors.destroy(task.id)
         reserved = task.resources.cpu.reserved_cores
-        state: dict[str, Any] = {"cores": list(reserved)} if self.has_cpuset(task) else {}
+        cores = {"cores": list(reserved)} if self.has_cpuset(task) else {}
+        groups: list[str] = []
         cpuset = self._cores.cpuset(reserved)
         try:
             spec = self.plan(task, cpuset)
-            state["cgroups"] = list(spec.get("cgroups", ()))
-            state |= self._supervisors.start(task.id, {**spec, "logs": log_spec(task)})
+            groups = spec.get("cgroups", [])
+            started = self._supervisors.start(task.id, {**spec, "logs": log_spec(task)})
         except (DriverError, OSError):
             self.clean_up(TaskHandle(driver=self.name, id=task.id))
-            cgroups.remove(tuple(state.get("cgroups", ())))
+            cgroups.remove(tuple(groups))
             raise
-        handle = TaskHandle(driver=self.name, id=task.id, state=state)
+        handle = TaskHandle(driver=self.name, id=task.id, state={**cores, "cgroups": groups, **started})
         self.share_cores(handle, cpuset)
         return handle
 
@@ -133,7 +135,7 @@ class SupervisedDriver(WatchedDriver, ABC):
     def inspect(self, handle: TaskHandle) -> TaskStatus:
         directory = self._supervisors.run_folder(handle.id)
         state = read_state(directory)
-        started = int(state.get("time", 0))
+        started = state.get("time", 0)
         if is_alive(state) or is_supervised(directory):
             return TaskStatus(state="running", started_at=started, attributes={"pid": str(state["pid"])})
         return TaskStatus(state="exited", started_at=started, exit=read_exit(directory))
@@ -142,7 +144,7 @@ class SupervisedDriver(WatchedDriver, ABC):
         state = read_state(self._supervisors.run_folder(handle.id))
         if not is_alive(state):
             raise DriverError("the task is not running")
-        return self._meter.measure(handle.id, int(state["pid"]), time.time_ns())
+        return self._meter.measure(handle.id, state["pid"], time.time_ns())
 
     def signal(self, handle: TaskHandle, signal: str) -> None:
         self._supervisors.signal(handle.id, signal_number(signal))
@@ -153,7 +155,7 @@ class SupervisedDriver(WatchedDriver, ABC):
     def exec_session(self, handle: TaskHandle, command: Sequence[str], tty: bool) -> ExecSession:
         if not command:
             raise DriverError("no command given")
-        spec = {"argv": list(command), "path": command[0], "tty": tty, "env": {"TERM": "xterm"} if tty else {}}
+        spec = Command(argv=list(command), path=command[0], tty=tty, env={"TERM": "xterm"} if tty else {})
         if "cores" not in handle.state:  # the supervisor may be too old to search the task's PATH
             spec["path"] = shutil.which(command[0], path=search_path()) or command[0]
         return SupervisedSession(self._supervisors, handle.id, spec)
@@ -168,7 +170,7 @@ def signal_number(name: str) -> int:
     return processes.SIGNALS[full]
 
 
-def log_spec(task: TaskConfig) -> dict[str, Any] | None:
+def log_spec(task: TaskConfig) -> Logs | None:
     """Where a supervisor writes the task's output; None if logs are disabled."""
     logs = task.logs
     if logs.disabled:
@@ -189,14 +191,14 @@ def check_log_directory(task: TaskConfig) -> None:
         return
 
 
-def host_process(task: TaskConfig, limits: cgroups.Limits | None) -> dict[str, Any]:
+def host_process(task: TaskConfig, limits: cgroups.Limits | None) -> Confinement:
     """The user, network and limits of a process that sees the host's files. None: the process gets no cgroup."""
-    spec = {"netns": task.network.namespace, **user_identity(task.user)}
+    spec: Confinement = {"netns": task.network.namespace, **user_identity(task.user)}
     if task.resources.devices and LINUX:
         spec["memlock"] = locked_memory()
     if limits is not None:
-        spec["cgroups"] = groups = cgroups.create(task.id, task.max_processes, limits=limits)
-        spec["home_cgroups"] = cgroups.homes(groups)
+        groups = cgroups.create(task.id, task.max_processes, limits=limits)
+        spec |= {"cgroups": list(groups), "home_cgroups": list(cgroups.homes(groups))}
     return spec
 
 
@@ -247,7 +249,7 @@ def program_version(path: str, flag: str, changed_at: int) -> str:
     return done.stdout + done.stderr
 
 
-def user_identity(user: str) -> dict[str, Any]:
+def user_identity(user: str) -> Confinement:
     """The uid, gid and groups of a user name or number; empty for the agent's own user."""
     if not user:
         return {}

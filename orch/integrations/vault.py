@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, final
+from typing import Final, TypedDict, cast, final
 from urllib.parse import quote, urljoin
 
 from orch.integrations.transport import TLSSettings, Transport
@@ -30,6 +30,28 @@ PROBE_TIMEOUT: Final = 3.0
 MAX_REDIRECTS: Final = 3
 TRANSIENT: Final = frozenset({412, 429, 472, 473})
 """4xx statuses that describe Vault's state and not the request, so a retry can succeed."""
+
+
+class Lease(TypedDict, total=False):
+    lease_duration: int
+    renewable: bool
+
+
+class Auth(Lease, total=False):
+    client_token: str
+
+
+class Envelope(Lease, total=False):
+    """What orch reads of a response. Only `sys/seal-status` has `initialized` and `sealed`."""
+
+    request_id: str
+    lease_id: str
+    data: dict[str, object] | None
+    warnings: list[str] | None
+    auth: Auth | None
+    wrap_info: dict[str, object] | None
+    initialized: bool
+    sealed: bool
 
 
 def problems(options: Mapping[str, str]) -> Iterator[str]:
@@ -84,7 +106,7 @@ class VaultServer:
             raise type(error)(f"{error} (logging in at {self._login} with {who})") from None
 
     def ask(
-        self, method: str, path: str, body: Mapping[str, Any] | None = None, *, token: str = "", namespace: str = ""
+        self, method: str, path: str, body: Mapping[str, object] | None = None, *, token: str = "", namespace: str = ""
     ) -> VaultResponse:
         """One request to `/v1/PATH`."""
         headers = {"X-Vault-Token": token, "X-Vault-Namespace": namespace or self.namespace}
@@ -94,7 +116,7 @@ class VaultServer:
         if status == 204 or not response:
             return VaultResponse()
         auth = response.get("auth") or {}
-        lease = auth or response
+        lease: Lease = auth or response
         return VaultResponse(
             data=response.get("data") or {},
             lease_id=response.get("lease_id") or "",
@@ -108,8 +130,8 @@ class VaultServer:
         )
 
     def _request(
-        self, method: str, path: str, body: Mapping[str, Any] | None, headers: Mapping[str, str], timeout: float
-    ) -> tuple[dict[str, Any], int]:
+        self, method: str, path: str, body: Mapping[str, object] | None, headers: Mapping[str, str], timeout: float
+    ) -> tuple[Envelope, int]:
         """The response's JSON and status. A standby server redirects to the active one."""
         url = f"{self.address}/v1/{quote(path, safe='/?=&%')}"
         data = None if body is None else json.dumps(body).encode()
@@ -123,14 +145,14 @@ class VaultServer:
             url = urljoin(url, location)
         raise SystemFailure(f"Vault at {self.address} redirected more than {MAX_REDIRECTS} times")
 
-    def _checked(self, status: int, text: bytes) -> dict[str, Any]:
+    def _checked(self, status: int, text: bytes) -> Envelope:
         """The JSON of a successful response. Raises: OrchError with Vault's error messages."""
         try:
             response = json.loads(text or b"{}")
         except ValueError:
             response = [text[:200].decode(errors="replace")]  # from a proxy or another server
         if status < 300 and isinstance(response, dict):
-            return response
+            return cast(Envelope, response)
         errors = response.get("errors") if isinstance(response, dict) else response
         reason = "; ".join(" ".join(str(one).split()) for one in errors or ()) or _STATUS.get(status, "no reason given")
         message = f"Vault at {self.address} returned {status}: {reason}"

@@ -197,7 +197,7 @@ class Vault(Protocol):
         """Log in with a workload identity. The role "" means the node's default role, or else Vault's."""
 
     def ask(
-        self, method: str, path: str, body: Mapping[str, Any] | None = None, *, token: str = "", namespace: str = ""
+        self, method: str, path: str, body: Mapping[str, object] | None = None, *, token: str = "", namespace: str = ""
     ) -> VaultResponse:
         """Send one request to Vault's HTTP API, such as a GET of `secret/data/app`."""
 

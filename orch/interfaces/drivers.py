@@ -204,7 +204,7 @@ class Driver(Protocol):
     def fingerprint(self) -> DriverInfo:
         """Whether the driver's runtime is detected and healthy, and the driver's attributes."""
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Mapping[str, object]) -> tuple[str, ...]:
         """The errors in a task's `config` block, one message each; empty if the block is valid."""
 
     def start_task(self, task: TaskConfig) -> TaskHandle:
@@ -282,6 +282,10 @@ class DeviceReservation(Value):
     devices: tuple[DeviceNode, ...] = ()
 
 
+Measurements = Mapping[str, Mapping[str, bool | float | str]]
+"""By device ID and name. A fraction is text, such as `"3 / 16 GiB"`."""
+
+
 class Device(Protocol):
     """A device plugin: discovers and reserves devices of one kind."""
 
@@ -296,5 +300,5 @@ class Device(Protocol):
     def reserve(self, device_ids: Sequence[str]) -> DeviceReservation:
         """What a task needs to use these devices, and only these."""
 
-    def stats(self) -> Mapping[str, Mapping[str, Any]]:
+    def stats(self) -> Measurements:
         """Statistics by device ID."""

@@ -152,7 +152,7 @@ def _bare(kind: Any) -> Any:
     return _bare(get_args(kind)[0]) if get_origin(kind) in (Annotated, Union, UnionType) else kind
 
 
-def item_type(kind: type[Document], attribute: str) -> object:
+def item_type(kind: type[Document], attribute: str) -> Any:
     """The type of a field, or of the items of a list."""
     found = _bare(kind.model_fields[attribute].annotation)
     return _bare(get_args(found)[0]) if get_origin(found) is tuple else found

@@ -97,7 +97,8 @@ class JobBlock(Document):
         super().__init_subclass__(**kwargs)
         declared, omitted = {**cls.ABOUT} if hasattr(cls, "ABOUT") else {}, set(cls.OMIT_EMPTY)
         for name, annotation in get_annotations(cls).items():
-            if get_origin(annotation) is ClassVar:
+            origin: object = get_origin(annotation)
+            if origin is ClassVar:
                 continue
             given = vars(cls).get(name)
             one = declared[name] = given if isinstance(given, About) else About()

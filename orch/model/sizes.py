@@ -5,12 +5,13 @@ from fractions import Fraction
 from math import ceil
 from typing import Final
 
+MIB: Final = 1 << 20
 _SIZE: Final = re.compile(r"\s*([0-9]{1,15}(?:\.[0-9]{1,15})?)\s*([kmgt])(i?)b?\s*", re.IGNORECASE | re.ASCII)
 
 
 def parse_mib(text: str) -> int:
     """MiB, rounded up. `GiB` is binary and `GB` decimal. Raises: ValueError."""
-    return -(-parse_bytes(text) // 2**20)
+    return -(-parse_bytes(text) // MIB)
 
 
 def parse_bytes(text: str) -> int:

@@ -62,7 +62,7 @@ def download(
 
     `owner` gets the files, and `note` the progress. Raises: ArtifactFailed.
     """
-    source, task_dir = shown_source(artifact.getter_source), Path(environment.folders.task)
+    source, task_dir = shown_source(artifact.getter_source), Path(environment.directories.task)
 
     def progress(text: str) -> None:
         message = f'Downloading "{source}": {_without_secrets(text, environment)}'
@@ -86,7 +86,7 @@ def download(
 
 def _plan(artifact: Artifact, environment: TaskEnvironment) -> ArtifactPlan:
     try:
-        return plan_artifact(artifact, environment, environment.folders.task)
+        return plan_artifact(artifact, environment, environment.directories.task)
     except ArtifactError as error:
         is_quoting = str(error).startswith(("cannot read the source", "unrecognized source"))
         raise FetchFailed("the source is not a valid URL" if is_quoting else str(error)) from None

@@ -26,7 +26,7 @@ from orch.runtime.consul.upkeep import Upkeep
 from orch.runtime.contention import Contention
 from orch.runtime.csi.plugins import CONTROLLER, NODE, Connect, StoragePlugins
 from orch.runtime.csi.volumes import StorageVolumes
-from orch.runtime.describe import DEFAULT_META, describe_node
+from orch.runtime.describe import describe_node
 from orch.runtime.device_watch import DeviceWatch
 from orch.runtime.disconnect_watch import DisconnectWatch
 from orch.runtime.fs.disk_watch import DiskWatch
@@ -37,6 +37,7 @@ from orch.runtime.fs.host_volumes import HostVolumes
 from orch.runtime.host_watch import PERIOD, HostWatch
 from orch.runtime.networking.network import Networks
 from orch.runtime.node_identity import node_identity
+from orch.runtime.node_meta import NodeMeta
 from orch.runtime.outbox import Outbox
 from orch.runtime.reporter import Reporter, cannot_run, never_ran, report_of
 from orch.runtime.run_state import EarlierStarts, RunState, job_key, remembered_by_servers, stored_allocs
@@ -114,10 +115,9 @@ class Client:
         self._alloc_ids_by_job: dict[tuple[str, str], set[str]] = {}
         self._lock = threading.Lock()
         self.data_dir = config.data_dir
-        self.static_meta = config.meta
+        self.meta = NodeMeta(config.meta, store)
         self.node = Node(id=self.node_id, secret_id=self.secret_id, name=config.name)
         """This node's latest fingerprint."""
-        self._meta: dict[str, str | None] = {key: value or None for key, value in store.read("meta", str).items()}
         self._has_left = bool(store.read("left", bool))
         volume_plugins = VOLUME_PLUGIN_DIR.of(config.options)
         self.volumes = HostVolumes(config.data_dir / "host_volumes", store, volume_plugins)
@@ -171,9 +171,7 @@ class Client:
 
     def fingerprint(self) -> Node:
         """Fingerprint the host, its drivers and its devices."""
-        node = describe_node(
-            self._shared, self.node_id, self.secret_id, self._measure(), {**self.static_meta, **self._meta}
-        )
+        node = describe_node(self._shared, self.node_id, self.secret_id, self._measure(), self.meta.merged())
         self.node = replace(
             node,
             attributes={**node.attributes, **self.volumes.attributes()},
@@ -328,21 +326,6 @@ class Client:
     def heard_from_servers(self) -> None:
         """Call at every response of the servers; resets the timer of `stop_on_client_after`."""
         self._disconnect.heard()
-
-    @property
-    def dynamic_meta(self) -> dict[str, str | None]:
-        """Metadata that was changed at run time; None marks a removed key."""
-        return dict(self._meta)
-
-    def change_meta(self, changes: Mapping[str, str | None]) -> None:
-        """Change and store metadata; the next `fingerprint` carries it to the servers."""
-        for key, value in changes.items():
-            if value is None and key not in {**DEFAULT_META, **self.static_meta}:
-                self._meta.pop(key, None)
-                self._database.put(Write("meta", key, None))
-            else:
-                self._meta[key] = value
-                self._database.put(Write("meta", key, value or ""))
 
     @property
     def has_left(self) -> bool:

@@ -29,18 +29,18 @@ class Contention:
         self._waits = {waiter: left for waiter, awaited in self._waits.items() if (left := awaited & purged)}
         if not purged:
             return []
-        holders = [one for one in others if not one.is_finished and one.alloc.id != alloc.id]
-        awaited = [one for one in holders if one.alloc.id in purged]
-        if all(self._fits(alloc, holders, gone, node) for gone in {frozenset[str](), *self._waits.values()}):
+        occupants = [one for one in others if not one.is_finished and one.alloc.id != alloc.id]
+        awaited = [one for one in occupants if one.alloc.id in purged]
+        if all(self._fits(alloc, occupants, gone, node) for gone in {frozenset[str](), *self._waits.values()}):
             named = _named_resources(alloc)
             awaited = [one for one in awaited if not named.isdisjoint(_named_resources(one.alloc))]
         self._waits[alloc.id] = frozenset(one.alloc.id for one in awaited)
         return awaited
 
-    def _fits(self, alloc: Allocation, holders: Iterable[AllocRunner], gone: frozenset[str], node: Node) -> bool:
+    def _fits(self, alloc: Allocation, occupants: Iterable[AllocRunner], gone: frozenset[str], node: Node) -> bool:
         """Whether the allocation fits when `gone` have exited, and those that waited only for them have started."""
         running = (
-            one.alloc for one in holders if one.alloc.id not in gone and self._waits.get(one.alloc.id, gone) <= gone
+            one.alloc for one in occupants if one.alloc.id not in gone and self._waits.get(one.alloc.id, gone) <= gone
         )
         used, has = sum((usage_of(one.allocated_resources) for one in (alloc, *running)), NOTHING), capacity_of(node)
         return used.cpu <= has.cpu and used.memory <= has.memory and used.disk <= has.disk

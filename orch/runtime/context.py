@@ -47,7 +47,7 @@ class AllocContext:
     alloc: Allocation
     job: Job
     group: TaskGroup
-    folders: AllocDir
+    directories: AllocDir
     shared: Shared
     network: NetworkSpec = field(default_factory=NetworkSpec)
     network_status: NetworkStatus | None = None
@@ -65,7 +65,7 @@ class AllocContext:
 
     def workload(self, task: Task | None) -> Workload:
         """The inputs of an environment that do not depend on task hooks."""
-        directories = TaskDirs(alloc=str(self.folders.shared))
+        directories = TaskDirs(alloc=str(self.directories.shared))
         return Workload(
             node=self.shared.node(),
             alloc=self.alloc,
@@ -123,13 +123,13 @@ class TaskContext:
         self.template_env: Mapping[str, str] = {}
         self.grants: dict[str, DeviceReservation] = {}
         """Mounts, device files and their variables, by the hook that provides them."""
-        self.vaults = VaultSessions(alloc.alloc.id, alloc.folders, alloc.shared)
-        self.consul = TaskTokens(alloc.alloc.id, alloc.folders.task, alloc.shared)
+        self.vaults = VaultSessions(alloc.alloc.id, alloc.directories, alloc.shared)
+        self.consul = TaskTokens(alloc.alloc.id, alloc.directories.task, alloc.shared)
 
     @property
     def directory(self) -> Path:
         """The task directory on the host."""
-        return self.alloc.folders.task(self.name)
+        return self.alloc.directories.task(self.name)
 
     @property
     def files(self) -> Confined:
@@ -184,7 +184,7 @@ class TaskContext:
     def environment(self, driver_ports: Mapping[str, int] | None = None) -> TaskEnvironment:
         """The task's environment, with what the hooks have added so far."""
         own = str(self.directory)
-        outside = TaskDirs(str(self.alloc.folders.shared), f"{own}/local", f"{own}/secrets", own)
+        outside = TaskDirs(str(self.alloc.directories.shared), f"{own}/local", f"{own}/secrets", own)
         is_isolated = self.has_own_root
         workload = self.alloc.workload(self.task)._replace(
             inside=INSIDE if is_isolated else outside,

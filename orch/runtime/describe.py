@@ -39,17 +39,9 @@ from orch.runtime.task_secrets import ATTRIBUTES as SECRETS
 PROBE_TIMEOUT: Final = 20.0
 """Seconds that a driver or device plugin may take to fingerprint."""
 DEVICE_ERROR: Final = "unique.device_error."
-DEFAULT_META: Final = {
-    "connect.sidecar_image": "docker.io/envoyproxy/envoy:v${NOMAD_envoy_version}",
-    "connect.gateway_image": "docker.io/envoyproxy/envoy:v${NOMAD_envoy_version}",
-    "connect.log_level": "info",
-    "connect.proxy_concurrency": "1",
-    "connect.transparent_proxy.default_uid": "101",
-    "connect.transparent_proxy.default_outbound_port": "15001",
-}
 
 
-def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta: Mapping[str, str | None]) -> Node:
+def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta: Mapping[str, str]) -> Node:
     """Fingerprint drivers and devices, and build the node record."""
     config = shared.config
     drivers = probe_drivers(shared)
@@ -77,7 +69,7 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
         links=_links(attributes),
         cgroup_parent="orch" if LINUX else "",
         attributes=attributes,
-        meta={key: value for key, value in {**DEFAULT_META, **meta}.items() if value is not None},
+        meta=meta,
         drivers=drivers,
         host_networks={network.name: network for network in config.host_networks},
         host_volumes={volume.name: volume for volume in config.host_volumes},

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from orch.lang.hcl.suggest import did_you_mean
 from orch.spec.task_env import TaskEnvironment
@@ -20,7 +20,7 @@ class UnknownReference(ValueError):
     """A reference to a variable that the task does not have."""
 
 
-def fill_config(config: Mapping[str, Any], environment: TaskEnvironment) -> dict[str, Any]:
+def fill_config(config: Mapping[str, object], environment: TaskEnvironment) -> dict[str, object]:
     """Replace the references in all strings and map keys; `$${` and `%%{` are escapes. Raises: UnknownReference."""
     known = {**environment.node, **environment.variables, **environment.secrets}
     known |= {f"env.{name}": value for name, value in environment.variables.items()}
@@ -36,7 +36,7 @@ def fill_config(config: Mapping[str, Any], environment: TaskEnvironment) -> dict
             raise UnknownReference(_complaint(name, known))
         return known[name]
 
-    def fill(value: Any) -> Any:
+    def fill(value: object) -> object:
         if isinstance(value, str):
             return _REFERENCE.sub(value_of, value)
         if isinstance(value, Mapping):

@@ -13,9 +13,9 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 import psutil
 
@@ -26,6 +26,7 @@ from orch.runtime import cgroups
 from orch.runtime.prepare_lock import give_way
 from orch.runtime.run_directory import exit_result, has_supervisor, is_alive, kill_orphan, read_exit, read_state
 from orch.runtime.supervisor import wire
+from orch.runtime.supervisor.messages import Container, Follow, Launch, Request, Response, Start, State
 from orch.runtime.supervisor.wire import PROTOCOL
 from orch.runtime.workers import containing, guarded
 
@@ -102,21 +103,21 @@ class Supervisors:
         try:
             with sockets.connect(str(self._zygote_socket), RESPONSE_TIMEOUT) as connection:
                 wire.send(connection, {"op": "ping"})
-                received = wire.receive(connection)
+                response = wire.receive_response(connection)
         except OSError:
             return None
-        if received is None:
+        if response is None:
             return None
-        if received[0]["protocol"] != PROTOCOL:
+        if response["protocol"] != PROTOCOL:
             self._retire_zygote()
             return None
-        return int(received[0]["pid"])
+        return response["pid"]
 
     def _retire_zygote(self) -> None:
         """Stop the zygote; its supervisors keep running."""
         with contextlib.suppress(OSError), sockets.connect(str(self._zygote_socket), RESPONSE_TIMEOUT) as connection:
             wire.send(connection, {"op": "quit"})
-            wire.receive(connection)
+            wire.receive_response(connection)
 
     @property
     def _zygote_socket(self) -> Path:
@@ -137,24 +138,25 @@ class Supervisors:
     def _run_directory(self, task_id: str) -> str:
         return f"{self._tasks}{os.sep}{task_id}"
 
-    def follow(self, task_id: str, spec: Mapping[str, Any]) -> None:
-        """Start a supervisor for a running container (see `supervisor.follow.Follower`). Raises: DriverError."""
-        self.start(task_id, {**spec, "op": "follow"})
+    def follow(self, task_id: str, spec: Container) -> None:
+        """Start a supervisor for a running container. Raises: DriverError."""
+        message: Follow = {"op": "follow", **spec, "folder": self._run_directory(task_id)}
+        self._supervise(message)
 
-    def start(self, task_id: str, spec: Mapping[str, Any]) -> dict[str, Any]:
-        """Start the process of `spec` (see `supervisor.launch.Spec`), and return its recorded state.
+    def start(self, task_id: str, spec: Launch) -> State:
+        """Start a process, and return its recorded state. Raises: DriverError with the reason, after cleaning up."""
+        message: Start = {"op": "start", **spec, "folder": self._run_directory(task_id)}
+        return self._supervise(message)
 
-        Raises: DriverError with the reason, after cleaning up.
-        """
+    def _supervise(self, message: Start | Follow) -> State:
         if WINDOWS and len(self._watcher) >= MAX_WINDOWS_TASKS:
             raise DriverError(f"a Windows node runs at most {MAX_WINDOWS_TASKS} tasks at a time", recoverable=True)
-        directory = self._run_directory(task_id)
+        directory = message["folder"]
         try:
             os.mkdir(directory, 0o700)  # noqa: PTH102  # on every task's start path
         except FileExistsError:
             _remove_run_directory(directory)
             os.mkdir(directory, 0o700)  # noqa: PTH102
-        message = {"op": "start", **spec, "folder": directory}
         try:
             with self._starting:
                 connection, response = self._spares.ask(message) or self._ask_zygote(message)
@@ -168,10 +170,9 @@ class Supervisors:
             _remove_run_directory(directory)
             raise DriverError(str(response.get("error")), recoverable=bool(response.get("may_pass")))
         self._watcher.add(directory, connection)
-        state: dict[str, Any] = response["started"]
-        return state
+        return response["started"]
 
-    def _ask_zygote(self, message: dict[str, Any]) -> tuple[socket.socket, dict[str, Any]]:
+    def _ask_zygote(self, message: Request) -> tuple[socket.socket, Response]:
         """Request a new supervisor. A connection that breaks without a response started nothing, so retry once."""
         if not self._has_checked_zygote:  # an older release may have left its own
             self.ensure_zygote()
@@ -215,7 +216,7 @@ class Supervisors:
         self._watcher.add(str(directory), connection)
         return True
 
-    def ask(self, task_id: str, message: dict[str, Any], files: Sequence[int] = ()) -> socket.socket:
+    def ask(self, task_id: str, message: Request, files: Sequence[int] = ()) -> socket.socket:
         """Send a request to the supervisor, and return the connection for its response."""
         try:
             connection = sockets.connect(str(self.run_folder(task_id) / "ctl.sock"), RESPONSE_TIMEOUT)
@@ -233,14 +234,14 @@ class Supervisors:
         with contextlib.suppress(DriverError):  # the task has already exited
             self._request(task_id, {"op": "stop", "signal": number, "timeout": timeout})
 
-    def _request(self, task_id: str, message: dict[str, Any]) -> None:
+    def _request(self, task_id: str, message: Request) -> None:
         with self.ask(task_id, message) as connection:
             try:
-                received = wire.receive(connection)
+                response = wire.receive_response(connection)
             except OSError:  # the task has just exited
                 return
-        if received and "error" in received[0]:
-            raise DriverError(str(received[0]["error"]))
+        if response and "error" in response:
+            raise DriverError(response["error"])
 
     def destroy(self, task_id: str, cgroups: Sequence[str] = ()) -> None:
         """Kill whatever is left of the process, and remove its run directory."""
@@ -287,17 +288,17 @@ def _remove_run_directory(directory: str) -> None:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def listen_to(folder: Path) -> socket.socket | None:
+def listen_to(directory: Path) -> socket.socket | None:
     """A connection on which a supervisor will report its task's exit; None if it is gone or has recorded the exit.
 
     On a busy host either side can time out. That says nothing about the task, so retry while the supervisor lives.
     """
-    while not (folder / "exit.json").exists():
+    while not (directory / "exit.json").exists():
         try:
-            connection = sockets.connect(str(folder / "ctl.sock"), RESPONSE_TIMEOUT)
+            connection = sockets.connect(str(directory / "ctl.sock"), RESPONSE_TIMEOUT)
             wire.send(connection, {"op": "watch"})
         except OSError:
-            if not has_supervisor(read_state(folder)):
+            if not has_supervisor(read_state(directory)):
                 break
             time.sleep(ASK_AGAIN)
         else:
@@ -321,7 +322,7 @@ class _Spares:
         else:
             self._free.append(connection)
 
-    def ask(self, message: dict[str, Any]) -> tuple[socket.socket, dict[str, Any]] | None:
+    def ask(self, message: Request) -> tuple[socket.socket, Response] | None:
         """Give a task to the most recently used supervisor; None if no supervisor takes it."""
         while True:
             try:
@@ -343,10 +344,10 @@ class _Spares:
             self._free.pop().close()
 
 
-def _read_response(connection: socket.socket) -> dict[str, Any]:
+def _read_response(connection: socket.socket) -> Response:
     """A supervisor's response to a start request."""
-    received = wire.receive(connection)
-    return received[0] if received else {"error": "the task's supervisor exited during the start", "may_pass": True}
+    response = wire.receive_response(connection)
+    return response or {"error": "the task's supervisor exited during the start", "may_pass": True}
 
 
 @final
@@ -438,17 +439,17 @@ class _Watcher:
     def _take_result(self, connection: socket.socket) -> ExitResult | None:
         """Read a task's exit, which frees its supervisor for another task; None if the connection closed first."""
         try:
-            received = wire.receive(connection)
+            response = wire.receive_response(connection)
         except (OSError, ValueError):
-            received = None
-        if received is None:
+            response = None
+        if response is None:
             connection.close()
             return None
-        if received[0].get("protocol") == PROTOCOL:
+        if response.get("protocol") == PROTOCOL:
             self._spares.add(connection)
         else:
             connection.close()
-        return exit_result(received[0]["exited"])
+        return exit_result(response["exited"])
 
     def _ended(self, directory: str, result: ExitResult) -> None:
         with self._lock:

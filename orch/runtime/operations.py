@@ -6,7 +6,7 @@ import contextlib
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Any, Final, final
+from typing import Any, Final, TypedDict, final
 
 import psutil
 from msgspec.structs import replace
@@ -17,9 +17,8 @@ from orch.model.errors import DriverError, Forbidden, NotFound, OrchError, Syste
 from orch.options.drivers import NO_REMOTE_EXEC
 from orch.platform import disk
 from orch.runtime.client import Client
-from orch.runtime.describe import DEFAULT_META
 from orch.runtime.gpu.idle import UTILIZATION
-from orch.runtime.gpu.stats import SUMMARY, DeviceStats, device_ids
+from orch.runtime.gpu.stats import SUMMARY, DeviceStats, GroupStats, InstanceStats, device_ids
 from orch.runtime.task_counters import group_key
 from orch.runtime.usage import CoreUsage, CpuTotals, HostCpu
 from orch.runtime.usage_history import Sample, UsageHistory, Use
@@ -29,6 +28,28 @@ RELEASE_TIMEOUT: Final = 10.0
 """Seconds that an allocation gets to clean up before its volumes are unmounted."""
 MEASURED_MEMORY: Final = ("RSS", "Cache", "Swap", "Usage", "Max Usage")
 MEASURED_CPU: Final = ("System Mode", "User Mode", "Percent", "Throttled Periods", "Throttled Time")
+
+
+class AllocStats(TypedDict):
+    """The response of `/v1/client/allocation/{id}/stats`."""
+
+    ResourceUsage: ResourceUsage
+    Tasks: dict[str, dict[str, object]]
+    Timestamp: int
+
+
+class ResourceUsage(TypedDict):
+    MemoryStats: dict[str, int | list[str]]
+    CpuStats: dict[str, float | list[str]]
+    DeviceStats: list[GroupStats]
+
+
+class Metadata(TypedDict):
+    """In `Dynamic`, None removes a static key."""
+
+    Dynamic: Mapping[str, str | None]
+    Meta: dict[str, str]
+    Static: dict[str, str]
 
 
 @final
@@ -88,16 +109,17 @@ class Operations:
                 raise SystemFailure(f"allocation {alloc_id} still runs on its node")
         self._client.storage_volumes.release(alloc_id, namespace, volume_id)
 
-    def checks(self, alloc_id: str) -> dict[str, Any]:
+    def checks(self, alloc_id: str) -> dict[str, object]:
         """Newest result of each health check."""
         return {check_id: to_json(result) for check_id, result in self._client.runner(alloc_id).checks.items()}
 
-    def alloc_stats(self, alloc_id: str) -> dict[str, Any]:
+    def alloc_stats(self, alloc_id: str) -> AllocStats:
         """The resource usage of an allocation and of each of its running tasks."""
         self._cpu_totals.keep(frozenset(one.alloc.id for one in self._client.runners()))
         return self._alloc_stats(alloc_id)
 
-    def _alloc_stats(self, alloc_id: str) -> dict[str, Any]:
+    def _usages(self, alloc_id: str) -> dict[str, TaskUsage]:
+        """The usage of each running task of an allocation."""
         runner = self._client.runner(alloc_id)
         usages = {}
         for task in runner.running_tasks():
@@ -108,14 +130,17 @@ class Operations:
             except DriverError:  # the task has just exited
                 continue
             usages[task] = replace(usage, cpu_total_ns=self._cpu_totals.add(alloc_id, task, restarts, usage))
-        mhz = self._core_mhz()
+        return usages
 
-        def total(tasks: Sequence[str]) -> dict[str, Any]:
+    def _alloc_stats(self, alloc_id: str) -> AllocStats:
+        runner, usages, mhz = self._client.runner(alloc_id), self._usages(alloc_id), self._core_mhz()
+
+        def total(tasks: Sequence[str]) -> ResourceUsage:
             held = [name for task in tasks for name in device_ids(runner.alloc, task)]
             devices = self._devices.of(self._client.node, [runner.alloc], held) if held else []
-            return {**_usage([usages[task] for task in tasks], mhz), "DeviceStats": devices}
+            return _usage([usages[task] for task in tasks], mhz, devices)
 
-        tasks = {
+        tasks: dict[str, dict[str, object]] = {
             task: {"ResourceUsage": total([task]), "Timestamp": usage.timestamp, "Pids": None}
             for task, usage in usages.items()
         }
@@ -146,7 +171,7 @@ class Operations:
         cpu = self._client.node.node_resources.cpu
         return cpu.cpu_shares / max(cpu.total_cpu_cores, 1)
 
-    def metrics(self) -> dict[str, Any]:
+    def metrics(self) -> dict[str, object]:
         """Everything that `/v1/metrics` reports of this node."""
         runners = self._client.runners()
         unfinished = [one for one in runners if not one.state.is_terminal]
@@ -173,16 +198,17 @@ class Operations:
         for runner in (one for one in runners if one.running_tasks()):
             held.update(name for task in runner.tasks for name in device_ids(runner.alloc, task))
             with contextlib.suppress(NotFound):  # garbage-collected meanwhile
-                usage = self._alloc_stats(runner.alloc.id)["ResourceUsage"]
-                used = usage["MemoryStats"]["RSS"] or usage["MemoryStats"]["Usage"]
-                allocs[runner.alloc.id] = Use(load=usage["CpuStats"]["TotalTicks"], memory_mb=used / 2**20)
+                usages = self._usages(runner.alloc.id).values()
+                used = sum(one.memory_rss for one in usages) or sum(one.memory_usage for one in usages)
+                load = sum(one.cpu_percent for one in usages) / 100 * self._core_mhz()
+                allocs[runner.alloc.id] = Use(load=load, memory_mb=used / 2**20)
         busy = sum(100.0 - core.idle for core in self._host_cpu.cores())
         host = Use(load=busy / 100 * self._core_mhz(), memory_mb=psutil.virtual_memory().used / 2**20)
         groups = self._devices.of(self._client.node, (), held)
         gpus = {name: _gpu_use(device) for group in groups for name, device in group["InstanceStats"].items()}
         self.history.add(Sample(time=time.time_ns(), host=host, gpus=gpus, allocs=allocs))
 
-    def host_stats(self) -> dict[str, Any]:
+    def host_stats(self) -> dict[str, object]:
         """The resource usage of the host."""
         memory = psutil.virtual_memory()
         times = self._host_cpu.cores()
@@ -203,40 +229,38 @@ class Operations:
             "Uptime": int(time.time() - psutil.boot_time()),
         }  # fmt: skip
 
-    def metadata(self) -> dict[str, Any]:
+    def metadata(self) -> Metadata:
         """The node's metadata: static (from the configuration), dynamic (set at run time), and merged."""
-        static = {**DEFAULT_META, **self._client.static_meta}
-        dynamic = self._client.dynamic_meta
-        merged = {key: value for key, value in {**static, **dynamic}.items() if value is not None}
-        return {"Dynamic": dynamic, "Meta": merged, "Static": static}
+        meta = self._client.meta
+        return {"Dynamic": dict(meta.dynamic), "Meta": meta.merged(), "Static": dict(meta.static)}
 
-    def change_metadata(self, changes: Mapping[str, str | None]) -> dict[str, Any]:
+    def change_metadata(self, changes: Mapping[str, str | None]) -> Metadata:
         """Set dynamic metadata, which survives restarts; None removes a key. Raises: UserError."""
         if not changes:
             raise UserError("set Meta in the body")
         if "" in changes:
             raise UserError("a metadata key is empty")
-        self._client.change_meta(changes)
+        self._client.meta.change(changes)
         return self.metadata()
 
 
-def _gpu_use(device: Mapping[str, Any]) -> Use:
+def _gpu_use(device: InstanceStats) -> Use:
     def number(name: str) -> float | None:
         value = device["Stats"]["Attributes"].get(name, {})
-        found: float | None = value.get("IntNumeratorVal", value.get("FloatNumeratorVal"))
-        return found
+        found = value.get("IntNumeratorVal", value.get("FloatNumeratorVal"))
+        return None if isinstance(found, str) else found
 
     return Use(load=number(UTILIZATION), memory_mb=number(SUMMARY))
 
 
-def _disks() -> Iterator[dict[str, Any]]:
+def _disks() -> Iterator[dict[str, str | float]]:
     """Each disk at its first mount point, so that a disk that is mounted twice counts once."""
     for device, directory in {one.device: one.mountpoint for one in reversed(psutil.disk_partitions())}.items():
         with contextlib.suppress(OSError):  # unmounted meanwhile, or covered by another mount
             yield _disk(device, directory)
 
 
-def _usage(usages: Sequence[TaskUsage], mhz: float) -> dict[str, Any]:
+def _usage(usages: Sequence[TaskUsage], mhz: float, devices: list[GroupStats]) -> ResourceUsage:
     def total(name: str) -> Any:
         return sum(getattr(usage, name) for usage in usages)
 
@@ -253,15 +277,16 @@ def _usage(usages: Sequence[TaskUsage], mhz: float) -> dict[str, Any]:
             "ThrottledPeriods": total("throttled_periods"), "ThrottledTime": total("throttled_ns"),
             "TotalTicksCount": total("cpu_total_ns") / 1e9 * mhz, "Measured": list(MEASURED_CPU),
         },
+        "DeviceStats": devices,
     }  # fmt: skip
 
 
-def _core(number: int, times: CoreUsage) -> dict[str, Any]:
+def _core(number: int, times: CoreUsage) -> dict[str, str | float]:
     shares = {"User": times.user, "System": times.system, "Idle": times.idle, "TotalPercent": 100.0 - times.idle}
     return {"CPU": f"cpu{number}", **shares}
 
 
-def _disk(device: str, directory: str) -> dict[str, Any]:
+def _disk(device: str, directory: str) -> dict[str, str | float]:
     found, (inodes, free) = psutil.disk_usage(directory), disk.inodes(directory)
     inodes_percent = (1 - free / inodes) * 100 if inodes else 0.0
     return {

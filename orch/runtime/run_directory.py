@@ -3,25 +3,25 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from orch.lifecycle.restart import ExitResult
 from orch.platform import processes
 from orch.runtime.supervisor.kill import kill_cgroup
+from orch.runtime.supervisor.messages import Exit, State
 
 
-def read_state(directory: Path) -> dict[str, Any]:
+def read_state(directory: Path) -> State:
     """The state that the supervisor recorded at task start; empty if unreadable."""
     try:
-        state = json.loads((directory / "state.json").read_text())
+        state: State = json.loads((directory / "state.json").read_text())
     except (OSError, ValueError):
         return {}
     return state if isinstance(state, dict) else {}
 
 
-def has_supervisor(state: Mapping[str, Any]) -> bool:
+def has_supervisor(state: State) -> bool:
     """Whether the task's supervisor process is still alive."""
     return is_alive({**state, "pid": state.get("supervisor", 0), "start": state.get("supervisor_start", 0)})
 
@@ -31,7 +31,7 @@ def is_supervised(directory: Path) -> bool:
     return has_supervisor(read_state(directory)) and not (directory / "exit.json").exists()
 
 
-def is_alive(state: Mapping[str, Any]) -> bool:
+def is_alive(state: State) -> bool:
     """Whether the recorded main process still runs: same PID, start time and boot ID.
 
     A task run by a container daemon has no recorded main process.
@@ -61,7 +61,7 @@ def read_exit(directory: Path) -> ExitResult:
         return ExitResult(error="the supervisor of the task exited unexpectedly: its exit code is lost")
 
 
-def exit_result(recorded: Mapping[str, Any]) -> ExitResult:
+def exit_result(recorded: Exit) -> ExitResult:
     """Decode a supervisor's exit record."""
     return ExitResult(
         exit_code=recorded["exit_code"],

@@ -12,6 +12,7 @@ from orch.interfaces import LogFiles, NetworkSpec, TaskConfig
 from orch.lifecycle import events
 from orch.model.alloc import Allocation, TaskEvent
 from orch.model.job import Job, Task, TaskGroup
+from orch.model.sizes import MIB
 from orch.options.drivers import MAX_PROCESSES
 from orch.runtime import cgroups
 from orch.runtime.config import Shared
@@ -37,7 +38,6 @@ from orch.runtime.task_hooks.vault import VaultHook
 from orch.runtime.task_hooks.volume_mounts import VolumeMountHook
 from orch.spec.env_ports import ports_of
 
-MIB: Final = 1024 * 1024
 TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     DirectoryHook,
     ApiSocketHook,
@@ -69,7 +69,7 @@ class TaskSetup:
 
     def change_job(self, alloc: Allocation, job: Job, group: TaskGroup) -> None:
         """Apply an in-place update."""
-        group = group_on_node(group, self.context.folders.root, self.context.shared.config.options)
+        group = group_on_node(group, self.context.directories.root, self.context.shared.config.options)
         self.context.alloc, self.context.job, self.context.group = alloc, job, group
         for task in group.tasks:
             self.tasks[task.name].task = task
@@ -116,7 +116,7 @@ def task_config(context: TaskContext) -> TaskConfig:
         env=environment.variables,
         user=environment.replace(task.user),
         task_dir=str(context.directory),
-        alloc_dir=str(context.alloc.folders.shared),
+        alloc_dir=str(context.alloc.directories.shared),
         logs=_log_files(context),
         resources=given,
         cpu_cores=given.cpu.cpu_shares * cpu.total_cpu_cores / cpu.cpu_shares if cpu.cpu_shares else 0.0,
@@ -139,7 +139,7 @@ def _network(context: TaskContext) -> NetworkSpec:
 def _log_files(context: TaskContext) -> LogFiles:
     logs = context.task.log_config
     return LogFiles(
-        folder=str(context.alloc.folders.logs),
+        folder=str(context.alloc.directories.logs),
         name=context.name,
         max_files=(logs.max_files if logs else 0) or 10,
         max_bytes=((logs.max_file_size_mb if logs else 0) or 10) * MIB,

@@ -20,7 +20,7 @@ FIRST_DELAY: Final = 0.25
 MAX_DELAY: Final = 5.0
 """The backoff between attempts, in seconds."""
 
-Reader = Callable[[Secret], Mapping[str, Any] | None]
+Reader = Callable[[Secret], Mapping[str, object] | None]
 
 
 def wait_for_secrets(

@@ -32,7 +32,7 @@ def read_rule(kind: str, block: Block, scope: Scope, *, into: Diagnostics) -> Pl
     content = read_body(block.body, _schema(kind), scope, into=into)
     given = {name: _read(one, scope, into=into) for name, one in content.attributes.items()}
     given = {name: value for name, value in given.items() if value is not None}
-    rule: dict[str, Any] = {"LTarget": "", "RTarget": "", "Operand": "="}
+    rule: dict[str, str | int | None] = {"LTarget": "", "RTarget": "", "Operand": "="}
     if kind == "Affinity":
         rule["Weight"] = None
     rule |= {_PLAIN[name]: value for name, value in given.items() if name in _PLAIN}

@@ -330,7 +330,7 @@ def raw_exec(command: str, *args: str, **config: Any) -> Driver:
     return Driver("raw_exec", **_program(command, args), **config)
 
 
-def _program(command: str | None, args: Sequence[str]) -> dict[str, Any]:
+def _program(command: str | None, args: Sequence[str]) -> dict[str, str | list[str]]:
     return {**({"command": command} if command else {}), **({"args": list(args)} if args else {})}
 
 
@@ -352,7 +352,7 @@ _ARGUMENTS: Final = {
 """The constructors' optional arguments, which are suggested besides the job file's attribute and block names."""
 
 
-def _block(kind: str, values: Mapping[str, Any], label: str | None = None) -> Block:
+def _block(kind: str, values: Mapping[str, object], label: str | None = None) -> Block:
     """A block from settings under their job file names. None counts as absent."""
     table = SCHEMA[kind]
     block = Block()

@@ -15,15 +15,7 @@ from typing import Any, Final, Union, get_args, get_origin
 from orch.model import gateway, job, job_policies, job_task, resources, service, volume
 from orch.model.document import Document, item_type
 from orch.model.values import FrozenMap, json_name
-from orch.spec.diff_tree import (
-    EDITED,
-    NONE,
-    ObjectDiff,
-    change_type,
-    field_diffs,
-    in_order,
-    set_diff,
-)
+from orch.spec.diff_tree import EDITED, NONE, ObjectDiff, change_type, field_diffs, in_order, set_diff
 
 Pair = tuple[Any, Any]
 Match = Callable[[Sequence[Any], Sequence[Any]], list[Pair]]

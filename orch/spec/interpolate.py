@@ -43,7 +43,7 @@ def replace(text: str, *values: Mapping[str, str]) -> str:
 
 def fill(document: D, replace_in: Replace) -> D:
     """A block of a job, with the references in all its strings, map keys and nested blocks replaced."""
-    changes: dict[str, Any] = {}
+    changes: dict[str, object] = {}
     for name in type(document).model_fields.keys() - VERBATIM.get(type(document), frozenset()):
         old = getattr(document, name)
         if old:
@@ -70,7 +70,7 @@ def fill_network(network: NetworkResource, replace_in: Replace) -> NetworkResour
     return network.changed(hostname=filled.hostname, dns=filled.dns, cni=filled.cni)
 
 
-def _keys(config: Mapping[str, Any], replace_in: Replace) -> Mapping[str, Any]:
+def _keys(config: Mapping[str, object], replace_in: Replace) -> Mapping[str, object]:
     """Only the keys of free-form configuration are interpolated: Envoy has its own syntax for the values."""
     return FrozenMap({replace_in(key): value for key, value in config.items()}) or NIL_MAP
 

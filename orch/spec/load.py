@@ -37,7 +37,7 @@ class CheckedJob:
 def load(
     source: bytes | str,
     filename: str = "job.hcl",
-    variables: Mapping[str, Any] | Inputs | None = None,
+    variables: Mapping[str, object] | Inputs | None = None,
     *,
     host: Host | None = None,
     settings: ServerSettings = ANY_CLUSTER,
@@ -51,7 +51,7 @@ def load(
 
 
 def written_job(
-    source: bytes | str, filename: str, variables: Mapping[str, Any] | Inputs | None, host: Host | None
+    source: bytes | str, filename: str, variables: Mapping[str, object] | Inputs | None, host: Host | None
 ) -> Mapping[str, Any]:
     """The fields that a job file sets, without defaults. Raises: JobFileError."""
     raw = source.encode("utf-8", "surrogateescape") if isinstance(source, str) else source
@@ -108,7 +108,7 @@ def _placed(problem: Problem, job: Mapping[str, Any], filename: str) -> Problem:
     return replace(problem, file=filename) if where is None else located(problem, where)
 
 
-def _flags(variables: Mapping[str, Any]) -> Iterator[str]:
+def _flags(variables: Mapping[str, object]) -> Iterator[str]:
     for name, value in variables.items():
         yield f"{name}={value if isinstance(value, str) else json.dumps(value)}"
 

@@ -77,7 +77,7 @@ class TaskEnvironment(NamedTuple):
     node: Mapping[str, str]
     """`node.datacenter`, `attr.cpu.arch`, `meta.rack` ..."""
     secrets: Mapping[str, str]
-    folders: TaskDirs
+    directories: TaskDirs
     """The task's directories as the host sees them."""
 
     def replace(self, text: str) -> str:
@@ -90,7 +90,7 @@ class TaskEnvironment(NamedTuple):
         A relative path starts at the task directory. `inside` takes an absolute one that leads out as one within it.
         """
         path = replace(path, self.node, self.host_variables, self.secrets)
-        root = self.folders.task
+        root = self.directories.task
         if ntpath.splitdrive(root)[0]:
             return self._windows_path(path, inside=inside)
         if not path.startswith("/") or (inside and self._leads_out(path)):
@@ -103,15 +103,17 @@ class TaskEnvironment(NamedTuple):
 
         def leads_out(path: str) -> bool:
             found = PureWindowsPath(ntpath.normpath(path))
-            return not any(found.is_relative_to(root) for root in (self.folders.task, self.folders.alloc))
+            return not any(found.is_relative_to(root) for root in (self.directories.task, self.directories.alloc))
 
         if not PureWindowsPath(path).anchor or (inside and leads_out(path)):
-            path = ntpath.join(self.folders.task, ntpath.splitdrive(ntpath.normpath(path))[1].lstrip("\\"))
+            path = ntpath.join(self.directories.task, ntpath.splitdrive(ntpath.normpath(path))[1].lstrip("\\"))
         return ntpath.normpath(path), leads_out(path)
 
     def _leads_out(self, path: str) -> bool:
         path = _clean(path)
-        return not any(path == root or path.startswith(f"{root}/") for root in (self.folders.task, self.folders.alloc))
+        return not any(
+            path == root or path.startswith(f"{root}/") for root in (self.directories.task, self.directories.alloc)
+        )
 
     def tree(self) -> tuple[dict[str, Any], list[str]]:
         """Nested variables for expressions (`env.HOME`, `node.attr.cpu.arch`), and an error for each malformed name."""

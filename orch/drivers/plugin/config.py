@@ -91,5 +91,5 @@ def _convert(kind: str, value: Any) -> Any:
         return value
 
 
-def _convert_map(kind: str, value: Any) -> dict[str, Any]:
+def _convert_map(kind: str, value: Any) -> dict[str, object]:
     return {key: _convert(kind, item) for key, item in merged(value).items()}

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, final
 
 from orch.drivers.plugin import schema
 from orch.drivers.plugin.process import PluginProcess
+from orch.drivers.schema import Written
 from orch.interfaces import DeviceNode, DeviceReservation, Mount
+from orch.interfaces.drivers import Measurements
 from orch.model.node import DeviceAttribute, DeviceGroup, DeviceInstance
 
 _KINDS = {"int_val": "int_", "float_val": "float_", "string_val": "string", "bool_val": "bool_"}
@@ -17,7 +19,7 @@ _KINDS = {"int_val": "int_", "float_val": "float_", "string_val": "string", "boo
 class PluginDevice:
     """A device provider that delegates every call to a plugin."""
 
-    def __init__(self, plugin: PluginProcess, settings: Mapping[str, Any] | None = None) -> None:
+    def __init__(self, plugin: PluginProcess, settings: Written | None = None) -> None:
         self._plugin = plugin
         self.name = plugin.introduce(settings)
         self._kinds: frozenset[tuple[str, str]] = frozenset()
@@ -45,7 +47,7 @@ class PluginDevice:
             ),
         )
 
-    def stats(self) -> Mapping[str, Mapping[str, Any]]:
+    def stats(self) -> Measurements:
         request = schema.make("DeviceStatsRequest", collection_interval={"seconds": 1})
         found = self._plugin.first(schema.DEVICE, "Stats", request, "DeviceStatsAnswer")
         return {

@@ -9,7 +9,7 @@ import stat
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -20,9 +20,9 @@ from orch.drivers.plugin.config import read_fields
 from orch.drivers.plugin.process import PluginProcess
 from orch.drivers.plugin.request import task_message
 from orch.drivers.plugin.session import PluginSession
-from orch.drivers.schema import check_config
+from orch.drivers.schema import Written, check_config
 from orch.drivers.supervised import check_log_directory, log_spec, signal_number
-from orch.interfaces import (
+from orch.interfaces import (  # fmt: skip
     ExecResult,
     ExecSession,
     ExitResult,
@@ -30,11 +30,12 @@ from orch.interfaces import (
     TaskHandle,
     TaskStatus,
     TaskUsage,
-)  # fmt: skip
+)
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.fs.confined import Confined, EscapesDirectory
+from orch.runtime.supervisor.messages import Launch
 
 assert sys.platform == "linux"
 
@@ -61,9 +62,7 @@ class PluginDriver:
     default_signal = "SIGINT"
     starts_quickly = False
 
-    def __init__(
-        self, supervisors: Supervisors, plugin: PluginProcess, settings: Mapping[str, Any] | None = None
-    ) -> None:
+    def __init__(self, supervisors: Supervisors, plugin: PluginProcess, settings: Written | None = None) -> None:
         self._supervisors = supervisors
         self._plugin = plugin
         self.name = plugin.introduce(settings)
@@ -87,7 +86,7 @@ class PluginDriver:
             health_description=found.health_description,
         )
 
-    def validate(self, config: Mapping[str, Any]) -> tuple[str, ...]:
+    def validate(self, config: Written) -> tuple[str, ...]:
         return check_config(config, read_fields(self._spec))
 
     def start_task(self, task: TaskConfig) -> TaskHandle:
@@ -101,7 +100,7 @@ class PluginDriver:
         pipes = self._collect_output(task)
         request = schema.make("StartTask", task=task_message(task, self._spec, pipes))
         try:
-            with self._hearing(task.id, tell):
+            with self._reporting_events(task.id, tell):
                 started = self._ask("StartTask", request, "Started", None)
             if started.result != SUCCESS:
                 raise DriverError(started.driver_error_msg, recoverable=started.result == RETRY)
@@ -112,7 +111,7 @@ class PluginDriver:
         return TaskHandle(driver=self.name, id=task.id, state={"handle": packed})
 
     @contextlib.contextmanager
-    def _hearing(self, task_id: str, tell: Callable[[str], None]) -> Iterator[None]:
+    def _reporting_events(self, task_id: str, report: Callable[[str], None]) -> Iterator[None]:
         """Forward the plugin's events for a task, such as the progress of an image pull."""
         events = self._plugin.stream(schema.DRIVER, "TaskEvents", schema.make("Nothing"), "TaskEvent", None)
 
@@ -120,7 +119,7 @@ class PluginDriver:
             with contextlib.suppress(grpc.RpcError):  # cancelled, or the plugin has no event stream
                 for event in events:
                     if event.task_id == task_id:
-                        tell(event.message)
+                        report(event.message)
 
         threading.Thread(target=listen, daemon=True).start()
         try:
@@ -139,7 +138,7 @@ class PluginDriver:
         pipes = [directory / stream for stream in ("stdout", "stderr")]
         for pipe in pipes:
             os.mkfifo(pipe, 0o600)
-        spec = {
+        spec: Launch = {
             "argv": ["sh", "-c", COLLECT, *map(str, pipes)],
             "path": "/bin/sh",
             "env": {"PATH": SYSTEM_PATH},

@@ -10,15 +10,16 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 assert sys.platform == "linux"
+
 
 from orch.drivers.plugin import schema
 from orch.drivers.plugin.device import PluginDevice
 from orch.drivers.plugin.driver import PluginDriver
 from orch.drivers.plugin.process import DRIVER_TYPE, PluginProcess
-from orch.drivers.schema import merged
+from orch.drivers.schema import Written, merged
 from orch.lang.hcl import Diagnostics, Scope, parse_hcl
 from orch.model.errors import OrchError
 from orch.runtime.executor import Supervisors
@@ -57,9 +58,9 @@ def load_plugins(
     return tuple(drivers), tuple(devices)
 
 
-def _read_settings(directory: Path) -> dict[str, tuple[Sequence[str], Mapping[str, Any]]]:
+def _read_settings(directory: Path) -> dict[str, tuple[Sequence[str], Written]]:
     """Each plugin's `args` and `config`, by executable name."""
-    settings: dict[str, tuple[Sequence[str], Mapping[str, Any]]] = {}
+    settings: dict[str, tuple[Sequence[str], Written]] = {}
     for path in sorted(directory.glob("*.hcl")):
         body, problems = parse_hcl(path.read_bytes(), str(path))
         found = Diagnostics()

@@ -7,7 +7,7 @@ import logging
 import re
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, final
 
@@ -16,11 +16,12 @@ import msgspec
 
 from orch.drivers.plugin import schema
 from orch.drivers.plugin.config import complete, read_fields
-from orch.drivers.schema import check_config
+from orch.drivers.schema import Written, check_config
 from orch.model.errors import DriverError
 from orch.platform import processes
 from orch.runtime.executor import SYSTEM_PATH, Supervisors
 from orch.runtime.run_directory import is_alive, read_state
+from orch.runtime.supervisor.messages import Launch, Logs
 
 COOKIE: Final = "e4327c2e01eabfd75a8a67adb114fb34a757d57eee7728d857a8cec6e91a7255"
 """The handshake cookie that keeps a plugin from being started by accident. Not a secret."""
@@ -61,7 +62,7 @@ class PluginProcess:
         self._settings: Any = None
         self._is_driver = self._is_new = False
 
-    def introduce(self, settings: Mapping[str, Any] | None) -> str:
+    def introduce(self, settings: Written | None) -> str:
         """Configure the plugin, now and after each restart, and return its name. Raises: DriverError."""
         info = self.call(schema.BASE, "PluginInfo", schema.make("Nothing"), "PluginInfo")
         described = self.call(schema.BASE, "ConfigSchema", schema.make("Nothing"), "ConfigSchema").spec
@@ -170,8 +171,8 @@ class PluginProcess:
         (self._directory / "version").write_text(self._version())
         sockets = str(self._directory) if len(str(self._directory)) <= MAX_SOCKET_DIRECTORY else "/tmp"
         env = {"PATH": SYSTEM_PATH, "HOME": "/root", "TMPDIR": sockets, "PLUGIN_PROTOCOL_VERSIONS": APP_PROTOCOL}
-        logs = {"folder": str(self._directory), "name": "output", "max_files": 2, "max_bytes": 10_000_000}
-        spec: Mapping[str, Any] = {
+        logs: Logs = {"folder": str(self._directory), "name": "output", "max_files": 2, "max_bytes": 10_000_000}
+        spec: Launch = {
             "argv": [str(self._program), *self._args],
             "path": str(self._program),
             "env": {

@@ -51,7 +51,7 @@ def task_message(task: TaskConfig, spec: Any, pipes: tuple[str, str]) -> Any:
     )
 
 
-def _resources(task: TaskConfig) -> dict[str, Any]:
+def _resources(task: TaskConfig) -> dict[str, object]:
     """The task's resources: as requested, as Linux cgroup values, and its ports."""
     cpu, memory = task.resources.cpu, task.resources.memory
     return {
@@ -72,9 +72,9 @@ def _resources(task: TaskConfig) -> dict[str, Any]:
     }
 
 
-def _network(network: NetworkSpec) -> dict[str, Any]:
+def _network(network: NetworkSpec) -> dict[str, object]:
     """The allocation's network namespace, if any, and its group's DNS configuration."""
-    found: dict[str, Any] = {}
+    found: dict[str, object] = {}
     if network.namespace:
         hosts = {"hostname": network.hostname, "address": network.address}
         found["network_isolation_spec"] = {

@@ -46,7 +46,7 @@ class ConsulSocketsHook(AllocHook):
             return await consul.open_stream(int(port))
 
         sockets: dict[str, Connect] = {HTTP_SOCKET: consul.open_stream, GRPC_SOCKET: grpc}
-        files = Confined(self.context.folders.root, follow=False)
+        files = Confined(self.context.directories.root, follow=False)
         for name, connect in sockets.items():
             self._stops += (forward(files.listen(f"alloc/tmp/{name}"), connect),)
 

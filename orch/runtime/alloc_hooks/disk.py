@@ -25,7 +25,7 @@ class DiskHook(AllocHook):
     def prerun(self) -> None:
         """Create the directory and fill it."""
         context = self.context
-        directories, previous = context.folders, context.alloc.previous_allocation
+        directories, previous = context.directories, context.alloc.previous_allocation
         drivers = (context.shared.drivers.get(task.driver) for task in context.group.tasks)
         is_isolated = all(driver is not None and driver.has_own_root for driver in drivers)
         directories.build(closed=is_isolated)

@@ -106,7 +106,9 @@ class AllocConsul:
 
     def refused(self, registration: Registration, reason: str) -> None:
         """The agent rejected a registration, possibly because the service's token expired."""
-        self._note(registration.task, f"service {registration.body['Name']} is not registered in Consul yet: {reason}")
+        self._note(
+            registration.task, f"service {registration.definition['Name']} is not registered in Consul yet: {reason}"
+        )
         order = self._orders.get(registration.task)
         if registration.token and order is not None:
             self._shared.workers.submit(order)
@@ -129,7 +131,7 @@ class AllocConsul:
             one = self._registration(alloc, task, service, place_of, token)
             wanted[service.cluster or "default"].append(one)
             watched += self._watched(service, one)
-            if (sidecar := sidecar_body(alloc, service, one.body)) is not None:
+            if (sidecar := sidecar_body(alloc, service, one.definition)) is not None:
                 wanted[service.cluster or "default"].append(Registration(alloc_id=alloc.id, body=sidecar, token=token))
         with self._lock:
             is_late = self._orders.get(task) is not order
@@ -188,7 +190,7 @@ class AllocConsul:
         assert upkeep is not None
         return [
             Watched(
-                id=body["CheckID"],
+                id=str(body["CheckID"]),
                 owner=registration.task,
                 task=check.task_name or service.task_name or registration.task,
                 check=check,
@@ -197,5 +199,5 @@ class AllocConsul:
                 token=registration.token,
                 service=service.name,
             )
-            for check, body in zip(service.checks, registration.body.get("Checks", ()), strict=True)
+            for check, body in zip(service.checks, registration.definition.get("Checks", ()), strict=True)
         ]

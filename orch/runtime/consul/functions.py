@@ -12,6 +12,7 @@ from orch.lang.gotemplate import Function, TemplateError, go
 from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.values import Slice, Struct, Table, Uint64
 from orch.model.errors import OrchError
+from orch.runtime.consul.documents import CatalogNode, HealthCheck, KeyPair, ServiceEntry
 
 _DC: Final = r"(?:@(?P<dc>[\w.-]+))?"
 _NEAR: Final = r"(?:~(?P<near>[\w.-]+))?"
@@ -232,13 +233,15 @@ def _text(value: str | None) -> str:
     return b64decode(value or "").decode(errors="surrogateescape")
 
 
-def _pair(key: str, one: Mapping[str, Any]) -> Struct:
-    numbers = {name: Uint64(one.get(name, 0)) for name in ("CreateIndex", "ModifyIndex", "LockIndex", "Flags")}
+def _pair(key: str, one: KeyPair) -> Struct:
     fields = {
         "Path": one["Key"],
         "Key": key,
         "Value": _text(one["Value"]),
-        **numbers,
+        "CreateIndex": Uint64(one.get("CreateIndex", 0)),
+        "ModifyIndex": Uint64(one.get("ModifyIndex", 0)),
+        "LockIndex": Uint64(one.get("LockIndex", 0)),
+        "Flags": Uint64(one.get("Flags", 0)),
         "Session": one.get("Session", ""),
     }
     return Struct("*dependency.KeyPair", fields)
@@ -255,7 +258,7 @@ def _filters(written: str, whole: str) -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-def _instance(one: Mapping[str, Any]) -> Struct:
+def _instance(one: ServiceEntry) -> Struct:
     node, service = one["Node"], one["Service"]
     weights = service.get("Weights") or {}
     fields = {
@@ -274,7 +277,7 @@ def _instance(one: Mapping[str, Any]) -> Struct:
 _CHECK: Final = ("Node", "CheckID", "Name", "Status", "Notes", "Output", "ServiceID", "ServiceName", "Type")
 
 
-def _status(checks: Iterable[Mapping[str, Any]]) -> str:
+def _status(checks: Iterable[HealthCheck]) -> str:
     """The aggregate status of a service instance: the worst status of its checks."""
     found = set()
     for check in checks:
@@ -284,7 +287,7 @@ def _status(checks: Iterable[Mapping[str, Any]]) -> str:
     return next((status for status in ("critical", "warning") if status in found), "passing")
 
 
-def _node(one: Mapping[str, Any]) -> Struct:
+def _node(one: CatalogNode) -> Struct:
     fields = {
         "ID": one["ID"], "Node": one["Node"], "Address": one["Address"], "Datacenter": one["Datacenter"],
         "TaggedAddresses": _words(one["TaggedAddresses"]), "Meta": _words(one["Meta"]),
@@ -292,7 +295,7 @@ def _node(one: Mapping[str, Any]) -> Struct:
     return Struct("*dependency.Node", fields)
 
 
-def _plain(type: str, one: Mapping[str, Any], names: Iterable[str]) -> Struct:
+def _plain(type: str, one: Mapping[str, object], names: Iterable[str]) -> Struct:
     return Struct(type, {name: one.get(name, "") for name in names})
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final, cast
 
 from orch.model.alloc import Allocation
 from orch.model.record import Record
 from orch.model.service import Service, ServiceCheck
 from orch.model.values import SECOND
+from orch.runtime.consul.documents import AgentSelf, AgentService, ServiceDefinition
 
 Place = tuple[str, int]
 """Address and port."""
@@ -29,7 +30,7 @@ class Registration(Record):
 
     alloc_id: str = ""
     task: str = ""
-    body: Mapping[str, Any] = {}
+    body: Mapping[str, object] = {}
     """The service definition, with its checks."""
     token: str = ""
     """The token from the service's login; "" means the node's token."""
@@ -37,9 +38,14 @@ class Registration(Record):
     """The service is to be deregistered, and Consul has not confirmed that yet."""
 
     @property
+    def definition(self) -> ServiceDefinition:
+        """`body`, which is stored without a schema so that every field of another release survives."""
+        return cast(ServiceDefinition, self.body)
+
+    @property
     def id(self) -> str:
         """The service id."""
-        return str(self.body["ID"])
+        return self.definition["ID"]
 
 
 def service_id(alloc: Allocation, task: str, service: Service) -> str:
@@ -48,12 +54,12 @@ def service_id(alloc: Allocation, task: str, service: Service) -> str:
     return f"_nomad-task-{alloc.id}-{owner}-{service.name}-{service.port_label}"
 
 
-def service_body(alloc: Allocation, service: Service, service_id: str, place: Place) -> dict[str, Any]:
+def service_body(alloc: Allocation, service: Service, service_id: str, place: Place) -> ServiceDefinition:
     """The body of a Consul service registration, without its checks."""
     address, port = place
     canary = alloc.is_canary
     meta = service.canary_meta if canary and service.canary_meta else service.meta
-    body: dict[str, Any] = {
+    body: ServiceDefinition = {
         "ID": service_id,
         "Name": service.name,
         "Tags": list(service.canary_tags if canary and service.canary_tags else service.tags),
@@ -73,7 +79,7 @@ def service_body(alloc: Allocation, service: Service, service_id: str, place: Pl
     return body
 
 
-def _tagged(text: str, port: int) -> dict[str, Any]:
+def _tagged(text: str, port: int) -> dict[str, str | int]:
     """Parse `ADDRESS` or `ADDRESS:PORT`; the port defaults to the service's port."""
     host, colon, number = text.rpartition(":")
     if colon and number.isdecimal() and (":" not in host or host.startswith("[")):
@@ -81,7 +87,7 @@ def _tagged(text: str, port: int) -> dict[str, Any]:
     return {"Address": text.strip("[]"), "Port": port}
 
 
-def check_body(check: ServiceCheck, service_id: str, place: Place) -> dict[str, Any]:
+def check_body(check: ServiceCheck, service_id: str, place: Place) -> dict[str, object]:
     """A check definition. Its id is a hash of the definition, so a changed check is a new check."""
     wanted = {
         "Name": check.name,
@@ -109,7 +115,7 @@ def _host(place: Place) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
-def _http(check: ServiceCheck, place: Place) -> dict[str, Any]:
+def _http(check: ServiceCheck, place: Place) -> dict[str, object]:
     return {
         "HTTP": f"{check.protocol or 'http'}://{_host(place)}/{check.path.lstrip('/')}",
         "Method": check.method,
@@ -120,7 +126,7 @@ def _http(check: ServiceCheck, place: Place) -> dict[str, Any]:
     }
 
 
-def _grpc(check: ServiceCheck, place: Place) -> dict[str, Any]:
+def _grpc(check: ServiceCheck, place: Place) -> dict[str, object]:
     return {
         "GRPC": _host(place) + (f"/{check.grpc_service}" if check.grpc_service else ""),
         "GRPCUseTLS": check.grpc_use_tls,
@@ -129,7 +135,7 @@ def _grpc(check: ServiceCheck, place: Place) -> dict[str, Any]:
     }
 
 
-_KINDS: Final[Mapping[str, Callable[[ServiceCheck, Place], dict[str, Any]]]] = {
+_KINDS: Final[Mapping[str, Callable[[ServiceCheck, Place], dict[str, object]]]] = {
     "http": _http,
     "tcp": lambda _, place: {"TCP": _host(place)},
     "grpc": _grpc,
@@ -137,7 +143,7 @@ _KINDS: Final[Mapping[str, Callable[[ServiceCheck, Place], dict[str, Any]]]] = {
 }
 
 
-def is_current(wanted: Mapping[str, Any], found: Mapping[str, Any] | None) -> bool:
+def is_current(wanted: ServiceDefinition, found: AgentService | None) -> bool:
     """Whether the agent's registration matches, apart from its checks."""
     if found is None:
         return False
@@ -157,7 +163,7 @@ def is_current(wanted: Mapping[str, Any], found: Mapping[str, Any] | None) -> bo
     return has_tags and all(ours == theirs for ours, theirs in pairs)
 
 
-def attributes(answer: Mapping[str, Any], cluster: str = "default", has_grpc_ca: bool = False) -> dict[str, str]:
+def attributes(answer: AgentSelf, cluster: str = "default", has_grpc_ca: bool = False) -> dict[str, str]:
     """Node attributes from the Consul agent's `agent/self`."""
     config, debug = answer["Config"], answer.get("DebugConfig") or {}
     tags = (answer.get("Member") or {}).get("Tags") or {}
@@ -174,14 +180,14 @@ def attributes(answer: Mapping[str, Any], cluster: str = "default", has_grpc_ca:
         **_grpc_port(debug, has_grpc_ca),
         "dns.port": str(debug["DNSPort"]) if "DNSPort" in debug else None,
         "ft.namespaces": _word("Namespaces" in license),
-        "partition": config.get("Partition"),
+        "partition": str(config["Partition"]) if config.get("Partition") is not None else None,
     }
     prefix = "consul" if cluster == "default" else f"consul.{cluster}"
     named = {f"{prefix}.{name}": value for name, value in found.items() if value is not None}
     return {**named, f"unique.{prefix}.name": str(config.get("NodeName", ""))}
 
 
-def _grpc_port(debug: Mapping[str, Any], has_ca: bool) -> dict[str, str]:
+def _grpc_port(debug: Mapping[str, int], has_ca: bool) -> dict[str, str]:
     """The port from which Envoy gets its configuration, and whether it has TLS, for which Envoy needs a CA.
 
     Before Consul 1.14 there is one port, which has TLS if the agent serves HTTPS.

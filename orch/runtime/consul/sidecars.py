@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final, cast
 
 from orch.model.alloc import Allocation
 from orch.model.errors import UserError
@@ -13,7 +12,8 @@ from orch.model.job import Task, TaskGroup
 from orch.model.mesh import BUILTIN_DRIVER, is_default_proxy
 from orch.model.service import Service, SidecarProxy, Upstream
 from orch.model.values import FrozenMap
-from orch.runtime.consul.records import CHECK_PREFIX, SOURCE
+from orch.runtime.consul.documents import Proxy, ServiceDefinition
+from orch.runtime.consul.records import CHECK_PREFIX, SOURCE, service_body
 from orch.runtime.networking.cni import PortMap
 from orch.runtime.networking.network import port_map
 
@@ -25,7 +25,7 @@ PROXY_ID: Final = "CONNECT_PROXY_ID"
 BUILTIN_UPSTREAM: Final = ("DestinationName", "DestinationType", "LocalBindAddress", "LocalBindPort")
 
 
-def sidecar_body(alloc: Allocation, service: Service, parent: Mapping[str, Any]) -> dict[str, Any] | None:
+def sidecar_body(alloc: Allocation, service: Service, parent: ServiceDefinition) -> ServiceDefinition | None:
     """The registration of the proxy for the service that `parent` defines; None if the service has no sidecar."""
     sidecar = service.connect.sidecar_service if service.connect is not None else None
     if sidecar is None:
@@ -34,7 +34,7 @@ def sidecar_body(alloc: Allocation, service: Service, parent: Mapping[str, Any])
     address, port, inside = ports[sidecar.port or f"connect-proxy-{service.name}"]
     proxy = _proxy(sidecar.proxy or SidecarProxy(), service, parent, ports)
     proxy["Config"] = {"bind_address": "0.0.0.0", "bind_port": inside, **proxy.get("Config", {})}
-    checks: list[dict[str, Any]] = [{"Name": f"Connect Sidecar Aliasing {parent['ID']}", "AliasService": parent["ID"]}]
+    checks = [{"Name": f"Connect Sidecar Aliasing {parent['ID']}", "AliasService": parent["ID"]}]
     if not sidecar.disable_default_tcp_check:
         checks.append({"Name": "Connect Sidecar Listening", "TCP": f"{address}:{port}", "Interval": "2s"})
     return {
@@ -52,7 +52,7 @@ def sidecar_body(alloc: Allocation, service: Service, parent: Mapping[str, Any])
     }
 
 
-def _proxy(wanted: SidecarProxy, service: Service, parent: Mapping[str, Any], ports: PortMap) -> dict[str, Any]:
+def _proxy(wanted: SidecarProxy, service: Service, parent: ServiceDefinition, ports: PortMap) -> Proxy:
     """The proxy shares the allocation's network, so it reaches the service at the service's inner port."""
     paths = [
         _set(
@@ -63,7 +63,7 @@ def _proxy(wanted: SidecarProxy, service: Service, parent: Mapping[str, Any], po
         )
         for path in (wanted.expose.paths if wanted.expose is not None else ())
     ]
-    return _set(
+    proxy = _set(
         DestinationServiceName=parent["Name"],
         DestinationServiceID=parent["ID"],
         LocalServiceAddress=wanted.local_service_address or "127.0.0.1",
@@ -72,18 +72,19 @@ def _proxy(wanted: SidecarProxy, service: Service, parent: Mapping[str, Any], po
         Expose=_set(Paths=paths),
         Config=wanted.to_json()["Config"],
     )
+    return cast(Proxy, proxy)
 
 
 def _inner_port(label: str, ports: PortMap) -> int:
     return ports[label][2] if label in ports else int(label) if label.isdecimal() else 0
 
 
-def _upstream(upstream: Upstream) -> dict[str, Any]:
+def _upstream(upstream: Upstream) -> dict[str, object]:
     """An upstream has the same field names in a job and in Consul."""
     return _set(**{**upstream.to_json(), "MeshGateway": _set(Mode=upstream.mesh_gateway.mode)})
 
 
-def _set(**fields: Any) -> dict[str, Any]:
+def _set(**fields: object) -> dict[str, object]:
     """Older Consul agents reject fields that they do not know, so empty fields are left out."""
     return {name: value for name, value in fields.items() if value}
 
@@ -106,7 +107,7 @@ def builtin_arguments(alloc: Allocation, service: Service) -> tuple[str, ...]:
 
     With `-proxy-id`, the proxy would listen on its registered address, which is outside the allocation's network.
     """
-    body = sidecar_body(alloc, service, {"ID": "", "Name": service.name, "Tags": (), "Meta": {}})
+    body = sidecar_body(alloc, service, service_body(alloc, service, "", ("", 0)))
     assert body is not None, "a proxy task's service has a sidecar"
     proxy, upstreams = body["Proxy"], body["Proxy"].get("Upstreams", ())
     unsupported = [

@@ -7,12 +7,13 @@ import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, Protocol, final
+from typing import Final, Protocol, cast, final
 
 from msgspec.structs import replace
 
 from orch.interfaces import Consul, NodeStore, Write
 from orch.model.errors import Forbidden, OrchError, SystemFailure, UserError
+from orch.runtime.consul.documents import AgentSelf, AgentService, HealthCheck, ServiceDefinition
 from orch.runtime.consul.records import CHECK_PREFIX, GRPC_CA, Registration, attributes, is_current
 from orch.runtime.workers import fault
 
@@ -33,7 +34,7 @@ SHUTDOWN_TIMEOUT: Final = 5.0
 DEREGISTER_TIMEOUT: Final = 1.0
 """Seconds that stopping a task waits for deregistration."""
 
-Checks = Mapping[str, Mapping[str, Any]]
+Checks = Mapping[str, HealthCheck]
 """Consul's checks by their ids."""
 
 
@@ -228,7 +229,7 @@ class Upkeep:
         if not isinstance(response, dict) or "Config" not in response:
             raise SystemFailure("the server at consul.address is not a Consul agent")
         self._described = time.monotonic()
-        self._set_attributes(attributes(response, self._cluster, GRPC_CA in self.consul.environment()))
+        self._set_attributes(attributes(cast(AgentSelf, response), self._cluster, GRPC_CA in self.consul.environment()))
 
     def _set_attributes(self, found: Mapping[str, str]) -> None:
         if found != self._attributes:
@@ -237,15 +238,15 @@ class Upkeep:
             if self._has_looked.is_set():
                 self._on_change()
 
-    def _put_right(self, row: Registration, found: Mapping[str, Any] | None, checks: Checks) -> None:
+    def _put_right(self, row: Registration, found: AgentService | None, checks: Checks) -> None:
         try:
             if row.is_leaving:
                 self._let_go(row, is_there=found is not None)
                 return
-            wanted = {check["CheckID"] for check in row.body.get("Checks", ())}
+            wanted = {check["CheckID"] for check in row.definition.get("Checks", ())}
             present = {key for key, check in checks.items() if check.get("ServiceID") == row.id}
-            if not is_current(row.body, found) or wanted - present:
-                self.consul.write("agent/service/register", self._as_it_stood(row.body), token=row.token)
+            if not is_current(row.definition, found) or wanted - present:
+                self.consul.write("agent/service/register", self._as_it_stood(row.definition), token=row.token)
             for old in present - wanted:
                 if old.startswith(CHECK_PREFIX):  # leave checks that others registered
                     self.consul.write(f"agent/check/deregister/{old}", token=row.token)
@@ -255,10 +256,10 @@ class Upkeep:
                 self._rejected_tokens.add(row.token)
             self._report_rejection(row, str(problem))
 
-    def _as_it_stood(self, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _as_it_stood(self, body: ServiceDefinition) -> ServiceDefinition:
         """The service with its checks' last known states, so that it stays healthy after Consul lost its state."""
         known = {key: {"Status": check["Status"]} for key, check in self._heard.items()}
-        checks = [{**check, **known.get(check["CheckID"], {})} for check in body.get("Checks", ())]
+        checks = [{**check, **known.get(str(check["CheckID"]), {})} for check in body.get("Checks", ())]
         return {**body, "Checks": checks} if checks else body
 
     def _let_go(self, row: Registration, *, is_there: bool) -> None:

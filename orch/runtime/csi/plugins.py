@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Protocol, final
+from typing import Final, Protocol, final
 from urllib.parse import quote
 
 from msgspec.structs import replace
@@ -49,7 +49,7 @@ class StoragePlugin(Protocol):
     def look(self, *, is_controller: bool, is_node: bool) -> StorageFacts:
         """Probe the plugin and read its capabilities. Raises: OrchError while it is not ready."""
 
-    def call(self, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
+    def call(self, method: str, request: Mapping[str, object]) -> dict[str, object]:
         """One RPC with CSI's field names. Messages are plain data without default values.
 
         Raises: NotFound, UserError for permanent errors, SystemFailure for transient errors.
@@ -230,7 +230,7 @@ class StoragePlugins:
         what = "CSI node plugin" if part == NODE else "CSI controller plugin"
         raise SystemFailure(f'{what} "{plugin_id}" is not running on this node, or is unhealthy')
 
-    def ask(self, plugin_id: str, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
+    def ask(self, plugin_id: str, method: str, request: Mapping[str, object]) -> dict[str, object]:
         """Send an RPC to a plugin. Raises: OrchError."""
         plugin = self.find(plugin_id, NODE if method.startswith("Node") else CONTROLLER)
         abilities = plugin.info.controller_info

@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Final, TypeVar, final
 from urllib.parse import quote
 
 from msgspec.structs import replace
@@ -170,7 +170,7 @@ class StorageVolumes:
         staging = f"{plugin.base}/{_staging(volume)}" if volume.is_staged else ""
         return Places(staging, f"{plugin.base}/{_target(volume.alloc_id, volume.volume_id, volume.use)}")
 
-    def _ask(self, volume: MountedVolume, method: str, request: Mapping[str, Any]) -> None:
+    def _ask(self, volume: MountedVolume, method: str, request: Mapping[str, object]) -> None:
         self._plugins.ask(volume.plugin_id, method, request)
 
     # --- allocation teardown ---------------------------------------------------------------------------------

@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import IO, Any, Final, final
+from typing import IO, Final, TypedDict, cast, final
 
 import orch
 from orch.platform import processes
@@ -56,6 +56,17 @@ def run_child(
             processes.kill_group(process.pid)
 
 
+class Message(TypedDict, total=False):
+    """A line of the child's output: its result, its error or its progress. `other` is a line that is not JSON."""
+
+    result: str
+    error: str
+    received: int
+    total: int | None
+    retry: str
+    other: str
+
+
 def _result(output: IO[bytes], timeout: float, cancelled: threading.Event, progress: _Progress) -> str:
     deadline, crash = time.monotonic() + timeout, "no output"
     for message in _messages(output):
@@ -72,7 +83,7 @@ def _result(output: IO[bytes], timeout: float, cancelled: threading.Event, progr
     raise FetchFailed(f"the download process exited unexpectedly: {crash}")
 
 
-def _messages(output: IO[bytes]) -> Iterator[Mapping[str, Any]]:
+def _messages(output: IO[bytes]) -> Iterator[Message]:
     """Each message until the process closes its output, and an empty message after each `POLL` without one."""
     rest = b""
     while True:
@@ -85,7 +96,7 @@ def _messages(output: IO[bytes]) -> Iterator[Mapping[str, Any]]:
         *lines, rest = (rest[-MAX_LINE:] + data).split(b"\n")
         for line in lines:
             try:
-                yield dict(json.loads(line))
+                yield cast(Message, dict(json.loads(line)))
             except (ValueError, TypeError):  # a traceback: keep the exception's type, since its text may quote the URL
                 yield {"other": line.decode(errors="replace").partition(":")[0][:100]}
 
@@ -110,7 +121,7 @@ class _Progress:
         self._amount = "still downloading"
         self._retries = 0
 
-    def update(self, message: Mapping[str, Any]) -> None:
+    def update(self, message: Message) -> None:
         if "received" in message:
             received, total = message["received"], message["total"]
             share = f" of {total / 1e6:.1f} MB ({100 * received // total}%)" if total else " MB"

@@ -12,13 +12,13 @@ from typing import Final, final
 
 from orch.lifecycle import events
 from orch.model.job_policies import EphemeralDisk
+from orch.model.sizes import MIB
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
 from orch.runtime.repeat import repeat
 
 PERIOD: Final = 60_000_000_000
 TIMER: Final = "host/disks"
-MIB: Final = 1024 * 1024
 MAX_FILES: Final = 200_000
 """Maximum files counted per allocation; a longer scan would keep the disk busy just for a message."""
 

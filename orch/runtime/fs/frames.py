@@ -6,7 +6,7 @@ Small pieces are batched, large pieces are split, and idle streams get heartbeat
 from __future__ import annotations
 
 import base64
-from typing import Any, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from orch.model.values import MILLISECOND, SECOND
 
@@ -23,7 +23,7 @@ class Frame(NamedTuple):
     file: str = ""
     event: str = ""
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self) -> dict[str, object]:
         """The frame as it goes over the wire; empty fields are left out."""
         fields = {
             "Offset": self.offset,

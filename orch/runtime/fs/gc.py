@@ -14,11 +14,12 @@ from concurrent.futures import CancelledError, Executor
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar, final
 
+from orch.model.sizes import MIB
 from orch.options.node import GC_DISK_PERCENT, GC_INODE_PERCENT, GC_MAX_AGE, GC_MAX_ALLOCS, GC_MAX_DISK_MB
 from orch.platform import disk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
-from orch.runtime.fs.disk_watch import MIB, used_bytes
+from orch.runtime.fs.disk_watch import used_bytes
 from orch.runtime.fs.spool import NEARLY_FULL, Spool
 from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.repeat import repeat

@@ -33,17 +33,17 @@ def migrated_directories(tasks: Sequence[str]) -> tuple[str, ...]:
 
 
 def fetch_disk(
-    previous: str, folders: AllocDir, tasks: Sequence[str], servers: Servers, cancellation: threading.Event
+    previous: str, alloc_dir: AllocDir, tasks: Sequence[str], servers: Servers, cancellation: threading.Event
 ) -> str:
     """Wait until an allocation on another node is terminal and copy its data. Returns an error message, or ""."""
     try:
         while not servers.has_ended(previous):
             if cancellation.wait(POLL_INTERVAL):
                 return ""
-        unpack_disk(servers.alloc_data(previous), folders.root, migrated_directories(tasks))
+        unpack_disk(servers.alloc_data(previous), alloc_dir.root, migrated_directories(tasks))
     except (OrchError, OSError, tarfile.TarError) as error:
         for directory in migrated_directories(tasks):
-            folders.files.remove(directory)
+            alloc_dir.files.remove(directory)
         return f"the disk of allocation {previous} could not be moved here; starting with an empty disk: {error}"
     return ""
 
@@ -97,7 +97,7 @@ def _member(path: str, entry: handles.Handle, first_names: dict[tuple[int, int],
     return member
 
 
-def unpack_disk(data: Iterator[bytes], root: Path, folders: Sequence[str], *, only_directories: bool = True) -> None:
+def unpack_disk(data: Iterator[bytes], root: Path, allowed: Sequence[str], *, only_directories: bool = True) -> None:
     """Extract an archive of these directories below `root`, with owners, modes, times and links.
 
     Raises: SystemFailure if the archive is truncated or names other paths; EscapesDirectory, TarError, OSError.
@@ -108,9 +108,9 @@ def unpack_disk(data: Iterator[bytes], root: Path, folders: Sequence[str], *, on
     with tarfile.open(fileobj=pipe, mode="r|") as archive:  # type: ignore[call-overload]  # only `read` is needed
         for member in archive:
             for name in (member.name, *([member.linkname] if member.islnk() else [])):
-                is_inside = any(name.startswith(f"{path}/") for path in folders)
+                is_inside = any(name.startswith(f"{path}/") for path in allowed)
                 if ".." in name.split("/") or not (
-                    is_inside or (name in folders and (member.isdir() or not only_directories))
+                    is_inside or (name in allowed and (member.isdir() or not only_directories))
                 ):
                     raise SystemFailure(f"the archive names {name}, which is not part of an ephemeral disk")
             if member.isdir():

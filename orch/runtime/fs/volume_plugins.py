@@ -10,7 +10,7 @@ import os
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, final
 
 from orch.model.errors import OrchError
 from orch.model.record import Record
@@ -77,7 +77,7 @@ class VolumePlugins:
             "DHV_PARAMETERS": json.dumps(dict(request.parameters)),
         }
 
-    def _run(self, plugin: str, operation: str, variables: Mapping[str, str]) -> dict[str, Any]:
+    def _run(self, plugin: str, operation: str, variables: Mapping[str, str]) -> dict[str, object]:
         self._volumes.mkdir(parents=True, exist_ok=True)
         own = {
             "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, final
+from typing import Final, TypedDict, final
 
 from orch.interfaces import Device
+from orch.interfaces.drivers import Measurements
 from orch.model.alloc import Allocation
 from orch.model.errors import OrchError
 from orch.model.node import Node
@@ -19,7 +20,30 @@ UNITS: Final = {"Power usage": "W", "Temperature": "C", "GPU utilization": "%", 
 SUMMARY: Final = "Memory state"
 _FRACTION: Final = re.compile(r"(\d+(?:\.\d+)?) / (\d+(?:\.\d+)?) ?(.*)")
 
-Measurements = Mapping[str, Mapping[str, Any]]
+StatValue = dict[str, bool | float | str]
+"""`Unit`, `Desc`, and the value under a key that names its type, such as `IntNumeratorVal`."""
+
+
+class InstanceStats(TypedDict):
+    Summary: StatValue | None
+    Stats: Attributes
+    Timestamp: str
+    Healthy: bool
+    HealthDescription: str
+    Holders: list[dict[str, str | int]]
+    HeldByRay: bool
+
+
+class Attributes(TypedDict):
+    Attributes: dict[str, StatValue]
+    Nested: None
+
+
+class GroupStats(TypedDict):
+    Vendor: str
+    Type: str
+    Name: str
+    InstanceStats: dict[str, InstanceStats]
 
 
 @final
@@ -30,27 +54,28 @@ class DeviceStats:
         self._plugins = plugins
         self._cached: dict[str, tuple[float, Measurements]] = {}
 
-    def of(self, node: Node, allocs: Iterable[Allocation], only: Collection[str] | None = None) -> list[dict[str, Any]]:
+    def of(self, node: Node, allocs: Iterable[Allocation], only: Collection[str] | None = None) -> list[GroupStats]:
         """One entry for each device group. `allocs` are unfinished allocations; `only` selects device IDs."""
         holders = _holders(allocs)
         now = datetime.now(UTC).isoformat().replace("+00:00", "Z")
-        groups = []
+        groups: list[GroupStats] = []
         for group in node.node_resources.devices:
             instances = [item for item in group.instances if only is None or item.id in only]
             if not instances:
                 continue
             measured = self._measure(group.vendor, group.type)
-            stats = {
-                item.id: {
-                    **_instance(measured.get(item.id, {})),
-                    "Timestamp": now,
-                    "Healthy": item.healthy,
-                    "HealthDescription": item.health_description,
-                    "Holders": holders.get(item.id, []),
-                    "HeldByRay": item.id in node.ray_devices,
-                }
-                for item in instances
-            }
+            stats = {}
+            for item in instances:
+                values = {name: _stat_value(name, value) for name, value in measured.get(item.id, {}).items()}
+                stats[item.id] = InstanceStats(
+                    Summary=values.get(SUMMARY) or next(iter(values.values()), None),
+                    Stats={"Attributes": values, "Nested": None},
+                    Timestamp=now,
+                    Healthy=item.healthy,
+                    HealthDescription=item.health_description,
+                    Holders=holders.get(item.id, []),
+                    HeldByRay=item.id in node.ray_devices,
+                )
             groups.append({"Vendor": group.vendor, "Type": group.type, "Name": group.name, "InstanceStats": stats})
         return groups
 
@@ -74,9 +99,9 @@ def device_ids(alloc: Allocation, task: str) -> list[str]:
     return [name for device in given.devices for name in device.device_ids] if given else []
 
 
-def _holders(allocs: Iterable[Allocation]) -> dict[str, list[dict[str, Any]]]:
+def _holders(allocs: Iterable[Allocation]) -> dict[str, list[dict[str, str | int]]]:
     """By device ID. Job names are left out, because a token that may read a node need not read every namespace."""
-    found: dict[str, list[dict[str, Any]]] = {}
+    found: dict[str, list[dict[str, str | int]]] = {}
     for alloc in allocs:
         for task in alloc.allocated_resources.tasks.values() if alloc.allocated_resources else ():
             for device in task.devices:
@@ -85,15 +110,9 @@ def _holders(allocs: Iterable[Allocation]) -> dict[str, list[dict[str, Any]]]:
     return found
 
 
-def _instance(measured: Mapping[str, Any]) -> dict[str, Any]:
-    values = {name: _stat_value(name, value) for name, value in measured.items()}
-    summary = values.get(SUMMARY) or next(iter(values.values()), None)
-    return {"Summary": summary, "Stats": {"Attributes": values, "Nested": None}}
-
-
-def _stat_value(name: str, value: Any) -> dict[str, Any]:
+def _stat_value(name: str, value: object) -> StatValue:
     unit = UNITS.get(name, "")
-    fields: dict[str, Any]
+    fields: StatValue
     if isinstance(value, bool):
         fields = {"BoolVal": value}
     elif isinstance(value, int | float):

@@ -14,7 +14,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Final, NotRequired, TypedDict, final
 
 from orch.model.alloc import NetworkStatus
 from orch.model.errors import DriverError
@@ -27,6 +27,46 @@ TIMEOUT: Final = 30.0
 MODE: Final = "cni/"
 
 PortMap = Mapping[str, tuple[str, int, int]]
+
+
+class Plugin(TypedDict, total=False):
+    """What orch reads of a plugin's settings."""
+
+    type: str
+    capabilities: dict[str, bool] | None
+
+
+class Network(Plugin, total=False):
+    """A network's configuration: a chain of `plugins`, or the settings of one plugin."""
+
+    name: str
+    cniVersion: str
+    plugins: list[Plugin]
+
+
+class Dns(TypedDict, total=False):
+    nameservers: list[str]
+    domain: str
+    search: list[str]
+    options: list[str]
+
+
+class Result(TypedDict, total=False):
+    """A plugin's output; `msg` is that of a failure."""
+
+    ips: list[dict[str, str]] | None
+    dns: Dns | None
+    msg: str
+
+
+class Attachment(TypedDict):
+    """The record of an allocation's network."""
+
+    network: Network
+    namespace: str
+    ports: list[dict[str, str | int]]
+    arguments: dict[str, str]
+    result: NotRequired[Result]
 
 
 @final
@@ -69,10 +109,10 @@ class CniNetworks:
         for key, value in arguments.items():
             if ";" in key + value or "=" in key:
                 raise DriverError(f'the CNI argument "{key}" must not contain ";", or "=" in its name')
-        task = {"network": network, "namespace": namespace, "ports": _mappings(ports), "arguments": dict(arguments)}
+        task = Attachment(network=network, namespace=namespace, ports=_mappings(ports), arguments=dict(arguments))
         self._directory.mkdir(parents=True, exist_ok=True)
         record.write_text(json.dumps(task))
-        result: dict[str, Any] | None = None
+        result: Result | None = None
         try:
             for plugin in _plugins(network):
                 result = self._run("ADD", alloc_id, task, plugin, result) or result
@@ -92,7 +132,7 @@ class CniNetworks:
         record = self._directory / f"{alloc_id}.json"
         if not record.exists():
             return
-        task = json.loads(record.read_text())
+        task: Attachment = json.loads(record.read_text())
         problems = []
         for plugin in reversed(_plugins(task["network"])):
             try:
@@ -103,14 +143,14 @@ class CniNetworks:
             raise DriverError("; ".join(problems))
         record.unlink(missing_ok=True)
 
-    def _described(self) -> dict[str, dict[str, Any]]:
+    def _described(self) -> dict[str, Network]:
         """CNI configurations by network name: `.conflist` files, and single-plugin `.conf` and `.json` files."""
-        found: dict[str, dict[str, Any]] = {}
+        found: dict[str, Network] = {}
         for path in sorted(self._config_dir.glob("*")):
             if path.suffix not in (".conflist", ".conf", ".json"):
                 continue
             try:
-                described = json.loads(path.read_text())
+                described: Network = json.loads(path.read_text())
             except (OSError, ValueError):
                 continue
             if isinstance(described, dict) and isinstance(described.get("name"), str):
@@ -118,15 +158,19 @@ class CniNetworks:
         return found
 
     def _run(
-        self, command: str, alloc_id: str, task: Mapping[str, Any], plugin: Mapping[str, Any], before: Any
-    ) -> dict[str, Any] | None:
+        self, command: str, alloc_id: str, task: Attachment, plugin: Plugin, before: Result | None
+    ) -> Result | None:
         """Run one plugin. Raises: DriverError with the plugin's message."""
         kind = str(plugin.get("type", ""))
         program = next((found for directory in self._plugin_dirs if (found := Path(directory, kind)).is_file()), None)
         if not re.fullmatch(r"[\w.-]+", kind) or program is None:
             raise DriverError(f'the CNI plugin "{kind}" is in none of {", ".join(self._plugin_dirs)}')
         network = task["network"]
-        settings = {"cniVersion": network.get("cniVersion", "0.4.0"), "name": network["name"], **plugin}
+        settings: dict[str, object] = {
+            "cniVersion": network.get("cniVersion", "0.4.0"),
+            "name": network["name"],
+            **plugin,
+        }
         if (plugin.get("capabilities") or {}).get("portMappings"):
             settings["runtimeConfig"] = {"portMappings": task["ports"]}
         if before:
@@ -145,8 +189,8 @@ class CniNetworks:
 
 
 def _response(
-    who: str, command: str, program: Sequence[str], settings: Mapping[str, Any], environment: Mapping[str, str]
-) -> dict[str, Any] | None:
+    who: str, command: str, program: Sequence[str], settings: Mapping[str, object], environment: Mapping[str, str]
+) -> Result | None:
     try:
         done = run_program(program, environment, timeout=TIMEOUT, given=json.dumps(settings).encode())
     except subprocess.TimeoutExpired:
@@ -154,7 +198,7 @@ def _response(
     except OSError as error:
         raise DriverError(f"{who} cannot be run: {error.strerror}") from None
     try:
-        output = json.loads(done.stdout) if done.stdout.strip() else None
+        output: Result | None = json.loads(done.stdout) if done.stdout.strip() else None
     except ValueError:
         output = None
     if done.returncode != 0:
@@ -163,12 +207,11 @@ def _response(
     return output if isinstance(output, dict) else None
 
 
-def _plugins(network: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
-    plugins: Sequence[Mapping[str, Any]] = network.get("plugins") or (network,)
-    return plugins
+def _plugins(network: Network) -> Sequence[Plugin]:
+    return network.get("plugins") or (network,)
 
 
-def _mappings(ports: PortMap) -> list[dict[str, Any]]:
+def _mappings(ports: PortMap) -> list[dict[str, str | int]]:
     return [
         {"hostPort": host, "containerPort": inside, "protocol": protocol, "hostIP": address}
         for address, host, inside in ports.values()
@@ -176,7 +219,7 @@ def _mappings(ports: PortMap) -> list[dict[str, Any]]:
     ]
 
 
-def _status(result: Mapping[str, Any]) -> NetworkStatus:
+def _status(result: Result) -> NetworkStatus:
     """A plugin chain's result, as reported to the servers."""
     addresses = [str(ip.get("address", "")).partition("/")[0] for ip in result.get("ips") or ()]
     given = result.get("dns") or {}

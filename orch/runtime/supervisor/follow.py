@@ -23,14 +23,15 @@ import time
 from collections.abc import Sequence
 from datetime import datetime
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from orch.platform import LINUX, sockets
 
 from .kill import read_control
+from .messages import Exit, Follow
 from .records import REQUEST_TIMEOUT, broadcast, broadcast_exit, own_marks, record
-from .rotate import RotatingFile
-from .wire import Message, receive
+from .rotate import open_log
+from .wire import receive
 
 READ_SIZE: Final = 1 << 16
 RETRY_DELAY: Final = 0.25
@@ -59,13 +60,25 @@ class Ended(Exception):
     """The container exited while it was followed."""
 
 
-class Follower:
-    """Follows one container. `spec`: `folder`, `daemon`, `tls`, `container`, `logs`, `state`."""
+class ContainerState(TypedDict, total=False):
+    """`State` of an inspected container."""
 
-    def __init__(self, spec: Message, starter: socket.socket) -> None:
+    Running: bool
+    Pid: int
+    ExitCode: int
+    OOMKilled: bool
+    Error: str
+    StartedAt: str
+    FinishedAt: str
+
+
+class Follower:
+    """Follows one container."""
+
+    def __init__(self, spec: Follow, starter: socket.socket) -> None:
         self._spec = spec
-        self._directory: str = spec["folder"]
-        self._container: str = spec["container"]
+        self._directory = spec["folder"]
+        self._container = spec["container"]
         self._watchers = [starter]
         self._rejections = 0
         self._last = 0
@@ -81,16 +94,9 @@ class Follower:
         self._has_ended = False
         self._missed_since = 0.0
         """When the daemon became unreachable; 0 while it is reachable."""
-        self._has_output = bool(spec.get("logs"))
-        self._files = {
-            name: RotatingFile(
-                spec["logs"]["folder"],
-                f"{spec['logs']['name']}.{name}",
-                max_files=spec["logs"]["max_files"],
-                max_bytes=spec["logs"]["max_bytes"],
-            )
-            for name in (STREAMS.values() if self._has_output else ())
-        }
+        logs = spec.get("logs")
+        self._has_output = bool(logs)
+        self._files = {name: open_log(logs, name) for name in STREAMS.values()} if logs else {}
 
     def run(self) -> list[socket.socket]:
         """Follow until the container exits. Returns the connections that were notified of the exit."""
@@ -237,9 +243,9 @@ class Follower:
                 self._serve(RETRY_DELAY)
                 self._inspect()
 
-    def _inspect(self) -> dict[str, Any]:
+    def _inspect(self) -> ContainerState:
         """The container's state according to the daemon, which also says whether the container has exited."""
-        state: dict[str, Any] = self._read_json("GET", "json")["State"]
+        state = self._state()
         self._has_ended = not state.get("Running")
         return state
 
@@ -252,7 +258,7 @@ class Follower:
         """Whether the container is running; also False if its process is not visible from this host."""
         return self._process >= 0 and not self._has_ended and not select.select([self._process], [], [], 0)[0]
 
-    def _outcome(self) -> dict[str, Any]:
+    def _outcome(self) -> Exit:
         while self._goes_on():
             self._poll()
         self._read_json("POST", "wait")
@@ -262,7 +268,7 @@ class Follower:
             except Rejected:
                 self._rejections += 1
                 raise
-        state = self._read_json("GET", "json")["State"]
+        state = self._state()
         if state.get("Running"):
             raise OSError("the container runs on")
         code = int(state["ExitCode"])
@@ -273,7 +279,11 @@ class Follower:
             "error": str(state.get("Error") or ""),
         }
 
-    def _read_json(self, method: str, path: str) -> dict[str, Any]:
+    def _state(self) -> ContainerState:
+        state: ContainerState = self._read_json("GET", "json")["State"]
+        return state
+
+    def _read_json(self, method: str, path: str) -> Any:
         connection, body = self._ask(method, path)
         with connection:
             while True:
@@ -282,8 +292,7 @@ class Follower:
                 if not data:
                     break
                 body += data
-        response: dict[str, Any] = json.loads(body)
-        return response
+        return json.loads(body)
 
     # --- the node --------------------------------------------------------------------------------------------
 
@@ -322,7 +331,7 @@ class Follower:
         connection.settimeout(REQUEST_TIMEOUT)
         with contextlib.suppress(OSError, ValueError):
             received = receive(connection)
-            if received is not None and received[0].get("op") == "watch":
+            if received is not None and received[0]["op"] == "watch":
                 self._watchers.append(connection)
                 return
         connection.close()

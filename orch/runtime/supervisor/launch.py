@@ -16,11 +16,12 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NoReturn
+from typing import Final, NoReturn
 
 from orch.platform import LINUX
 
 from .kill import write_control
+from .messages import Command
 
 assert sys.platform != "win32"
 
@@ -36,12 +37,6 @@ OPEN_FILES_ON_MACOS: Final = 10_240
 """What every macOS allows; a higher limit may be rejected."""
 STACK: Final = 8 << 20
 AT_HARD_LIMIT: Final = ("AS", "CPU", "DATA", "FSIZE", "MEMLOCK", "NPROC", "RSS")
-
-Spec = dict[str, Any]
-"""`argv`, `path` (the executable), `env`, `cwd`. Optional: `uid`, `gid`, `groups`, `tty`, and on Linux `netns`,
-`oom_score_adj`, `memlock`, `cgroups` (the task's), `joined_cgroups` (the host's), and `home_cgroups` (where the
-supervisor returns to from each of `cgroups`; `home_cgroup` if there is only one)."""
-
 
 SHORTAGES: Final = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE)
 """Errors that mean the host is temporarily out of processes, memory or descriptors."""
@@ -81,7 +76,7 @@ def _set_soft_limit(limit: int, wanted: int) -> None:
         resource.setrlimit(limit, (min(finite, default=resource.RLIM_INFINITY), hard))
 
 
-def spawn(spec: Spec, stdio: Sequence[int], *, is_command: bool = False) -> int:
+def spawn(spec: Command, stdio: Sequence[int], *, is_command: bool = False) -> int:
     """Start the process with these three descriptors as stdin, stdout and stderr, and return its pid.
 
     `is_command`: the process joins a task that is already running. Raises: LaunchError, and leaves no process.
@@ -97,7 +92,7 @@ def spawn(spec: Spec, stdio: Sequence[int], *, is_command: bool = False) -> int:
         return _fork(spec, stdio)
 
 
-def _spawn(spec: Spec, stdio: Sequence[int]) -> int:
+def _spawn(spec: Command, stdio: Sequence[int]) -> int:
     """`posix_spawn` can neither change the user nor search the task's PATH; `subprocess` can."""
     is_plain = "uid" not in spec and "/" in spec["path"]
     try:
@@ -106,7 +101,7 @@ def _spawn(spec: Spec, stdio: Sequence[int]) -> int:
         raise _failure(spec, error) from None
 
 
-def _posix_spawn(spec: Spec, stdio: Sequence[int]) -> int:
+def _posix_spawn(spec: Command, stdio: Sequence[int]) -> int:
     """The child inherits the working directory. Every other descriptor is close-on-exec."""
     places = [(os.POSIX_SPAWN_DUP2, handle, number) for number, handle in enumerate(stdio)]
     os.chdir(spec["cwd"])
@@ -118,7 +113,7 @@ def _posix_spawn(spec: Spec, stdio: Sequence[int]) -> int:
         os.chdir("/")
 
 
-def _popen(spec: Spec, stdio: Sequence[int]) -> int:
+def _popen(spec: Command, stdio: Sequence[int]) -> int:
     process = subprocess.Popen(
         spec["argv"],
         executable=spec["path"],
@@ -137,7 +132,7 @@ def _popen(spec: Spec, stdio: Sequence[int]) -> int:
     return process.pid
 
 
-def _failure(spec: Spec, error: OSError | ValueError) -> LaunchError:
+def _failure(spec: Command, error: OSError | ValueError) -> LaunchError:
     if not isinstance(error, OSError):
         return LaunchError(f"cannot run {spec['path']}: {error}")
     step = f"enter directory {spec['cwd']}" if error.filename == spec["cwd"] else f"run {spec['path']}"
@@ -149,7 +144,7 @@ def _reason(error: OSError) -> str:
 
 
 @contextlib.contextmanager
-def _with_limits(spec: Spec) -> Iterator[None]:
+def _with_limits(spec: Command) -> Iterator[None]:
     """Hold the task's OOM score and locked-memory limit while the child is created."""
     with contextlib.ExitStack() as undo:
         if score := spec.get("oom_score_adj"):
@@ -226,7 +221,7 @@ def _join(group: str) -> None:
         raise LaunchError(f"cannot enter cgroup {group}: {_reason(error)}", error.errno) from None
 
 
-def _fork(spec: Spec, stdio: Sequence[int]) -> int:
+def _fork(spec: Command, stdio: Sequence[int]) -> int:
     report_read, report_write = os.pipe()
     with open(report_read, "rb") as report:
         try:
@@ -242,7 +237,7 @@ def _fork(spec: Spec, stdio: Sequence[int]) -> int:
     return pid
 
 
-def _become(spec: Spec, stdio: Sequence[int], report: int) -> NoReturn:
+def _become(spec: Command, stdio: Sequence[int], report: int) -> NoReturn:
     """In the forked child: take on the task's environment and execute the program."""
     try:
         import fcntl  # imported here to save memory in supervisors

@@ -15,6 +15,8 @@ from typing import Final
 
 from orch.platform import handles
 
+from .messages import Logs
+
 NEAR_END: Final = 32 * 1024
 """Lines are examined when a write would end within this many bytes of the size limit."""
 
@@ -140,3 +142,9 @@ class RotatingFile:
             return []
         numbers = [int(end) for start, _, end in names if start == self._name and end.isdecimal()]
         return [one for one in numbers if (found := self._stat(one)) and not stat.S_ISDIR(found.st_mode)]
+
+
+def open_log(logs: Logs, stream: str) -> RotatingFile:
+    """The files of a task's `stdout` or `stderr`."""
+    name = f"{logs['name']}.{stream}"
+    return RotatingFile(logs["folder"], name, max_files=logs["max_files"], max_bytes=logs["max_bytes"])

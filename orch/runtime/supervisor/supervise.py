@@ -19,7 +19,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 assert sys.platform != "win32"
 
@@ -28,9 +28,10 @@ from orch.platform import LINUX, processes, sockets
 from .family import own_family
 from .kill import kill_cgroup, oom_kills
 from .launch import SHORTAGES, LaunchError, spawn
-from .records import REQUEST_TIMEOUT, broadcast, broadcast_exit, own_marks, record, reserve
-from .rotate import RotatingFile
-from .wire import Message, receive
+from .messages import Exec, Exit, Logs, Request, Response, Start
+from .records import REQUEST_TIMEOUT, broadcast, broadcast_exit, record, record_start
+from .rotate import RotatingFile, open_log
+from .wire import receive
 
 PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18
@@ -52,16 +53,11 @@ def _read(path: str) -> str:
 
 
 class Supervisor:
-    """Holds one task.
+    """Holds one task."""
 
-    `spec` is the start request (see `launch.Spec`) with `folder` and `logs`. If the program is a container runtime
-    that detaches, `spec` also has `pid_file`, `error_file` and `made_cgroups`, the cgroups that the runtime creates.
-    With `spares_children`, the process's children survive its exit.
-    """
-
-    def __init__(self, spec: Message, starter: socket.socket) -> None:
+    def __init__(self, spec: Start, starter: socket.socket) -> None:
         self._spec = spec
-        self._directory: str = spec["folder"]
+        self._directory = spec["folder"]
         self._watchers = [starter]
         self._selector = selectors.DefaultSelector()
         self._streams: dict[int, RotatingFile] = {}
@@ -69,8 +65,8 @@ class Supervisor:
         self._commands: dict[int, socket.socket] = {}
         self._deadlines: list[tuple[float, Callable[[], None]]] = []
         self._main = 0
-        self._exit: Message | None = None
-        self._groups: list[str] = spec.get("made_cgroups") or spec.get("cgroups") or []
+        self._exit: Exit | None = None
+        self._groups = spec.get("made_cgroups") or spec.get("cgroups") or []
         self._oom_before = self._oom_reported = oom_kills(self._groups)
         self._oom_log: int | None = None
         self._spares_children = bool(spec.get("spares_children"))
@@ -130,26 +126,16 @@ class Supervisor:
                 os.close(handle)
         if self._spec.get("pid_file"):
             self._main = self._adopt_detached(self._main)
-        state = {
-            "pid": self._main,
-            "start": processes.start_time(self._main),
-            "time": time.time_ns(),
-            **own_marks(),
-        }
-        record(self._directory, "state.json", state)
-        reserve(self._directory, "exit.json")
-        broadcast(self._watchers, {"started": state})
+        record_start(self._directory, self._main, self._watchers)
 
-    def _output(self, logs: Message, stream: str) -> int:
+    def _output(self, logs: Logs, stream: str) -> int:
         """Create the pipe of one output stream, and return the task's end."""
         read, write = os.pipe()
         if sys.platform == "linux" and LINUX:
             with contextlib.suppress(OSError):
                 fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, PIPE_SIZE)
         os.set_blocking(read, False)
-        self._streams[read] = RotatingFile(
-            logs["folder"], f"{logs['name']}.{stream}", max_files=logs["max_files"], max_bytes=logs["max_bytes"]
-        )
+        self._streams[read] = open_log(logs, stream)
         self._selector.register(read, selectors.EVENT_READ, lambda: self._copy(read))
         if stream == "stderr" and self._spec.get("made_cgroups"):
             self._oom_log = read
@@ -297,8 +283,8 @@ class Supervisor:
         except (OSError, ValueError):
             connection.close()
 
-    def _serve(self, message: Message, files: list[int], connection: socket.socket) -> None:
-        match message.get("op"):
+    def _serve(self, message: Request, files: list[int], connection: socket.socket) -> None:
+        match message["op"]:
             case "watch":
                 self._watchers.append(connection)
                 return
@@ -306,16 +292,16 @@ class Supervisor:
                 self._exec(message, files, connection)
                 return
             case "signal":
-                response = self._signal(int(message["signal"]))
+                response = self._signal(message["signal"])
             case "stop":
-                response = self._signal(int(message["signal"]))
-                self._after(float(message["timeout"]), self._kill_all)
+                response = self._signal(message["signal"])
+                self._after(message["timeout"], self._kill_all)
             case other:
                 response = {"error": f"unknown request {other!r}"}
         broadcast([connection], response)
         connection.close()
 
-    def _signal(self, number: int) -> Message:
+    def _signal(self, number: int) -> Response:
         if self._exit is None:
             self._children_left()  # notes the processes that the signal may orphan
             try:
@@ -324,10 +310,9 @@ class Supervisor:
                 return {"error": os.strerror(error.errno or 0)}
         return {}
 
-    def _exec(self, message: Message, files: list[int], connection: socket.socket) -> None:
+    def _exec(self, message: Exec, files: list[int], connection: socket.socket) -> None:
         """Run a command in the task's environment, with the passed descriptors as its input and output."""
-        spec = {**self._spec, **message["spec"]}
-        spec["env"] = {**self._spec["env"], **message["spec"].get("env", {})}
+        spec: Start = {**self._spec, **message["spec"], "env": self._spec["env"] | message["spec"].get("env", {})}
         try:
             pid = spawn(spec, files, is_command=True)
         except (LaunchError, OSError) as error:
@@ -346,7 +331,7 @@ class Supervisor:
         processes.kill_tree(pid)
 
 
-def _outcome(status: int) -> dict[str, Any]:
+def _outcome(status: int) -> Exit:
     """The exit code as a shell reports it: 128 + signal for a process killed by a signal."""
     code = os.waitstatus_to_exitcode(status)
     return {"exit_code": code, "signal": 0} if code >= 0 else {"exit_code": 128 - code, "signal": -code}

@@ -25,10 +25,11 @@ from orch.platform import LINUX, sockets
 
 from .follow import Follower
 from .launch import reset_inherited_state
+from .messages import Request
 from .records import IS_REUSED
 from .supervise import Supervisor
 from .wire import PROTOCOL as PROTOCOL
-from .wire import Message, receive, send
+from .wire import receive, send
 
 REQUEST_TIMEOUT: Final = 10.0
 POLL_INTERVAL: Final = 30.0
@@ -99,7 +100,7 @@ def _respond(connection: socket.socket, listener: socket.socket) -> None:
     if received is None:
         return
     message, _ = received
-    match message.get("op"):
+    match message["op"]:
         case "ping":
             send(connection, {"pid": os.getpid(), "protocol": PROTOCOL})
         case "quit":
@@ -113,16 +114,19 @@ def _respond(connection: socket.socket, listener: socket.socket) -> None:
             send(connection, {"error": f"unknown request {other!r}"})
 
 
-def _hold_tasks(message: Message, connection: socket.socket) -> NoReturn:
+def _hold_tasks(message: Request, connection: socket.socket) -> NoReturn:
     """In the child: hold this task, and then each further task that a client sends."""
     try:
         os.setsid()
-        request: tuple[Message, socket.socket] | None = (message, connection)
+        request: tuple[Request, socket.socket] | None = (message, connection)
         count = 0
         while request is not None:
             message, connection = request
-            kind = Supervisor if message["op"] == "start" else Follower
-            listeners = kind(message, connection).run()
+            if message["op"] == "start":
+                listeners = Supervisor(message, connection).run()
+            else:
+                assert message["op"] == "follow", "an idle supervisor is sent only tasks"
+                listeners = Follower(message, connection).run()
             count += 1
             request = _next_request(listeners, IDLE_TIMEOUT if count < MAX_TASKS else 0) if IS_REUSED else None
     except BaseException:
@@ -131,7 +135,7 @@ def _hold_tasks(message: Message, connection: socket.socket) -> NoReturn:
     os._exit(0)
 
 
-def _next_request(listeners: list[socket.socket], timeout: float) -> tuple[Message, socket.socket] | None:
+def _next_request(listeners: list[socket.socket], timeout: float) -> tuple[Request, socket.socket] | None:
     """The next task from a client that was notified of the last exit; None if no task arrives in time."""
     while listeners:
         ready: list[socket.socket] = select.select(listeners, [], [], timeout)[0]

@@ -42,7 +42,7 @@ class ArtifactsHook(TaskHook):
         """Whether the destination is on the secrets tmpfs, which a reboot of the host empties."""
         environment = self.context.environment()
         path, _ = environment.host_path(artifact.relative_dest, inside=True)
-        return f"{path}/".startswith(f"{environment.folders.secrets}/")
+        return f"{path}/".startswith(f"{environment.directories.secrets}/")
 
     def _owner(self, artifact: Artifact) -> tuple[int, int]:
         """The task's user with `chown`, else the agent's. A task that runs as `nobody` always owns its artifacts."""

@@ -77,7 +77,7 @@ class ConnectHook(TaskHook):
 
     @property
     def _settings_file(self) -> Path:
-        return self.context.alloc.folders.root / f"{self.context.name}.connect"
+        return self.context.alloc.directories.root / f"{self.context.name}.connect"
 
     def _settings(self) -> str:
         name = self.context.task.kind.partition(":")[2]
@@ -104,7 +104,7 @@ class ConnectHook(TaskHook):
         if proxy is not None and proxy.transparent_proxy is not None:
             _fail("orch does not run transparent proxies")
         if is_builtin or is_default_proxy(context.task):
-            (context.alloc.folders.root / CHOICE_FILE).write_text(BUILTIN if is_builtin else ENVOY)
+            (context.alloc.directories.root / CHOICE_FILE).write_text(BUILTIN if is_builtin else ENVOY)
         self._wait(lambda: self._registered(upkeep, proxy_id))
         if is_builtin:
             try:
@@ -169,7 +169,7 @@ class ConnectHook(TaskHook):
 
     def _socket(self, name: str) -> str:
         """A socket's address for the task. A path that is too long for a socket is relative to the task directory."""
-        path = f"{'/alloc' if self.context.has_own_root else self.context.alloc.folders.shared}/tmp/{name}"
+        path = f"{'/alloc' if self.context.has_own_root else self.context.alloc.directories.shared}/tmp/{name}"
         return f"unix://{path if len(path.encode()) <= MAX_SOCKET_PATH else f'../alloc/tmp/{name}'}"
 
     def _set_default(self, name: str, value: str) -> None:

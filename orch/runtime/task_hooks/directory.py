@@ -25,7 +25,7 @@ class DirectoryHook(TaskHook):
     def prestart(self) -> None:
         """Create what is missing."""
         context = self.context
-        directories, resources = context.alloc.folders, context.task.resources
+        directories, resources = context.alloc.directories, context.task.resources
         if not context.directory.exists():
             context.note(events.setup())
         directories.build_task(context.name, None if context.has_own_root else context.owner)
@@ -37,4 +37,4 @@ class DirectoryHook(TaskHook):
 
     def close(self) -> None:
         """Unmount the tmpfs."""
-        self.context.alloc.folders.forget_secrets([self.context.name])
+        self.context.alloc.directories.forget_secrets([self.context.name])

@@ -30,6 +30,6 @@ class DispatchHook(TaskHook):
         if not path.is_relative_to(local):
             raise escapes
         try:
-            context.alloc.folders.files.write(path, unwrap(base64.b64decode(payload)), owner=context.owner)
+            context.alloc.directories.files.write(path, unwrap(base64.b64decode(payload)), owner=context.owner)
         except EscapesDirectory:
             raise escapes from None

@@ -66,7 +66,7 @@ class RunDataHook(TaskHook):
                 work=hashlib.sha256(msgspec.json.encode([described, paths], order="sorted")).hexdigest(),
                 root=context.directory,
                 paths=paths,
-                baseline=context.alloc.folders.root / f".{task.name}.{kind}.json",
+                baseline=context.alloc.directories.root / f".{task.name}.{kind}.json",
             )
             for kind, paths in wanted.items()
             if paths

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, final
+from typing import final
 
 from orch.model.job_task import Secret
 from orch.runtime.task_hooks.base import TaskHook
@@ -40,7 +40,7 @@ class SecretsHook(TaskHook):
         vault = VaultSecrets(session)
         vault.reset()
 
-        def read_vault(secret: Secret) -> Mapping[str, Any]:
+        def read_vault(secret: Secret) -> Mapping[str, object]:
             return vault.read(fill(secret.path)).plain
 
         return {"nomad": read_variable, "vault": read_vault}

@@ -47,7 +47,7 @@ class TaskTemplates:
         self._files = [TemplateFile(template, sources, owner) for template in templates]
         self._note = note
         self._lock = threading.Lock()
-        self._private = Confined(sources.environment.folders.task, follow=False)
+        self._private = Confined(sources.environment.directories.task, follow=False)
         self._saved: list[Version] = []
         self._changes: dict[TemplateFile, tuple[float, float]] = {}
         """Monotonic times of the first and the last change of each template that has yet to be re-rendered."""

@@ -48,7 +48,7 @@ class TemplateFile:
         """Whether the file may be out of date although no dependency has changed since the last check."""
         self._sources = sources
         self._owner = owner
-        self._files = TaskFiles(sources.environment.folders.task)
+        self._files = TaskFiles(sources.environment.directories.task)
         self._source: str | None = template.embedded_tmpl or None
 
     @property

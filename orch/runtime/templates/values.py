@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from orch.lang.gotemplate import go
 from orch.lang.gotemplate.times import moment_of
@@ -37,7 +37,7 @@ def variable(namespace: str, path: str, items: Mapping[str, str] | None, stored:
     return found
 
 
-def _items(items: dict[str, Any], *, is_nil: bool = False) -> Table:
+def _items(items: dict[str, Struct], *, is_nil: bool = False) -> Table:
     table = Table(_ITEMS, items, is_nil=is_nil)
     table.otherwise = _item("", "", {})
     table.methods = {
@@ -53,7 +53,7 @@ def _tuples(items: Table) -> list[Struct]:
     return [Struct("struct { K string; V string }", {"K": key, "V": items[key].text}) for key in sorted(items)]
 
 
-def _item(key: str, value: str, about: Mapping[str, Any]) -> Struct:
+def _item(key: str, value: str, about: Mapping[str, object]) -> Struct:
     methods = {**about, "String": go("any -> string", lambda one: one.text)}
     return Struct(
         "dependency.NomadVarItem", {"Key": key, "Value": value}, methods, value, json=lambda: value, is_text=True

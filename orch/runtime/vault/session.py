@@ -203,9 +203,9 @@ def _without_lease(found: Found) -> Found:
 class VaultSessions:
     """The sessions of one allocation, by task."""
 
-    def __init__(self, alloc_id: str, folders: AllocDir, shared: Shared) -> None:
+    def __init__(self, alloc_id: str, directories: AllocDir, shared: Shared) -> None:
         self._alloc_id = alloc_id
-        self._directories = folders
+        self._directories = directories
         self._shared = shared
         self._sessions: dict[str, VaultSession] = {}
 

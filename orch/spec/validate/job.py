@@ -7,16 +7,7 @@ from typing import Final
 
 from orch.lang.cron import BadCron, parse_cron, time_zone
 from orch.lang.quoting import quoted
-from orch.model.job import (
-    BATCH,
-    CORE,
-    SYSBATCH,
-    SYSTEM,
-    Job,
-    JobUI,
-    ParameterizedJobConfig,
-    PeriodicConfig,
-)
+from orch.model.job import BATCH, CORE, SYSBATCH, SYSTEM, Job, JobUI, ParameterizedJobConfig, PeriodicConfig
 from orch.model.path_segments import DOT_SEGMENTS, MAX_SEGMENT, encoded
 from orch.spec.faults import Faults
 from orch.spec.names import has_control

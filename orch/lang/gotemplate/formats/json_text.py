@@ -64,13 +64,13 @@ def _compound(value: Any, line: str, html: bool) -> Iterator[str]:
         raise PublicError(f"JSON cannot represent {described}")
 
 
-def _sorted(value: dict[Any, Any]) -> list[tuple[str, Any]]:
+def _sorted(value: dict[Any, Any]) -> list[tuple[str, object]]:
     return sorted(
         ((to_text(key), one) for key, one in value.items()), key=lambda pair: pair[0].encode(errors="replace")
     )
 
 
-def _pairs(pairs: Iterable[tuple[str, Any]], line: str, html: bool) -> Iterator[str]:
+def _pairs(pairs: Iterable[tuple[str, object]], line: str, html: bool) -> Iterator[str]:
     deeper, is_empty = f"{line}  " if line else "", True
     for key, one in pairs:
         yield f"{'{' if is_empty else ','}{deeper}{_text(key, html)}:{' ' if line else ''}"

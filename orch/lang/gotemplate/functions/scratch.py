@@ -12,20 +12,20 @@ from orch.lang.gotemplate.values import Slice, Struct
 _TYPE = "*template.Scratch"
 
 
-def _set(kept: dict[str, Any], key: str, value: Any, *, overwrite: bool = True) -> str:
+def _set(kept: dict[str, object], key: str, value: Any, *, overwrite: bool = True) -> str:
     if overwrite or key not in kept:
         kept[key] = value
     return ""
 
 
-def _set_in_map(kept: dict[str, Any], name: str, key: str, value: Any, *, overwrite: bool = True) -> str:
+def _set_in_map(kept: dict[str, object], name: str, key: str, value: Any, *, overwrite: bool = True) -> str:
     table = kept.setdefault(name, {})
     if type(table) is not dict:
         raise TemplateError(f"{quote(name)} is not a map")
     return _set(table, key, value, overwrite=overwrite)
 
 
-def _map_values(kept: dict[str, Any], name: str) -> Any:
+def _map_values(kept: dict[str, object], name: str) -> Any:
     table = kept.get(name)
     if type(table) is not dict:
         return Slice("[]interface {}", None)

@@ -15,18 +15,18 @@ from orch.lang.gotemplate.values import type_name
 _MAP: Final = "map[string]interface {}"
 
 
-def _dictionary(*pairs: Any) -> dict[str, Any]:
+def _dictionary(*pairs: Any) -> dict[str, object]:
     return {as_text(key): value for key, value in zip(pairs[::2], [*pairs[1::2], ""], strict=False)}
 
 
-def _set(table: dict[str, Any], key: str, value: Any) -> dict[str, Any]:
+def _set(table: dict[str, object], key: str, value: Any) -> dict[str, object]:
     if table is None:
         raise ArgumentError("a map", table)
     table[key] = value
     return table
 
 
-def _unset(table: dict[str, Any], key: str) -> dict[str, Any]:
+def _unset(table: dict[str, object], key: str) -> dict[str, object]:
     if table is None:
         raise ArgumentError("a map", table)
     table.pop(key, None)
@@ -50,7 +50,7 @@ def _dig(*path: Any) -> Any:
 
 
 def _merged(*, overwrite: bool) -> Function:
-    def run(into: dict[str, Any], *sources: dict[str, Any]) -> dict[str, Any]:
+    def run(into: dict[str, object], *sources: dict[str, object]) -> dict[str, object]:
         result = {} if into is None else into
         for source in sources:
             merge(result, source or {}, overwrite=overwrite)

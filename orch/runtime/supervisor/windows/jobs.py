@@ -13,12 +13,13 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from ctypes import byref, sizeof
 from ctypes.wintypes import HANDLE
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 assert sys.platform == "win32"
 
 from orch.platform.windows import api
 from orch.platform.windows.processes import KILLED
+from orch.runtime.supervisor.messages import Command
 
 KILL_ON_JOB_CLOSE: Final = 0x2000
 ACCOUNTING_CLASS, LIMITS_CLASS = 1, 9
@@ -60,7 +61,7 @@ class Job:
 
 
 def spawn(
-    spec: Mapping[str, Any], jobs: Sequence[Job], stdio: Sequence[int] = (), *, console: int = 0, flags: int = 0
+    spec: Command, jobs: Sequence[Job], stdio: Sequence[int] = (), *, console: int = 0, flags: int = 0
 ) -> Process:
     """Start a process inside `jobs`, the outermost first, before the process runs any code.
 

@@ -20,17 +20,18 @@ import threading
 import time
 from collections.abc import Callable
 from ctypes.wintypes import HANDLE
-from typing import Any, Final
+from typing import Final
 
 assert sys.platform == "win32"
 
 from orch.platform.windows import api
-from orch.platform.windows.processes import KILL, KILLED, SIGNALS, find_program, start_time
+from orch.platform.windows.processes import KILL, KILLED, SIGNALS, find_program
 from orch.platform.windows.sockets import listen
-from orch.runtime.supervisor.records import REQUEST_TIMEOUT, broadcast, broadcast_exit, own_marks, record, reserve
-from orch.runtime.supervisor.rotate import RotatingFile
+from orch.runtime.supervisor.messages import Command, Exec, Exit, Logs, Response, Start
+from orch.runtime.supervisor.records import REQUEST_TIMEOUT, broadcast, broadcast_exit, record, record_start
+from orch.runtime.supervisor.rotate import RotatingFile, open_log
 from orch.runtime.supervisor.windows.jobs import Job, Process, inheritable_copy, spawn
-from orch.runtime.supervisor.wire import Message, receive
+from orch.runtime.supervisor.wire import receive
 
 PIPE_SIZE: Final = 1 << 20
 READ_SIZE: Final = 1 << 18
@@ -54,11 +55,11 @@ NO_ERROR_DIALOGS: Final = 0x8003
 
 
 class Supervisor:
-    """Holds one task. `spec` has `path`, `argv`, `env`, `cwd`, `folder` and `logs`."""
+    """Holds one task."""
 
-    def __init__(self, spec: Message, starter: socket.socket) -> None:
+    def __init__(self, spec: Start, starter: socket.socket) -> None:
         self._spec = spec
-        self._directory: str = spec["folder"]
+        self._directory = spec["folder"]
         self._watchers = [starter]
         self._job = Job(kill_on_close=True)
         self._logs: list[RotatingFile] = []
@@ -81,7 +82,7 @@ class Supervisor:
             broadcast(self._watchers, {"error": _failure(self._spec, error), "may_pass": may_pass})
             return self._watchers
         _background(self._accept, listener)
-        outcome = {**self._outcome(main.wait()), "oom_killed": False, "time": time.time_ns()}
+        outcome: Exit = {**self._outcome(main.wait()), "oom_killed": False, "time": time.time_ns()}
         self._sweep()
         outcome["lost_output"] = sum(log.lost_bytes for log in self._logs)
         with contextlib.suppress(OSError):  # connected watchers still get the exit
@@ -99,24 +100,19 @@ class Supervisor:
             for handle in ends:
                 os.set_handle_inheritable(handle, True)
             main = spawn(self._spec, [self._job], ends)
-        state = {"pid": main.pid, "start": start_time(main.pid), "time": time.time_ns(), **own_marks()}
-        record(self._directory, "state.json", state)
-        reserve(self._directory, "exit.json")
-        broadcast(self._watchers, {"started": state})
+        record_start(self._directory, main.pid, self._watchers)
         return main
 
-    def _output(self, logs: Message, stream: str, theirs: contextlib.ExitStack) -> int:
+    def _output(self, logs: Logs, stream: str, theirs: contextlib.ExitStack) -> int:
         """Create the pipe of one output stream, and return the task's end."""
         read, write = _winapi.CreatePipe(None, PIPE_SIZE)
         theirs.callback(_winapi.CloseHandle, write)
-        log = RotatingFile(
-            logs["folder"], f"{logs['name']}.{stream}", max_files=logs["max_files"], max_bytes=logs["max_bytes"]
-        )
+        log = open_log(logs, stream)
         self._logs.append(log)
         self._threads.append(_background(_copy, msvcrt.open_osfhandle(read, os.O_RDONLY | os.O_NOINHERIT), log))
         return write
 
-    def _outcome(self, code: int) -> dict[str, Any]:
+    def _outcome(self, code: int) -> Exit:
         """The exit code as a shell gives it: 128 + signal for a process that a signal ended."""
         if self._signalled and code == (KILLED if self._signalled == KILL else CONTROL_C_EXIT):
             return {"exit_code": 128 + self._signalled, "signal": self._signalled}
@@ -148,7 +144,7 @@ class Supervisor:
             connection.close()
             return
         message = received[0]
-        match message.get("op"):
+        match message["op"]:
             case "watch":
                 with self._lock:
                     self._watchers.append(connection)
@@ -157,10 +153,10 @@ class Supervisor:
                 self._threads.append(threading.current_thread())
                 response = self._exec(message, connection)
             case "signal":
-                response = self._signal(int(message["signal"]))
+                response = self._signal(message["signal"])
             case "stop":
-                response = self._signal(int(message["signal"]))
-                _background(self._kill_after, float(message["timeout"]))
+                response = self._signal(message["signal"])
+                _background(self._kill_after, message["timeout"])
             case other:
                 response = {"error": f"unknown request {other!r}"}
         broadcast([connection], response)
@@ -170,7 +166,7 @@ class Supervisor:
         time.sleep(seconds)
         self._signal(KILL)
 
-    def _signal(self, number: int) -> Message:
+    def _signal(self, number: int) -> Response:
         if number not in SIGNALS.values():
             return {"error": f"Windows has no such signal; use {', '.join(SIGNALS)}"}
         if self._signalled != KILL:
@@ -184,10 +180,9 @@ class Supervisor:
             return {"error": str(error.strerror)}
         return {}
 
-    def _exec(self, message: Message, connection: socket.socket) -> Message:
+    def _exec(self, message: Exec, connection: socket.socket) -> Response:
         """Run a command in the task's environment and job, on the pipes of the client's process."""
-        spec = {**self._spec, **message["spec"]}
-        spec["env"] = {**self._spec["env"], **message["spec"].get("env", {})}
+        spec: Start = {**self._spec, **message["spec"], "env": self._spec["env"] | message["spec"].get("env", {})}
         try:
             command = _Command(spec, self._job, message["pid"], message["handles"])
         except (OSError, ValueError) as error:
@@ -200,7 +195,7 @@ class Supervisor:
 class _Command:
     """A command beside the task, with a console of its own and a job nested in the task's job."""
 
-    def __init__(self, spec: Message, task: Job, client: int, handles: list[int]) -> None:
+    def __init__(self, spec: Command, task: Job, client: int, handles: list[int]) -> None:
         self._console = HANDLE()
         self._lock = threading.Lock()
         self._has_exited = False
@@ -217,7 +212,7 @@ class _Command:
                 self._release()
                 raise
 
-    def _spawn(self, spec: Message, jobs: list[Job], ends: list[int]) -> Process:
+    def _spawn(self, spec: Command, jobs: list[Job], ends: list[int]) -> Process:
         path = {name.upper(): value for name, value in spec["env"].items()}.get("PATH", "")
         program = find_program(spec["argv"][0], [spec["cwd"]], path)
         if program is None:
@@ -242,7 +237,7 @@ class _Command:
                     return
                 if received is None:
                     self._job.kill()
-                elif self._console:
+                elif self._console and received[0]["op"] is None:
                     api.ResizePseudoConsole(self._console, api.Coord(received[0]["columns"], received[0]["rows"]))
             if received is None:
                 return
@@ -262,7 +257,7 @@ class _Command:
             api.ClosePseudoConsole(self._console)  # ends the client's output
 
 
-def _failure(spec: Message, error: OSError | ValueError) -> str:
+def _failure(spec: Command, error: OSError | ValueError) -> str:
     reason = (error.strerror or repr(error)).rstrip(".").lower() if isinstance(error, OSError) else str(error)
     if not os.path.isdir(spec["cwd"]):  # noqa: PTH112
         return f"cannot enter directory {spec['cwd']}: no such file or directory"

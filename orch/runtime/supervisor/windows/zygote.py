@@ -21,8 +21,9 @@ assert sys.platform == "win32"
 
 from orch.platform.windows.sockets import listen
 from orch.runtime.supervisor.follow import Follower
+from orch.runtime.supervisor.messages import Follow, Start
 from orch.runtime.supervisor.windows.supervise import Supervisor
-from orch.runtime.supervisor.wire import PROTOCOL, Message, receive, send
+from orch.runtime.supervisor.wire import PROTOCOL, receive, send
 
 REQUEST_TIMEOUT: Final = 10.0
 CHECK_INTERVAL: Final = 30.0
@@ -81,19 +82,20 @@ def _respond(connection: socket.socket, directory: str) -> None:
             return
         if received is None:
             return
-        match received[0].get("op"):
+        message = received[0]
+        match message["op"]:
             case "ping":
                 send(connection, {"pid": os.getpid(), "protocol": PROTOCOL})
             case "quit":
                 send(connection, {})
                 os._exit(0)
             case "start" | "follow":
-                _hand_over(received[0], connection, directory)
+                _hand_over(message, connection, directory)
             case other:
                 send(connection, {"error": f"unknown request {other!r}"})
 
 
-def _hand_over(message: Message, connection: socket.socket, directory: str) -> None:
+def _hand_over(message: Start | Follow, connection: socket.socket, directory: str) -> None:
     """Start a supervisor with a hidden console of its own, and pass it the request and the connection.
 
     The standard handles stay those of the console: a command on a pseudoconsole would inherit redirected handles.
