@@ -286,7 +286,8 @@ class IsolatedDriver(SupervisedDriver):
         if not command:
             raise DriverError("no command given")
         arguments = ["exec", *(["--tty", "--env", "TERM=xterm"] if tty else []), handle.id, *command]
-        return SupervisedSession(self._supervisors, handle.id, {**self._runtime_spec(handle.id, arguments), "tty": tty})
+        spec: Launch = {**self._runtime_spec(handle.id, arguments), "tty": tty}
+        return SupervisedSession(self._supervisors, handle.id, spec)
 
     def _bundle(self, task_id: str) -> Path:
         return self._directory / task_id

@@ -10,12 +10,13 @@ After a change, run `python -m scripts.docs.generate`, which also writes `spec/s
 """
 
 from collections.abc import Callable, Mapping
+from functools import cache
 from inspect import get_annotations
 from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, get_args, get_origin
 
 from pydantic import Field
 
-from orch.model.document import Document
+from orch.model.document import Document, item_type
 from orch.model.values import NIL, NIL_MAP, FrozenMap, json_name
 
 Duration = Annotated[int, "duration"]
@@ -108,6 +109,20 @@ class JobBlock(Document):
             if name == "orch" or (cls.OMITS_EMPTY and not one.is_always_shown):
                 omitted.add(one.json or json_name(name))
         cls.NAME, cls.ABOUT, cls.OMIT_EMPTY = vars(cls).get("NAME", cls.__name__), declared, frozenset(omitted)
+
+
+@cache
+def replacing_fields(kind: type[JobBlock], skipped: tuple[type, ...]) -> tuple[tuple[str, type[JobBlock] | None], ...]:
+    """The fields whose change replaces tasks; and, with their block type, the fields that lead to more of them."""
+    found: list[tuple[str, type[JobBlock] | None]] = []
+    for name, declared in kind.ABOUT.items():
+        inner = item_type(kind, name)
+        is_block = isinstance(inner, type) and issubclass(inner, JobBlock) and inner not in skipped
+        if declared.replaces_tasks:
+            found.append((name, None))
+        elif is_block and replacing_fields(inner, skipped):
+            found.append((name, inner))
+    return tuple(found)
 
 
 def _zero(annotation: Any) -> object:

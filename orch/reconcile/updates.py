@@ -8,12 +8,10 @@ services, policies, kill timeouts, ...) is updated in place.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from functools import cache
 from typing import Any, Final
 
-from orch.model.document import item_type
 from orch.model.job import Job, Task, TaskGroup
-from orch.model.job_fields import JobBlock
+from orch.model.job_fields import JobBlock, replacing_fields
 from orch.model.job_task import ConsulConfig
 from orch.model.service import Connect, Service
 
@@ -54,22 +52,9 @@ def difference(new_job: Job, old_job: Job, group: str) -> str | None:
     )
 
 
-@cache
-def _replacing(kind: type[JobBlock]) -> tuple[tuple[str, type[JobBlock] | None], ...]:
-    """The fields whose change replaces tasks; and the fields that lead to more of them, with their block type."""
-    found: list[tuple[str, type[JobBlock] | None]] = []
-    for name, about in kind.ABOUT.items():
-        inner = item_type(kind, name)
-        if about.replaces_tasks:
-            found.append((name, None))
-        elif isinstance(inner, type) and issubclass(inner, JobBlock) and inner not in _WITH_OWN_RULES:
-            found += [(name, inner)] if _replacing(inner) else []
-    return tuple(found)
-
-
 def _declared(new: JobBlock, old: JobBlock) -> str | None:
     """The first changed field that is declared to replace tasks, at any depth. An absent block is an empty block."""
-    for name, inner in _replacing(type(new)):
+    for name, inner in replacing_fields(type(new), _WITH_OWN_RULES):
         after, before = getattr(new, name), getattr(old, name)
         if after == before:
             continue
@@ -78,8 +63,9 @@ def _declared(new: JobBlock, old: JobBlock) -> str | None:
         afters, befores = _blocks(name, after, inner), _blocks(name, before, inner)
         if len(afters) != len(befores):
             return name
-        if change := next(filter(None, map(_declared, afters, befores)), None):
-            return f"{name}: {change}"
+        for one, earlier in zip(afters, befores, strict=True):
+            if change := _declared(one, earlier):
+                return f"{name}: {change}"
     return None
 
 
