@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from orch.api.encoding.wire import full
+from orch.client import objects
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.deployment import Deployment
 from orch.model.job import Job
@@ -13,10 +12,10 @@ from orch.state.snapshot import Snapshot
 PACK_NAME = "pack.name"
 
 
-def scale_status(job: Job, state: Snapshot) -> tuple[dict[str, Any], int]:
+def scale_status(job: Job, state: Snapshot) -> tuple[objects.JobScaleStatusResponse, int]:
     """The desired and actual counts of each group with its scaling events, and the index of their last change."""
     history = state.scaling_events(job.namespace, job.id)
-    groups: dict[str, dict[str, Any]] = {
+    groups: dict[str, objects.TaskGroupScaleStatus] = {
         group.name: {
             "Desired": group.count,
             "Placed": 0,
@@ -35,7 +34,7 @@ def scale_status(job: Job, state: Snapshot) -> tuple[dict[str, Any], int]:
             healthy = alloc.deployment_status.healthy if alloc.deployment_status else None
             counts["Healthy"] += healthy is True
             counts["Unhealthy"] += healthy is False
-    body = {
+    body: objects.JobScaleStatusResponse = {
         "JobID": job.id,
         "Namespace": job.namespace,
         "JobCreateIndex": job.create_index,

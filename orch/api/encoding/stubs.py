@@ -9,6 +9,7 @@ from typing import Any
 
 from orch.api.encoding.large import Deferred
 from orch.api.encoding.wire import full, time_or_null
+from orch.client import objects
 from orch.model.alloc import Allocation
 from orch.model.evaluation import Evaluation
 from orch.model.history import JobSummary
@@ -157,7 +158,7 @@ def node_stub(node: Node, *, with_resources: bool = False, with_os: bool = False
     return stub
 
 
-def eval_stub(evaluation: Evaluation) -> dict[str, Any]:
+def eval_stub(evaluation: Evaluation) -> objects.EvaluationStub:
     """The stub of a related evaluation."""
     return {
         "ID": evaluation.id,

@@ -150,7 +150,7 @@ async def health(server: Server, query: Query) -> Any:
     return ApiResponse(json.dumps(found), status=500)
 
 
-def _health_result(ok: bool, problem: str) -> dict[str, Any]:
+def _health_result(ok: bool, problem: str) -> objects.AgentHealth:
     return {"ok": ok, "message": "ok" if ok else problem}
 
 

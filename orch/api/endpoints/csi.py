@@ -331,7 +331,7 @@ async def external(server: Server, query: Query) -> Any:
     }
 
 
-def _external(entry: csi.Message) -> dict[str, Any]:
+def _external(entry: csi.Message) -> objects.CSIVolumeExternalStub:
     volume, status = entry.get("volume", {}), entry.get("status", {})
     source, condition = volume.get("content_source", {}), status.get("volume_condition", {})
     return {

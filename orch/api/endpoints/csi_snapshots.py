@@ -39,7 +39,7 @@ class CSISnapshotCreateRequest(Record):
 )
 async def create_snapshots(server: Server, query: Query) -> Any:
     """Create volume snapshots through their plugins."""
-    made = []
+    made: list[objects.CSISnapshot] = []
     for wanted in query.read(CSISnapshotCreateRequest).snapshots:
         volume = server.state().csi_volume(query.namespace, wanted.source_volume_id)
         if volume is None:
@@ -53,12 +53,12 @@ async def create_snapshots(server: Server, query: Query) -> Any:
         response = await ask_plugin(
             server, volume.plugin_id, "CreateSnapshot", request, "supports_create_delete_snapshot"
         )
-        known = {"SourceVolumeID": volume.id, "Name": wanted.name}
-        made.append(_snapshot(response.get("snapshot", {}), volume.plugin_id) | known)
+        snapshot = _snapshot(response.get("snapshot", {}), volume.plugin_id)
+        made.append({**snapshot, "SourceVolumeID": volume.id, "Name": wanted.name})
     return {"Snapshots": made}
 
 
-def _snapshot(found: csi.Message, plugin_id: str) -> dict[str, Any]:
+def _snapshot(found: csi.Message, plugin_id: str) -> objects.CSISnapshot:
     return {
         "ID": found.get("snapshot_id", ""),
         "ExternalSourceVolumeID": found.get("source_volume_id", ""),
