@@ -61,14 +61,14 @@ def say(text: object) -> None:
 
 
 def _clients(
-    hosts: Hosts, variables: Variables, workload: Workload, seed: int
+    hosts: Hosts, variables: Variables, workload: Workload, seed: int, writers: int
 ) -> list[tuple[Callable[[], None], float]]:
     """Each client's step, and the pause between its steps."""
     clients = [(workload.dispatch, 4.0), (workload.keep_gangs, 3.0)]
     if hosts.has_far:
         clients += [(partial(variables.add_far, host), 0.5) for host in HOSTS]
     for host in hosts.net.hosts:
-        clients.append((partial(variables.add, host), 0.06))
+        clients += [(partial(variables.add, host), 0.06)] * writers
         clients.append((partial(variables.use_register, host, Random(f"{seed} {host}")), 0.3))
         clients.append((partial(variables.use_lock, host), 0.7))
     return clients
@@ -96,7 +96,7 @@ def _run_faults(
     return outcomes, []
 
 
-def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 1) -> Report:
+def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 1, writers: int = 1) -> Report:
     """One run, which keeps its files in `root`. That path must be short enough for Ray's sockets."""
     checker, done = build_checker(root), threading.Event()
 
@@ -109,7 +109,7 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 
         _wait_until_whole(partial(cluster_problem, hosts))
         workload.register()
         _wait_until_whole(workload.service_problem)
-        clients = [*_clients(hosts, variables, workload, seed), (churn.step, 3.0)]
+        clients = [*_clients(hosts, variables, workload, seed, writers), (churn.step, 3.0)]
         with ThreadPoolExecutor(len(clients)) as threads:
             running = [threads.submit(repeat, *client) for client in clients]
             try:
@@ -129,7 +129,7 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 
     return report
 
 
-def _run_in_new_directory(faults: Sequence[Fault], seed: int, regions: int) -> Report:
+def _run_in_new_directory(faults: Sequence[Fault], seed: int, regions: int, writers: int) -> Report:
     if sys.platform != "linux" or os.geteuid() != 0:
         sys.exit("the campaign makes network namespaces and mounts disks: run it as root on Linux")
     if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
@@ -138,7 +138,7 @@ def _run_in_new_directory(faults: Sequence[Fault], seed: int, regions: int) -> R
     root = Path(tempfile.mkdtemp(prefix="campaign-", dir="/tmp"))
     root.chmod(0o755)
     say(f"starting the hosts in {root}")
-    return run_campaign(root, faults, seed, regions)
+    return run_campaign(root, faults, seed, regions, writers)
 
 
 def main() -> None:
@@ -152,6 +152,9 @@ def main() -> None:
     parser.add_argument("--seconds", nargs="+", type=int, default=DURATIONS, help="the durations to draw")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--regions", type=int, choices=(1, 2), default=1)
+    parser.add_argument(
+        "--writers", type=int, choices=range(1, 9), default=1, help="clients that add variables, per host"
+    )
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
     options = parser.parse_args()
     try:
@@ -163,7 +166,7 @@ def main() -> None:
     if not faults and not reports:
         parser.error("name a fault, or pass --random or --summarize")
     if faults:
-        reports.append(_run_in_new_directory(faults, options.seed, options.regions))
+        reports.append(_run_in_new_directory(faults, options.seed, options.regions, options.writers))
     print(render(reports))
     sys.exit(any(report.violations for report in reports))
 
