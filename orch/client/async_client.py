@@ -33,7 +33,7 @@ class AsyncClient(Caller, AwaitedCalls):
 
     _session: aiohttp.ClientSession | None = None
 
-    async def request(self, method: str, path: str, body: Any, params: Mapping[str, Any]) -> Reply:
+    async def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request and read its whole response.
 
         Raises: OrchError with the server's message.
@@ -103,7 +103,7 @@ class AsyncClient(Caller, AwaitedCalls):
             server_hostname=self.tls.server_name or None,
         )
 
-    def _url_of(self, path: str, params: Mapping[str, Any]) -> URL:
+    def _url_of(self, path: str, params: Mapping[str, object]) -> URL:
         """Unlike `Client`, this client reads its address as a URL: released programs rely on both readings."""
         base = "http://localhost" if self.url.scheme == "unix" else self.address
         return URL(base + self.target(path, params), encoded=True)

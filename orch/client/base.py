@@ -154,7 +154,7 @@ class Caller:
         if self.url.scheme == "unix" and WINDOWS:
             raise BadRequest(f"{address!r} is a Unix socket, which Python lacks on Windows: use an HTTP address")
 
-    def target(self, path: str, params: Mapping[str, Any]) -> str:
+    def target(self, path: str, params: Mapping[str, object]) -> str:
         """The request target: the quoted path and its query string."""
         given = {"namespace": self.namespace, "region": self.region, "history": self.history or "", **params}
         pairs = [(name, _text(one)) for name, value in given.items() for one in _each(value)]
@@ -177,7 +177,7 @@ class Caller:
             headers["Idempotency-Key"] = os.urandom(16).hex()
         return headers
 
-    def patience(self, params: Mapping[str, Any]) -> float:
+    def patience(self, params: Mapping[str, object]) -> float:
         """A blocking query's timeout includes the time for which the server holds the response."""
         return self.timeout + WAIT_SECONDS * 17 / 16 if params.get("index") else self.timeout
 

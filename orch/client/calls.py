@@ -1,6 +1,6 @@
 """The requests of the Python client: any API path, and typed methods for the most common requests.
 
-`async_calls.py` has the async versions, which `scripts/await_calls.py` generates from this file.
+`async_calls.py` has the async versions, which `scripts/client/generate.py` generates from this file.
 """
 
 from __future__ import annotations
@@ -10,18 +10,13 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from orch.client import objects
+from orch.client import api, objects
 from orch.client.base import BUSY_SECONDS, TOO_MANY_REQUESTS, Frames, Reply
 from orch.client.objects.shape import shaped
+from orch.client.request import Request
 from orch.model.errors import Unavailable
-from orch.model.path_segments import segment
 
 T = TypeVar("T")
-
-
-def at(*parts: str) -> str:
-    """Build an API path. Each part is URL-quoted, so it may contain anything, such as the slashes of a job ID."""
-    return "/v1/" + "/".join(segment(part) for part in parts)
 
 
 class Calls:
@@ -30,7 +25,7 @@ class Calls:
     Every method raises OrchError, or a subclass such as NotFound, with the server's message.
     """
 
-    def request(self, method: str, path: str, body: Any, params: Mapping[str, Any]) -> Reply:
+    def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request and read its whole response.
 
         Raises: OrchError with the server's message.
@@ -101,163 +96,164 @@ class Calls:
         """One request whose response has no content."""
         self.request(method, path, body, params)
 
+    def _typed(self, request: Request[T]) -> T:
+        reply = self.request(request.method, request.path, request.body, request.params)
+        return request.complete(reply.data)
+
     # --- jobs ----------------------------------------------------------------------------------------------------
 
     def jobs(self, prefix: str = "", **params: Any) -> list[objects.JobListStub]:
         """The jobs of the namespace, or of all namespaces with `namespace="*"`."""
-        return self.ask(list[objects.JobListStub], "GET", "/v1/jobs", prefix=prefix or None, **params)
+        return self._typed(api.get_jobs(prefix=prefix or None, **params))
 
     def job(self, job_id: str, **params: Any) -> objects.Job:
         """The current version of a job."""
-        return self.ask(objects.Job, "GET", at("job", job_id), **params)
+        return self._typed(api.get_job(job_id, **params))
 
-    def register_job(self, job: Mapping[str, Any], **params: Any) -> objects.JobRegisterResponse:
+    def register_job(self, job: Mapping[str, object], **params: Any) -> objects.JobRegisterResponse:
         """Register or update a job."""
-        return self.ask(objects.JobRegisterResponse, "PUT", "/v1/jobs", {"Job": job}, **params)
+        return self._typed(api.put_jobs({"Job": job}, **params))
 
     def plan_job(self, job: Mapping[str, Any], *, diff: bool = True, **params: Any) -> objects.JobPlanResponse:
         """Plan a job: a dry run of registering it."""
         body = {"Job": job, "Diff": diff}
-        return self.ask(objects.JobPlanResponse, "PUT", at("job", job["ID"], "plan"), body, **params)
+        return self._typed(api.put_job_plan(job["ID"], body, **params))
 
-    def validate_job(self, job: Mapping[str, Any], **params: Any) -> objects.JobValidateResponse:
+    def validate_job(self, job: Mapping[str, object], **params: Any) -> objects.JobValidateResponse:
         """Validate a job."""
-        return self.ask(objects.JobValidateResponse, "PUT", "/v1/validate/job", {"Job": job}, **params)
+        return self._typed(api.put_validate_job({"Job": job}, **params))
 
     def parse_job(self, text: str, variables: str = "", **params: Any) -> objects.Job:
         """Parse a job file; `variables` is the text of a variable file."""
         body = {"JobHCL": text, "Variables": variables, "Canonicalize": True}
-        return self.ask(objects.Job, "PUT", "/v1/jobs/parse", body, **params)
+        return self._typed(api.put_jobs_parse(body, **params))
 
     def stop_job(self, job_id: str, *, purge: bool = False, **params: Any) -> objects.JobDeregisterResponse:
         """Stop a job; `purge` also removes its record."""
-        return self.ask(objects.JobDeregisterResponse, "DELETE", at("job", job_id), purge=purge, **params)
+        return self._typed(api.delete_job(job_id, purge=purge, **params))
 
     def scale_job(
         self, job_id: str, group: str, count: int, message: str = "", **params: Any
     ) -> objects.JobRegisterResponse:
         """Change a group's count."""
         body = {"Target": {"Group": group}, "Count": count, "Message": message}
-        return self.ask(objects.JobRegisterResponse, "PUT", at("job", job_id, "scale"), body, **params)
+        return self._typed(api.put_job_scale(job_id, body, **params))
 
     def dispatch_job(
         self, job_id: str, meta: Mapping[str, str] | None = None, payload: bytes = b"", **params: Any
     ) -> objects.JobDispatchResponse:
         """Dispatch a parameterized job."""
         body = {"Meta": dict(meta or {}), "Payload": b64encode(payload).decode()}
-        return self.ask(objects.JobDispatchResponse, "PUT", at("job", job_id, "dispatch"), body, **params)
+        return self._typed(api.put_job_dispatch(job_id, body, **params))
 
     def launch_job(self, job_id: str, **params: Any) -> objects.JobRegisterResponse:
         """Launch a periodic job now."""
-        return self.ask(objects.JobRegisterResponse, "PUT", at("job", job_id, "periodic", "force"), **params)
+        return self._typed(api.put_job_periodic_force(job_id, **params))
 
     def evaluate_job(self, job_id: str, **params: Any) -> objects.JobRegisterResponse:
         """Create a new evaluation of a job."""
-        return self.ask(objects.JobRegisterResponse, "PUT", at("job", job_id, "evaluate"), **params)
+        return self._typed(api.put_job_evaluate(job_id, None, **params))
 
     def revert_job(self, job_id: str, version: int, **params: Any) -> objects.JobRegisterResponse:
         """Revert a job to an earlier version."""
         body = {"JobID": job_id, "JobVersion": version}
-        return self.ask(objects.JobRegisterResponse, "PUT", at("job", job_id, "revert"), body, **params)
+        return self._typed(api.put_job_revert(job_id, body, **params))
 
     def job_versions(self, job_id: str, *, diffs: bool = False, **params: Any) -> objects.JobVersionsResponse:
         """The versions of a job, the newest first."""
-        return self.ask(objects.JobVersionsResponse, "GET", at("job", job_id, "versions"), diffs=diffs, **params)
+        return self._typed(api.get_job_versions(job_id, diffs=diffs, **params))
 
     def job_summary(self, job_id: str, **params: Any) -> objects.JobSummary:
         """A job's allocation counts, by group and status."""
-        return self.ask(objects.JobSummary, "GET", at("job", job_id, "summary"), **params)
+        return self._typed(api.get_job_summary(job_id, **params))
 
     def job_scale(self, job_id: str, **params: Any) -> objects.JobScaleStatusResponse:
         """A job's counts and scaling events."""
-        return self.ask(objects.JobScaleStatusResponse, "GET", at("job", job_id, "scale"), **params)
+        return self._typed(api.get_job_scale(job_id, **params))
 
     def job_allocations(self, job_id: str, **params: Any) -> list[objects.AllocationListStub]:
         """The allocations of a job."""
-        return self.ask(list[objects.AllocationListStub], "GET", at("job", job_id, "allocations"), **params)
+        return self._typed(api.get_job_allocations(job_id, **params))
 
     def job_evaluations(self, job_id: str, **params: Any) -> list[objects.Evaluation]:
         """The evaluations of a job, the newest first."""
-        return self.ask(list[objects.Evaluation], "GET", at("job", job_id, "evaluations"), **params)
+        return self._typed(api.get_job_evaluations(job_id, **params))
 
     def job_deployment(self, job_id: str, **params: Any) -> objects.Deployment | None:
         """The newest deployment of a job, if it ever had one."""
-        return self.ask(objects.Deployment, "GET", at("job", job_id, "deployment"), **params)
+        return self._typed(api.get_job_deployment(job_id, **params))
 
     # --- allocations, evaluations, deployments -------------------------------------------------------------------
 
     def allocations(self, prefix: str = "", **params: Any) -> list[objects.AllocationListStub]:
         """All allocations; `prefix`: an ID prefix."""
-        return self.ask(list[objects.AllocationListStub], "GET", "/v1/allocations", prefix=prefix or None, **params)
+        return self._typed(api.get_allocations(prefix=prefix or None, **params))
 
     def allocation(self, alloc_id: str, **params: Any) -> objects.Allocation:
         """An allocation with its job."""
-        return self.ask(objects.Allocation, "GET", at("allocation", alloc_id), **params)
+        return self._typed(api.get_allocation(alloc_id, **params))
 
     def stop_allocation(self, alloc_id: str, **params: Any) -> objects.AllocStopResponse:
         """Stop an allocation; the scheduler replaces it."""
-        return self.ask(objects.AllocStopResponse, "PUT", at("allocation", alloc_id, "stop"), **params)
+        return self._typed(api.put_allocation_stop(alloc_id, **params))
 
     def restart_allocation(self, alloc_id: str, task: str = "", **params: Any) -> None:
         """Restart the tasks of an allocation, or one of them."""
-        self.tell("PUT", at("client", "allocation", alloc_id, "restart"), {"TaskName": task}, **params)
+        self._typed(api.put_client_allocation_restart(alloc_id, {"TaskName": task}, **params))
 
     def signal_allocation(self, alloc_id: str, signal: str, task: str = "", **params: Any) -> None:
         """Send a signal such as `SIGHUP` to the tasks of an allocation, or to one of them."""
         body = {"Signal": signal, "Task": task}
-        self.tell("PUT", at("client", "allocation", alloc_id, "signal"), body, **params)
+        self._typed(api.put_client_allocation_signal(alloc_id, body, **params))
 
     def allocation_usage(self, alloc_id: str, **params: Any) -> objects.AllocResourceUsage:
         """An allocation's resource usage."""
-        return self.ask(objects.AllocResourceUsage, "GET", at("client", "allocation", alloc_id, "stats"), **params)
+        return self._typed(api.get_client_allocation_stats(alloc_id, **params))
 
     def files(self, alloc_id: str, path: str = "/", **params: Any) -> list[objects.AllocFileInfo]:
         """List a directory of an allocation."""
-        return self.ask(list[objects.AllocFileInfo], "GET", at("client", "fs", "ls", alloc_id), path=path, **params)
+        return self._typed(api.get_client_fs_ls(alloc_id, path=path, **params))
 
     def evaluations(self, prefix: str = "", **params: Any) -> list[objects.Evaluation]:
         """All evaluations."""
-        return self.ask(list[objects.Evaluation], "GET", "/v1/evaluations", prefix=prefix or None, **params)
+        return self._typed(api.get_evaluations(prefix=prefix or None, **params))
 
     def evaluation(self, eval_id: str, **params: Any) -> objects.Evaluation:
         """An evaluation, including its placement failures."""
-        return self.ask(objects.Evaluation, "GET", at("evaluation", eval_id), **params)
+        return self._typed(api.get_evaluation(eval_id, **params))
 
     def deployments(self, prefix: str = "", **params: Any) -> list[objects.Deployment]:
         """All deployments."""
-        return self.ask(list[objects.Deployment], "GET", "/v1/deployments", prefix=prefix or None, **params)
+        return self._typed(api.get_deployments(prefix=prefix or None, **params))
 
     def deployment(self, deployment_id: str, **params: Any) -> objects.Deployment:
         """A deployment and its current status."""
-        return self.ask(objects.Deployment, "GET", at("deployment", deployment_id), **params)
+        return self._typed(api.get_deployment(deployment_id, **params))
 
     def promote_deployment(
         self, deployment_id: str, groups: Sequence[str] = (), **params: Any
     ) -> objects.DeploymentUpdateResponse:
         """Promote the canaries of all groups, or of some."""
         body = {"DeploymentID": deployment_id, "All": not groups, "Groups": list(groups)}
-        return self.ask(
-            objects.DeploymentUpdateResponse, "PUT", at("deployment", "promote", deployment_id), body, **params
-        )
+        return self._typed(api.put_deployment_promote(deployment_id, body, **params))
 
     def fail_deployment(self, deployment_id: str, **params: Any) -> objects.DeploymentUpdateResponse:
         """Mark a deployment as failed."""
-        path = at("deployment", "fail", deployment_id)
-        return self.ask(objects.DeploymentUpdateResponse, "PUT", path, {"DeploymentID": deployment_id}, **params)
+        return self._typed(api.put_deployment_fail(deployment_id, {"DeploymentID": deployment_id}, **params))
 
     # --- nodes ---------------------------------------------------------------------------------------------------
 
     def nodes(self, prefix: str = "", **params: Any) -> list[objects.NodeListStub]:
         """All nodes."""
-        return self.ask(list[objects.NodeListStub], "GET", "/v1/nodes", prefix=prefix or None, **params)
+        return self._typed(api.get_nodes(prefix=prefix or None, **params))
 
     def node(self, node_id: str, **params: Any) -> objects.Node:
         """A node with its attributes and resources."""
-        return self.ask(objects.Node, "GET", at("node", node_id), **params)
+        return self._typed(api.get_node(node_id, **params))
 
     def node_allocations(self, node_id: str, **params: Any) -> list[objects.Allocation]:
         """The allocations of a node."""
-        return self.ask(list[objects.Allocation], "GET", at("node", node_id, "allocations"), **params)
+        return self._typed(api.get_node_allocations(node_id, **params))
 
     def drain_node(
         self, node_id: str, seconds: float = 3600, *, ignore_system_jobs: bool = False, **params: Any
@@ -265,73 +261,71 @@ class Calls:
         """Drain a node; allocations that remain at the deadline are stopped."""
         spec = {"Deadline": int(seconds * 1e9), "IgnoreSystemJobs": ignore_system_jobs}
         body = {"NodeID": node_id, "DrainSpec": spec}
-        return self.ask(objects.NodeDrainUpdateResponse, "PUT", at("node", node_id, "drain"), body, **params)
+        return self._typed(api.put_node_drain(node_id, body, **params))
 
     def set_eligibility(self, node_id: str, is_eligible: bool, **params: Any) -> objects.NodeEligibilityUpdateResponse:
         """Set whether a node may receive new allocations."""
         body = {"NodeID": node_id, "Eligibility": "eligible" if is_eligible else "ineligible"}
-        return self.ask(
-            objects.NodeEligibilityUpdateResponse, "PUT", at("node", node_id, "eligibility"), body, **params
-        )
+        return self._typed(api.put_node_eligibility(node_id, body, **params))
 
     def node_pools(self, **params: Any) -> list[objects.NodePool]:
         """All node pools."""
-        return self.ask(list[objects.NodePool], "GET", "/v1/node/pools", **params)
+        return self._typed(api.get_node_pools(**params))
 
     def host_stats(self, node_id: str = "", **params: Any) -> objects.HostStats:
         """A host's resource usage."""
-        return self.ask(objects.HostStats, "GET", "/v1/client/stats", node_id=node_id or None, **params)
+        return self._typed(api.get_client_stats(node_id=node_id or None, **params))
 
     # --- other endpoints -----------------------------------------------------------------------------------------
 
     def services(self, **params: Any) -> list[objects.ServiceRegistrationListStub]:
         """All services, by namespace."""
-        return self.ask(list[objects.ServiceRegistrationListStub], "GET", "/v1/services", **params)
+        return self._typed(api.get_services(**params))
 
     def service(self, name: str, **params: Any) -> list[objects.ServiceRegistration]:
         """The running instances of a service."""
-        return self.ask(list[objects.ServiceRegistration], "GET", at("service", name), **params)
+        return self._typed(api.get_service(name, **params))
 
     def namespaces(self, **params: Any) -> list[objects.Namespace]:
         """All namespaces."""
-        return self.ask(list[objects.Namespace], "GET", "/v1/namespaces", **params)
+        return self._typed(api.get_namespaces(**params))
 
     def volumes(self, **params: Any) -> list[objects.HostVolumeStub]:
         """All host volumes."""
-        return self.ask(list[objects.HostVolumeStub], "GET", "/v1/volumes", type="host", **params)
+        return self._typed(api.get_volumes(type="host", **params))
 
     def variables(self, prefix: str = "", **params: Any) -> list[objects.VariableMetadata]:
         """All variables, without their items."""
-        return self.ask(list[objects.VariableMetadata], "GET", "/v1/vars", prefix=prefix or None, **params)
+        return self._typed(api.get_vars(prefix=prefix or None, **params))
 
     def variable(self, path: str, **params: Any) -> objects.Variable:
         """A variable with its items."""
-        return self.ask(objects.Variable, "GET", at("var", path), **params)
+        return self._typed(api.get_var(path, **params))
 
     def put_variable(self, path: str, items: Mapping[str, str], **params: Any) -> objects.Variable:
         """Write a variable. `cas` is the expected ModifyIndex; a mismatch raises Conflict."""
-        return self.ask(objects.Variable, "PUT", at("var", path), {"Items": dict(items)}, **params)
+        return self._typed(api.put_var(path, {"Items": dict(items)}, **params))
 
     def delete_variable(self, path: str, **params: Any) -> None:
         """Delete a variable."""
-        self.tell("DELETE", at("var", path), **params)
+        self._typed(api.delete_var(path, **params))
 
     def search(self, prefix: str, context: str = "all", **params: Any) -> objects.SearchResponse:
         """IDs with this prefix, of one kind such as `jobs`, or of all."""
-        return self.ask(objects.SearchResponse, "PUT", "/v1/search", {"Prefix": prefix, "Context": context}, **params)
+        return self._typed(api.put_search({"Prefix": prefix, "Context": context}, **params))
 
     def leader(self) -> str:
         """The address of the leader."""
-        return self.ask(str, "GET", "/v1/status/leader")
+        return self._typed(api.get_status_leader())
 
     def servers(self) -> objects.ServerMembers:
         """All servers."""
-        return self.ask(objects.ServerMembers, "GET", "/v1/agent/members")
+        return self._typed(api.get_agent_members())
 
     def metrics(self) -> objects.MetricsSummary:
         """A server's metrics."""
-        return self.ask(objects.MetricsSummary, "GET", "/v1/metrics")
+        return self._typed(api.get_metrics())
 
     def hardening(self, **params: Any) -> list[objects.HardeningCheck]:
         """Which items of the hardening checklist the cluster passes."""
-        return self.ask(list[objects.HardeningCheck], "GET", "/v1/operator/hardening", **params)
+        return self._typed(api.get_operator_hardening(**params))

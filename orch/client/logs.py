@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import base64
 import queue
+import re
 import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from orch.client.interruptible import take
-from orch.model.path_segments import segment
+from orch.client.request import at
+from orch.model.errors import OrchError
 
 if TYPE_CHECKING:
     from orch.client.sync_client import Client
@@ -20,14 +22,35 @@ Source = TypeVar("Source", bound=Hashable)
 POLL_SECONDS: Final = 0.2
 ARCHIVE_UNREADABLE: Final = b"[orch: earlier output is in the archive, which cannot be read now]\n"
 """The first line of a stored log whose start is missing for now."""
+IN_ARCHIVE: Final = "their start is in the archive, which cannot be read now"
+"""Why logs with that line are incomplete."""
+LINE_END: Final = re.compile(rb"\n")
 
 
 def log_chunks(client: Client, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[bytes]:
     """The bytes of one task's `stdout` or `stderr`, as they arrive."""
     params = {"task": task, "type": kind, "origin": "start", "follow": False, **params}
-    for frame in client.stream(f"/v1/client/fs/logs/{segment(alloc_id)}", **params):
+    for frame in client.stream(at("client", "fs", "logs", alloc_id), **params):
         if frame.get("Data"):
             yield base64.b64decode(frame["Data"])
+
+
+def lines_of(chunks: Iterable[bytes], ends: re.Pattern[bytes] = LINE_END) -> Iterator[bytes]:
+    """The lines of a log, without their ends. An unfinished line is the last, also before an error."""
+    rest = b""
+    try:
+        for chunk in chunks:
+            *lines, rest = ends.split(rest + chunk)
+            yield from lines
+    except OrchError:
+        yield from filter(None, (rest,))
+        raise
+    yield from filter(None, (rest,))
+
+
+def is_archive_marker(line: bytes) -> bool:
+    """Whether the servers put this line in place of the start of a log."""
+    return line == ARCHIVE_UNREADABLE[:-1]
 
 
 def follow_all(

@@ -37,7 +37,7 @@ class Client(Caller, Calls):
         super().__init__(*arguments, **options)
         self._idle: deque[http.client.HTTPConnection] = deque(maxlen=IDLE_CONNECTIONS)
 
-    def request(self, method: str, path: str, body: Any, params: Mapping[str, Any]) -> Reply:
+    def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request, and read the whole response.
 
         Raises: OrchError; with the server's message.
@@ -84,7 +84,7 @@ class Client(Caller, Calls):
         return connection
 
     def _send(
-        self, method: str, path: str, body: Any, params: Mapping[str, Any], timeout: float | None = 0
+        self, method: str, path: str, body: Any, params: Mapping[str, object], timeout: float | None = 0
     ) -> tuple[http.client.HTTPResponse, http.client.HTTPConnection]:
         target = self.target(path, params)
         data = as_body(body)

@@ -9,14 +9,13 @@ from collections import deque
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 import orch
 from orch.client import async_calls, calls
-from scripts.await_calls import awaited
+from scripts.client.generate import files
 from tests.client.conftest import Connect
 from tests.requests.conftest import job
 from tests.support.ports import refusing_address
@@ -48,9 +47,9 @@ def scripted(*connections: tuple[bytes | None, ...]) -> Iterator[tuple[str, list
         thread.join()
 
 
-def test_async_methods_are_generated_from_the_sync_methods() -> None:
-    written = Path(async_calls.__file__).read_text()
-    assert written == awaited(Path(calls.__file__).read_text()), "run scripts/await_calls.py"
+def test_generated_modules_are_current() -> None:
+    outdated = [path.name for path, text in files().items() if path.read_text() != text]
+    assert not outdated, "run `python -m scripts.client.generate`"
 
 
 def test_jobs_are_written_read_and_listed_page_by_page(client: orch.Client, name: str) -> None:

@@ -189,7 +189,7 @@ class SchedulersRequest(Record):
     enabled_schedulers: tuple[str, ...] = ()
 
 
-@call("/v1/agent/schedulers", methods=("GET",), needs=AGENT_READ, gives=dict[str, Any])
+@call("/v1/agent/schedulers", methods=("GET",), needs=AGENT_READ, gives=objects.AgentSchedulers)
 async def schedulers(server: Server, query: Query) -> Any:
     """The schedulers that dequeue evaluations, and the broker actor that the leader uses."""
     own, _ = await _own(server)

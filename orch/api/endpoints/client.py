@@ -366,7 +366,7 @@ class RenewRequest(Record):
     node_id: str = ""
 
 
-@call("/v1/client/identity", methods=("GET",), needs=NODE_READ, gives=dict[str, Any], params={"node_id": str})
+@call("/v1/client/identity", methods=("GET",), needs=NODE_READ, gives=objects.NodeIdentity, params={"node_id": str})
 async def identity(server: Server, query: Query) -> Any:
     """The claims that identify a node."""
     node = server.state().node(chosen_node(server, query))

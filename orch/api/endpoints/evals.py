@@ -29,7 +29,7 @@ from orch.requests.evals import DeleteEvals
 from orch.requests.replies import ASKED
 from orch.scheduling.evaluate import TRIES
 from orch.scheduling.explanation.explain import SHOWN_CANDIDATES
-from orch.scheduling.explanation.report import report_placement
+from orch.scheduling.explanation.report import PlacementReport, report_placement
 from orch.state.bundles import eval_bundle
 from orch.state.prefixes import find_by_prefix
 from orch.state.snapshot import Snapshot
@@ -138,7 +138,13 @@ async def nothing(server: Server, query: Query) -> Any:
     raise NotFound("evaluation not found: check the ID; finished evaluations are garbage-collected")
 
 
-@call("/v1/evaluation/{eval_id}/explain", methods=("GET",), needs=of_eval("read-job"), gives=dict[str, Any])
+@call(
+    "/v1/evaluation/{eval_id}/explain",
+    methods=("GET",),
+    needs=of_eval("read-job"),
+    gives=PlacementReport,
+    params={"node": str, "candidates": int},
+)
 async def explain(server: Server, query: Query) -> Any:
     """Explain how the scheduler would handle the evaluation's job now: each allocation, new placements, and why.
 

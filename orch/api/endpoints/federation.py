@@ -14,6 +14,7 @@ from orch.api.server.members import full_name, members, remote_members
 from orch.api.server.permissions import AGENT_WRITE, OPERATOR_READ, PUBLIC
 from orch.api.server.query import FALSE, TRUE, Query
 from orch.api.server.routes import call
+from orch.client import objects
 from orch.federation import membership
 from orch.model.codec import unpack
 from orch.model.errors import BadRequest, NoLeader, OrchError, UserError
@@ -46,7 +47,7 @@ class JoinRequest(Record):
     peer_token: str = ""
 
 
-@call("/v1/agent/join", needs=AGENT_WRITE, gives=dict[str, Any], params={"address": str})
+@call("/v1/agent/join", needs=AGENT_WRITE, gives=objects.JoinResponse, takes=JoinRequest, params={"address": str})
 async def join(server: Server, query: Query) -> Any:
     """Federate with the regions of the servers at these API addresses."""
     if not query.text("address"):
@@ -68,7 +69,7 @@ async def join(server: Server, query: Query) -> Any:
     }
 
 
-@call("/v1/agent/force-leave", needs=AGENT_WRITE, gives=None, params={"node": str})
+@call("/v1/agent/force-leave", needs=AGENT_WRITE, gives=None, params={"prune": bool, "node": str})
 async def force_leave(server: Server, query: Query) -> None:
     """Remove a failed server, or another region by its name. A live or unknown server is left alone."""
     name = query.text("node")
@@ -105,7 +106,7 @@ async def _remove_remote(server: Server, query: Query, record: Region, name: str
         await server.regions.merge((membership.without_servers(record, named),))
 
 
-@call("/v1/operator/federation", methods=("GET",), needs=OPERATOR_READ, gives=dict[str, Any])
+@call("/v1/operator/federation", methods=("GET",), needs=OPERATOR_READ, gives=objects.Federation)
 async def status(server: Server, query: Query) -> Any:
     """Whether this server reaches each other region, and the state of replication."""
     known = server.regions

@@ -17,6 +17,7 @@ from orch.api.server.idempotency import name_of
 from orch.api.server.permissions import MANAGEMENT, READ_JOB
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import call
+from orch.client import objects
 from orch.federation.membership import region_names
 from orch.model import multiregion as states
 from orch.model.codec import pack, unpack
@@ -54,7 +55,7 @@ async def serve_region(server: Server, query: Query) -> Any:
     return {"Report": b64encode(pack(await server.multiregion.serve(request.operation, message))).decode()}
 
 
-@call("/v1/multiregion/job/{job_id:.*}", methods=("GET",), needs=READ_JOB, gives=dict[str, Any])
+@call("/v1/multiregion/job/{job_id:.*}", methods=("GET",), needs=READ_JOB, gives=objects.JobRegions)
 async def job_regions(server: Server, query: Query) -> Any:
     """A multi-region job's rollout in every region, or the region of an overflow job."""
     await server.replica.read_barrier()

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import cache
-from typing import Any, Final
+from types import GenericAlias
+from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
@@ -51,7 +53,7 @@ async def openapi(server: Server, query: Query) -> Any:
 @cache
 def document() -> Json:
     """All documented paths with their types, as OpenAPI 3.1."""
-    routes = tuple(route for route in ROUTES if route.gives is not Undocumented)
+    routes = tuple(replace(one, gives=_as_sent(one.gives)) for one in ROUTES if one.gives is not Undocumented)
     kinds = {kind: None for route in routes for kind in (route.gives, route.takes) if kind not in (None, bytes)}
     shown, schemas = _plain_names(*msgspec.json.schema_components(kinds, ref_template=_REF))
     schema_of = dict(zip(kinds, shown, strict=True))
@@ -71,6 +73,13 @@ def document() -> Json:
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Nomad-Token"}},
         },
     }
+
+
+def _as_sent(kind: Any) -> Any:
+    """A record in a response has the client's type of that name, in which an empty list may be null."""
+    if get_origin(kind) is list:
+        return GenericAlias(list, _as_sent(get_args(kind)[0]))
+    return getattr(objects, kind.__name__) if isinstance(kind, msgspec.StructMeta) else kind
 
 
 def _operation(route: Route, path: str, method: str, schema_of: Mapping[Any, Json]) -> Json:

@@ -45,7 +45,7 @@ async def raft_configuration(server: Server, query: Query) -> Any:
     return ApiResponse({"Servers": found, "Index": 0}, indexed=False)
 
 
-@call("/v1/operator/raft/peer", needs=MANAGEMENT, gives=dict[str, Any], params={"host": str, "non_voting": bool})
+@call("/v1/operator/raft/peer", needs=MANAGEMENT, gives=objects.AddedPeer, params={"host": str, "non_voting": bool})
 async def add_peer(server: Server, query: Query) -> Any:
     """Start a server on a Ray host. It becomes a voter once it is stable, unless `non_voting` is set."""
     host = query.text("host")
@@ -55,7 +55,7 @@ async def add_peer(server: Server, query: Query) -> Any:
     return {"ID": str(await server.change_group(request)), "Host": host}
 
 
-@call("/v1/operator/raft/peer", methods=("DELETE",), needs=MANAGEMENT, gives=None, params={"id": str})
+@call("/v1/operator/raft/peer", methods=("DELETE",), needs=MANAGEMENT, gives=None, params={"address": str, "id": str})
 async def remove_peer(server: Server, query: Query) -> None:
     """Permanently remove a server from the Raft peer set."""
     if query.text("address"):

@@ -87,7 +87,13 @@ def one_variable(state: Snapshot, query: Query) -> Found:
     return Found(lambda: {**_about(found, query), "Items": secrets.items(found, state)}, found.modify_index)
 
 
-@call("/v1/var/{path:.*}", needs=OPEN, gives=objects.Variable, takes=VariableRequest, params={"cas": int})
+@call(
+    "/v1/var/{path:.*}",
+    needs=OPEN,
+    gives=objects.Variable,
+    takes=VariableRequest,
+    params={"lock-acquire": bool, "lock-renew": bool, "lock-release": bool, "cas": int},
+)
 async def write(server: Server, query: Query) -> Any:
     """Create or update a variable, or acquire, renew or release its lock."""
     path, cas = _path(query), _cas(query)

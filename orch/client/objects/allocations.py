@@ -1,39 +1,46 @@
-"""Allocations and their tasks."""
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
 
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
-from orch.client.objects.jobs import Job, NetworkResource
+from orch.client import objects as blocks
+from orch.client.objects.jobs import (
+    Job,
+    NetworkResource,
+)
+from orch.client.objects.shape import Extra
 
 
 class AllocatedCpuResources(TypedDict):
-    """Allocated CPU, in MHz."""
+    """CPU in MHz, and the IDs of exclusively reserved cores."""
 
     CpuShares: int
+    ReservedCores: NotRequired[Extra[list[int] | None]]
 
 
 class AllocatedMemoryResources(TypedDict):
-    """Allocated memory, in MiB."""
+    """Memory in MiB: the reservation, and the hard limit if that is higher (-1 means no limit)."""
 
     MemoryMB: int
     MemoryMaxMB: int
 
 
 class AllocatedTaskResources(TypedDict):
-    """The resources allocated to a task."""
+    """The resources allocated to one task."""
 
     Cpu: AllocatedCpuResources
     Memory: AllocatedMemoryResources
     Networks: list[NetworkResource] | None
-    Devices: list[dict[str, Any]] | None
+    Devices: "list[blocks.AllocatedDevice] | None"
 
 
 class PortMapping(TypedDict):
-    """A host port, and the port that it maps to."""
+    """A group's port: `host_ip`:`value` on the host maps to `to` inside the allocation."""
 
     Label: str
     Value: int
     To: int
     HostIP: str
+    IgnoreCollision: NotRequired[Extra[bool]]
 
 
 class AllocatedSharedResources(TypedDict):
@@ -45,14 +52,15 @@ class AllocatedSharedResources(TypedDict):
 
 
 class AllocatedResources(TypedDict):
-    """The resources allocated to an allocation."""
+    """All resources that one allocation holds on its node. Allocations of one plan and group may share this object."""
 
     Tasks: dict[str, AllocatedTaskResources] | None
     Shared: AllocatedSharedResources
+    TaskLifecycles: NotRequired[Extra["dict[str, blocks.TaskLifecycle | None] | None"]]
 
 
 class NodeScoreMeta(TypedDict):
-    """A node's placement scores."""
+    """One node's placement scores; `norm_score` is the mean by which nodes are ranked."""
 
     NodeID: str
     Scores: dict[str, float] | None
@@ -60,7 +68,7 @@ class NodeScoreMeta(TypedDict):
 
 
 class AllocationMetric(TypedDict):
-    """The metrics of a placement attempt."""
+    """Placement metrics: why the allocation got its node, or why placement failed."""
 
     NodesEvaluated: int
     NodesFiltered: int
@@ -73,7 +81,7 @@ class AllocationMetric(TypedDict):
     ClassExhausted: dict[str, int] | None
     DimensionExhausted: dict[str, int] | None
     QuotaExhausted: list[str] | None
-    ResourcesExhausted: dict[str, dict[str, Any]] | None
+    ResourcesExhausted: "dict[str, blocks.Resources] | None"
     Scores: dict[str, float] | None
     AllocationTime: int
     CoalescedFailures: int
@@ -81,7 +89,7 @@ class AllocationMetric(TypedDict):
 
 
 class DesiredTransition(TypedDict):
-    """The requested next transition of an allocation."""
+    """Transitions requested for the allocation's next evaluation; None means unset (R-132)."""
 
     Migrate: bool | None
     Reschedule: bool | None
@@ -91,7 +99,7 @@ class DesiredTransition(TypedDict):
 
 
 class TaskEvent(TypedDict):
-    """A task event. `DisplayMessage` is its readable form."""
+    """A task event, with Nomad's event types."""
 
     Type: str
     Time: int
@@ -121,7 +129,7 @@ class TaskEvent(TypedDict):
 
 
 class TaskState(TypedDict):
-    """A task's state and events."""
+    """State of one task: pending, running or dead, with its newest events."""
 
     State: str
     Failed: bool
@@ -130,10 +138,11 @@ class TaskState(TypedDict):
     StartedAt: str | None
     FinishedAt: str | None
     Events: list[TaskEvent] | None
+    Paused: NotRequired[Extra[str]]
 
 
 class AllocDeploymentStatus(TypedDict):
-    """An allocation's health and canary status in its deployment."""
+    """An allocation's health within its deployment; `healthy` is None until the health is known."""
 
     Healthy: bool | None
     Timestamp: str | None
@@ -142,22 +151,23 @@ class AllocDeploymentStatus(TypedDict):
 
 
 class RescheduleEvent(TypedDict):
-    """One earlier reschedule attempt."""
+    """One reschedule attempt that led to this allocation."""
 
     RescheduleTime: int
     PrevAllocID: str
     PrevNodeID: str
+    Delay: NotRequired[Extra[int]]
 
 
 class RescheduleTracker(TypedDict):
-    """An allocation's earlier reschedule attempts."""
+    """Reschedule attempts, oldest first. `last_reschedule` is `ok`, `no placement` or empty."""
 
     Events: list[RescheduleEvent] | None
     LastReschedule: str
 
 
 class AllocNetworkStatus(TypedDict):
-    """The status of an allocation's own network."""
+    """The interface, addresses and DNS settings of an allocation's network."""
 
     InterfaceName: str
     Address: str
@@ -166,7 +176,7 @@ class AllocNetworkStatus(TypedDict):
 
 
 class Allocation(TypedDict):
-    """One instance of a task group on a node."""
+    """One instance of a task group on one node. (namespace, job_id, job_version) identifies its job."""
 
     ID: str
     Namespace: str
@@ -177,8 +187,8 @@ class Allocation(TypedDict):
     JobID: str
     Job: Job | None
     TaskGroup: str
-    Resources: dict[str, Any] | None
-    TaskResources: dict[str, dict[str, Any]] | None
+    Resources: "blocks.Resources | None"
+    TaskResources: "dict[str, blocks.Resources] | None"
     AllocatedResources: AllocatedResources | None
     Services: dict[str, str] | None
     Metrics: AllocationMetric | None
@@ -202,6 +212,12 @@ class Allocation(TypedDict):
     AllocModifyIndex: int
     CreateTime: int
     ModifyTime: int
+    AllocStates: NotRequired[Extra["list[blocks.AllocState] | None"]]
+    AwaitsQuota: NotRequired[Extra[bool]]
+    Requeues: NotRequired[Extra[int]]
+    Gang: NotRequired[Extra["blocks.GangAttempt | None"]]
+    Checks: NotRequired[Extra["list[blocks.CheckState] | None"]]
+    Termination: NotRequired[Extra["blocks.Termination"]]
 
 
 class AllocationListStub(TypedDict):
@@ -232,84 +248,7 @@ class AllocationListStub(TypedDict):
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
-
-
-class AllocStopResponse(TypedDict):
-    """The evaluation that replaces the stopped allocation."""
-
-    EvalID: str
-
-
-class AllocFileInfo(TypedDict):
-    """Metadata of a file in an allocation's directory."""
-
-    Name: str
-    IsDir: bool
-    Size: int
-    FileMode: str
-    ModTime: str
-    ContentType: str
-
-
-class MemoryStats(TypedDict):
-    """Memory usage, in bytes."""
-
-    RSS: int
-    Cache: int
-    Swap: int
-    Usage: int
-    MaxUsage: int
-    KernelUsage: int
-    KernelMaxUsage: int
-    Measured: list[str] | None
-
-
-class CpuStats(TypedDict):
-    """CPU usage; ticks are in MHz."""
-
-    SystemMode: float
-    UserMode: float
-    TotalTicks: float
-    ThrottledPeriods: int
-    ThrottledTime: int
-    Percent: float
-    Measured: list[str] | None
-
-
-class ResourceUsage(TypedDict):
-    """Memory and CPU usage."""
-
-    MemoryStats: MemoryStats | None
-    CpuStats: CpuStats | None
-    DeviceStats: list[dict[str, Any]] | None
-
-
-class TaskResourceUsage(TypedDict):
-    """A task's resource usage."""
-
-    ResourceUsage: ResourceUsage | None
-    Timestamp: int
-    Pids: dict[str, ResourceUsage] | None
-
-
-class AllocResourceUsage(TypedDict):
-    """An allocation's resource usage."""
-
-    ResourceUsage: ResourceUsage | None
-    Tasks: dict[str, TaskResourceUsage] | None
-    Timestamp: int
-
-
-class AllocCheckStatus(TypedDict):
-    """The latest result of a health check."""
-
-    ID: str
-    Check: str
-    Group: str
-    Mode: str
-    Output: str
-    Service: str
-    Task: str
-    Status: str
-    StatusCode: int
-    Timestamp: int
+    DesiredTransition: NotRequired[Extra[DesiredTransition]]
+    Checks: NotRequired[Extra["list[blocks.CheckState] | None"]]
+    AllocatedResources: NotRequired[Extra[AllocatedResources | None]]
+    Termination: NotRequired[Extra["blocks.Termination"]]

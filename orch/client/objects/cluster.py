@@ -1,10 +1,13 @@
-"""Services, namespaces, servers and other cluster objects."""
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
 
 from typing import Any, NotRequired, TypedDict
 
+from orch.client import objects as blocks
+from orch.client.objects.shape import Extra, Sent
+
 
 class ServiceRegistration(TypedDict):
-    """A running instance of a service."""
+    """A running instance of a service in orch's own service catalog."""
 
     ID: str
     ServiceName: str
@@ -18,10 +21,11 @@ class ServiceRegistration(TypedDict):
     Port: int
     CreateIndex: int
     ModifyIndex: int
+    Health: NotRequired[Extra[str]]
 
 
 class NamespaceCapabilities(TypedDict):
-    """The drivers and network modes that a namespace's tasks may use."""
+    """The drivers and network modes that a namespace's jobs may use."""
 
     EnabledTaskDrivers: list[str] | None
     DisabledTaskDrivers: list[str] | None
@@ -30,13 +34,13 @@ class NamespaceCapabilities(TypedDict):
 
 
 class Namespace(TypedDict):
-    """A namespace of jobs."""
+    """A namespace. Within a priority, the queue divides its past usage by `fair_share_weight`."""
 
     Name: str
     Description: str
     Quota: str
     Capabilities: NamespaceCapabilities | None
-    NodePoolConfiguration: dict[str, Any] | None
+    NodePoolConfiguration: "blocks.NamespacePools | None"
     VaultConfiguration: dict[str, Any] | None
     ConsulConfiguration: dict[str, Any] | None
     Meta: dict[str, str] | None
@@ -45,10 +49,12 @@ class Namespace(TypedDict):
     RequiredExtraClaims: dict[str, str] | None
     OptionalExtraClaims: dict[str, str] | None
     FairShareWeight: NotRequired[float]
+    Hash: NotRequired[Extra[str]]
+    Policy: NotRequired[Extra["blocks.NamespacePolicy"]]
 
 
 class PreemptionConfig(TypedDict):
-    """Which types of jobs may preempt others."""
+    """Which schedulers may preempt allocations of lower priority."""
 
     SystemSchedulerEnabled: bool
     SysBatchSchedulerEnabled: bool
@@ -57,7 +63,7 @@ class PreemptionConfig(TypedDict):
 
 
 class SchedulerConfiguration(TypedDict):
-    """The cluster's scheduler configuration."""
+    """Scheduler settings that an operator can change at run time."""
 
     SchedulerAlgorithm: str
     PreemptionConfig: PreemptionConfig
@@ -67,212 +73,6 @@ class SchedulerConfiguration(TypedDict):
     NodeLimitForFeasibilityChecks: int
     CreateIndex: int
     ModifyIndex: int
-
-
-class SearchResponse(TypedDict):
-    """The IDs that match a prefix, by object type."""
-
-    Matches: dict[str, list[str] | None] | None
-    Truncations: dict[str, bool] | None
-
-
-class FuzzyMatch(TypedDict):
-    """A matching name and its scope."""
-
-    ID: str
-    Scope: list[str] | None
-
-
-class FuzzySearchResponse(TypedDict):
-    """The names that contain the search text, by object type."""
-
-    Matches: dict[str, list[FuzzyMatch] | None] | None
-    Truncations: dict[str, bool] | None
-
-
-class ServiceRegistrationStub(TypedDict):
-    """A service with the tags of all instances."""
-
-    ServiceName: str
-    Tags: list[str] | None
-
-
-class ServiceRegistrationListStub(TypedDict):
-    """Services of a namespace."""
-
-    Namespace: str
-    Services: list[ServiceRegistrationStub] | None
-
-
-class AgentMember(TypedDict):
-    """A server as a cluster member."""
-
-    Name: str
-    Addr: str
-    Port: int
-    Tags: dict[str, str] | None
-    Status: str
-    ProtocolMin: int
-    ProtocolMax: int
-    ProtocolCur: int
-    DelegateMin: int
-    DelegateMax: int
-    DelegateCur: int
-
-
-class ServerMembers(TypedDict):
-    """The member servers of the cluster."""
-
-    ServerName: str
-    ServerRegion: str
-    ServerDC: str
-    Members: list[AgentMember] | None
-
-
-class AgentSelf(TypedDict):
-    """A server's own configuration, membership and statistics."""
-
-    config: dict[str, Any] | None
-    member: AgentMember
-    stats: dict[str, dict[str, str] | None] | None
-
-
-class AgentHealth(TypedDict):
-    """A health status with its reason."""
-
-    ok: bool
-    message: str
-
-
-class AgentHealthResponse(TypedDict):
-    """The health of a host's server and node agent."""
-
-    client: AgentHealth | None
-    server: AgentHealth | None
-
-
-class SchedulerConfigurationResponse(TypedDict):
-    """The current scheduler configuration."""
-
-    SchedulerConfig: SchedulerConfiguration | None
-
-
-class SchedulerSetConfigurationResponse(TypedDict):
-    """Whether the scheduler configuration was updated."""
-
-    Updated: bool
-
-
-class GaugeValue(TypedDict):
-    """The current value of a gauge."""
-
-    Name: str
-    Value: float
-    Labels: dict[str, str] | None
-
-
-class PointValue(TypedDict):
-    """The individual data points of a metric."""
-
-    Name: str
-    Points: list[float] | None
-
-
-class SampledValue(TypedDict):
-    """A metric's samples, aggregated over an interval."""
-
-    Name: str
-    Count: int
-    Rate: float
-    Sum: float
-    Min: float
-    Max: float
-    Mean: float
-    Stddev: float
-    Labels: dict[str, str] | None
-
-
-class MetricsSummary(TypedDict):
-    """All metrics of a server."""
-
-    Timestamp: str
-    Gauges: list[GaugeValue] | None
-    Points: list[PointValue] | None
-    Counters: list[SampledValue] | None
-    Samples: list[SampledValue] | None
-
-
-class Event(TypedDict):
-    """A change to one object."""
-
-    Topic: str
-    Type: str
-    Key: str
-    FilterKeys: list[str] | None
-    Index: int
-    Payload: dict[str, Any] | None
-
-
-class Events(TypedDict):
-    """The events of one command."""
-
-    Index: int
-    Events: list[Event] | None
-    Err: Any
-
-
-class RaftServer(TypedDict):
-    """A server in the Raft peer set."""
-
-    ID: str
-    Node: str
-    Address: str
-    Leader: bool
-    Voter: bool
-    RaftProtocol: str
-
-
-class RaftConfiguration(TypedDict):
-    """The Raft peer set."""
-
-    Servers: list[RaftServer] | None
-    Index: int
-
-
-class ServerHealth(TypedDict, total=False):
-    """Whether a server keeps up with the leader. `Trouble` is its disk error, if any."""
-
-    ID: str
-    Name: str
-    Address: str
-    SerfStatus: str
-    Version: str
-    Leader: bool
-    LastContact: str
-    LastTerm: int
-    LastIndex: int
-    Healthy: bool
-    Voter: bool
-    StableSince: str
-    Trouble: str
-
-
-class OperatorHealthReply(TypedDict):
-    """Whether all servers are healthy, and the failure tolerance."""
-
-    Healthy: bool
-    FailureTolerance: int
-    Leader: str
-    Voters: list[str]
-    Servers: list[ServerHealth]
-
-
-class LeadershipTransferResponse(TypedDict):
-    """The previous and the new leader. `Noop`: they are the same server."""
-
-    From: str
-    To: str
-    Noop: bool
 
 
 class RootKeyMeta(TypedDict):
@@ -287,32 +87,13 @@ class RootKeyMeta(TypedDict):
     ModifyIndex: int
 
 
-class KeyringRotateResponse(TypedDict):
-    """The new active root key."""
-
-    Key: RootKeyMeta
-    Index: int
-
-
-class ClientIntroduction(TypedDict):
-    """The introduction token with which a new node joins."""
-
-    JWT: str
-
-
-class PublicKeys(TypedDict):
-    """The public keys that verify workload identities, in the format of RFC 7517."""
-
-    keys: list[dict[str, Any]]
-
-
 class AutopilotConfiguration(TypedDict):
-    """The autopilot configuration."""
+    """The autopilot configuration; durations are in ns."""
 
     CleanupDeadServers: bool
     LastContactThreshold: str
     MaxTrailingLogs: int
-    MinQuorum: Any
+    MinQuorum: int
     ServerStabilizationTime: str
     EnableRedundancyZones: bool
     DisableUpgradeMigration: bool
@@ -322,7 +103,7 @@ class AutopilotConfiguration(TypedDict):
 
 
 class VariableLock(TypedDict):
-    """A variable's lock. Its durations are strings such as `15s`."""
+    """A lock held on a variable; times in ns."""
 
     ID: str
     TTL: str
@@ -350,5 +131,178 @@ class Variable(TypedDict):
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
-    Items: dict[str, str] | None
+    Items: Sent[dict[str, str]]
     Lock: VariableLock | None
+
+
+class ACLTokenListStub(TypedDict):
+    """A token without its secret."""
+
+    AccessorID: str
+    Name: str
+    Type: str
+    Policies: list[str] | None
+    Roles: list[dict[str, str]] | None
+    Global: bool
+    Hash: Sent[str]
+    CreateTime: str
+    ExpirationTime: str | None
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ACLToken(TypedDict):
+    """An ACL token: `accessor_id` is its public ID and `secret_id` its credential. The type is client or management."""
+
+    AccessorID: str
+    Name: str
+    Type: str
+    Policies: list[str] | None
+    Roles: list[dict[str, str]] | None
+    Global: bool
+    Hash: Sent[str]
+    CreateTime: str
+    ExpirationTime: str | None
+    CreateIndex: int
+    ModifyIndex: int
+    SecretID: str
+    ExpirationTTL: str
+
+
+class OneTimeToken(TypedDict):
+    """A secret that can be exchanged once for the token `accessor_id`."""
+
+    OneTimeSecretID: str
+    AccessorID: str
+    ExpiresAt: str
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ACLPolicyListStub(TypedDict):
+    """A policy without its rules."""
+
+    Name: str
+    Description: str
+    JobACL: dict[str, str] | None
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ACLPolicy(TypedDict):
+    """A named set of rules; `rules` is the HCL or JSON text as given."""
+
+    Name: str
+    Description: str
+    JobACL: dict[str, str] | None
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+    Rules: str
+    RulesJSON: dict[str, Any] | None
+
+
+class ACLRole(TypedDict):
+    """A named set of policies that tokens can hold."""
+
+    ID: str
+    Name: str
+    Description: str
+    Policies: list[dict[str, str]] | None
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ACLAuthMethodListStub(TypedDict):
+    """The public fields of an auth method."""
+
+    Name: str
+    Type: str
+    Default: bool
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ACLAuthMethod(TypedDict):
+    """An auth method: login with an external identity. Type: OIDC or JWT; `max_token_ttl` in ns."""
+
+    Name: str
+    Type: str
+    Default: bool
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+    TokenLocality: str
+    TokenNameFormat: str
+    MaxTokenTTL: str
+    Config: dict[str, Any] | None
+    CreateTime: str
+    ModifyTime: str
+
+
+class ACLBindingRuleListStub(TypedDict):
+    """The list stub of a binding rule."""
+
+    ID: str
+    Description: str
+    AuthMethod: str
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+
+
+class ACLBindingRule(TypedDict):
+    """The policy or role that a login through `auth_method` grants. Bind type: policy, role or management."""
+
+    ID: str
+    Description: str
+    AuthMethod: str
+    Hash: Sent[str]
+    CreateIndex: int
+    ModifyIndex: int
+    Selector: str
+    BindType: str
+    BindName: str
+    CreateTime: str
+    ModifyTime: str
+
+
+class QuotaDevice(TypedDict):
+    """A number of devices. `Count` is `ExactCount` rounded up: Nomad's clients read a whole number."""
+
+    Name: str
+    Count: int
+    ExactCount: float
+
+
+class QuotaResources(TypedDict):
+    """Limits in MHz, cores and MiB. 0 is unlimited, and a negative value allows none."""
+
+    CPU: int
+    Cores: int
+    MemoryMB: int
+    MemoryMaxMB: int
+    Devices: list[QuotaDevice] | None
+
+
+class QuotaLimit(TypedDict):
+    """A quota's limits in one region. With `borrow`, allocations may exceed them, but can then be preempted."""
+
+    Region: str
+    RegionLimit: QuotaResources
+    Borrow: bool
+    Hash: str
+
+
+class QuotaSpec(TypedDict):
+    """A quota specification."""
+
+    Name: str
+    Description: str
+    Limits: list[QuotaLimit] | None
+    Hash: str
+    CreateIndex: int
+    ModifyIndex: int

@@ -1,44 +1,12 @@
-"""Evaluations, plans and deployments."""
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
 
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
-from orch.client.objects.allocations import AllocationListStub, AllocationMetric
-from orch.client.objects.jobs import JobDiff
-
-
-class DeploymentState(TypedDict):
-    """A group's progress in a deployment."""
-
-    PlacedCanaries: list[str] | None
-    AutoRevert: bool
-    ProgressDeadline: int
-    RequireProgressBy: str | None
-    Promoted: bool
-    DesiredCanaries: int
-    DesiredTotal: int
-    PlacedAllocs: int
-    HealthyAllocs: int
-    UnhealthyAllocs: int
-
-
-class Deployment(TypedDict):
-    """A rolling update."""
-
-    ID: str
-    Namespace: str
-    JobID: str
-    JobVersion: int
-    JobModifyIndex: int
-    JobSpecModifyIndex: int
-    JobCreateIndex: int
-    IsMultiregion: bool
-    TaskGroups: dict[str, DeploymentState] | None
-    Status: str
-    StatusDescription: str
-    CreateIndex: int
-    ModifyIndex: int
-    CreateTime: int
-    ModifyTime: int
+from orch.client.objects.allocations import (
+    AllocationListStub,
+    AllocationMetric,
+)
+from orch.client.objects.shape import Extra, Sent
 
 
 class EvaluationStub(TypedDict):
@@ -65,7 +33,7 @@ class EvaluationStub(TypedDict):
 
 
 class DesiredUpdates(TypedDict):
-    """Counts of the changes that a plan makes to a task group."""
+    """Counts of the changes that the reconciler chose for one group (R-204)."""
 
     Ignore: int
     Place: int
@@ -82,14 +50,14 @@ class DesiredUpdates(TypedDict):
 
 
 class PlanAnnotations(TypedDict):
-    """What a plan would change."""
+    """A summary of a plan's changes, for `job plan`."""
 
     DesiredTGUpdates: dict[str, DesiredUpdates] | None
     PreemptedAllocs: list[AllocationListStub] | None
 
 
 class Evaluation(TypedDict):
-    """An evaluation: one scheduling pass over a job, and its outcome."""
+    """A request for a scheduler to reconcile one job."""
 
     ID: str
     Priority: int
@@ -122,36 +90,66 @@ class Evaluation(TypedDict):
     ModifyIndex: int
     CreateTime: int
     ModifyTime: int
+    LeaderACL: NotRequired[Extra[str]]
 
 
-class JobPlanResponse(TypedDict):
-    """The result of a dry run of registering a job."""
+class DeploymentState(TypedDict):
+    """Progress of one task group (Nomad: DeploymentState)."""
 
+    PlacedCanaries: list[str] | None
+    AutoRevert: bool
+    ProgressDeadline: int
+    RequireProgressBy: Sent[str]
+    Promoted: bool
+    DesiredCanaries: int
+    DesiredTotal: int
+    PlacedAllocs: int
+    HealthyAllocs: int
+    UnhealthyAllocs: int
+    AutoPromote: NotRequired[Extra[bool]]
+
+
+class Deployment(TypedDict):
+    """The rolling update of one job version, group by group."""
+
+    ID: str
+    Namespace: str
+    JobID: str
+    JobVersion: int
     JobModifyIndex: int
-    CreatedEvals: list[Evaluation] | None
-    Diff: JobDiff | None
-    Annotations: PlanAnnotations | None
-    FailedTGAllocs: dict[str, AllocationMetric] | None
-    NextPeriodicLaunch: str | None
-    Warnings: str
+    JobSpecModifyIndex: int
+    JobCreateIndex: int
+    IsMultiregion: bool
+    TaskGroups: dict[str, DeploymentState] | None
+    Status: str
+    StatusDescription: str
+    CreateIndex: int
+    ModifyIndex: int
+    CreateTime: int
+    ModifyTime: int
+    EvalPriority: NotRequired[Extra[int]]
 
 
-class DeploymentUpdateResponse(TypedDict):
-    """The response to a deployment update."""
+class QueuedJob(TypedDict):
+    """A waiting job as the API shows it."""
 
+    Position: int
+    Namespace: str
+    JobID: str
+    Type: str
+    NodePool: str
+    Priority: int
+    SubmitTime: int
+    WaitingSince: int
+    Reason: str
+    Message: str
+    After: list[str] | None
+    Gang: bool
+    Allocations: int
+    CPU: int
+    Cores: int
+    MemoryMB: int
+    GPUs: float
+    ReservedNodes: int
+    ExpectedStart: int
     EvalID: str
-    EvalCreateIndex: int
-    DeploymentModifyIndex: int
-    RevertedJobVersion: int | None
-
-
-class EvalDeleteResponse(TypedDict):
-    """The number of deleted evaluations."""
-
-    Count: int
-
-
-class EvalCountResponse(TypedDict):
-    """The number of evaluations."""
-
-    Count: int

@@ -1,34 +1,47 @@
-"""Jobs, their versions and counts."""
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
 
 from typing import Any, NotRequired, TypedDict
 
+from orch.client import objects as blocks
+from orch.client.objects.shape import Extra, Sent
+
+
+class Port(TypedDict):
+    """A requested port: a static `value`, or 0 for a port from the node's dynamic range."""
+
+    Label: str
+    Value: int
+    To: int
+    HostNetwork: str
+    IgnoreCollision: bool
+
+
+class NetworkResource(TypedDict):
+    """The network that a group (in old files, a task) requests. `mbits` is obsolete and kept for clients."""
+
+    Mode: str
+    Device: str
+    CIDR: str
+    IP: str
+    DNS: "blocks.DNSConfig | None"
+    ReservedPorts: list[Port] | None
+    DynamicPorts: list[Port] | None
+    Hostname: str
+    MBits: Sent[int]
+    CNI: "blocks.CNIConfig | None"
+
 
 class LogConfig(TypedDict):
-    """Log retention, with sizes in MiB."""
+    """The number and size of the log files that are kept for a task's output."""
 
-    MaxFiles: int | None
-    MaxFileSizeMB: int | None
+    MaxFiles: Sent[int]
+    MaxFileSizeMB: Sent[int]
     Enabled: bool | None
-    Disabled: bool | None
-
-
-class ScalingPolicy(TypedDict):
-    """The limits of a scaled value, and the policy for an autoscaler."""
-
-    Min: int | None
-    Max: int | None
-    Policy: dict[str, Any] | None
-    Enabled: bool | None
-    Type: str
-    ID: str
-    Namespace: str
-    Target: dict[str, str] | None
-    CreateIndex: int
-    ModifyIndex: int
+    Disabled: Sent[bool]
 
 
 class WorkloadIdentity(TypedDict):
-    """A workload identity: a signed token that identifies a task."""
+    """A workload identity: a signed token that identifies a task or service."""
 
     Name: str
     Audience: list[str] | None
@@ -42,8 +55,23 @@ class WorkloadIdentity(TypedDict):
     ExtraClaims: list[str] | None
 
 
+class ScalingPolicy(TypedDict):
+    """Bounds and rules for an autoscaler. The policy document is interpreted only by the autoscaler."""
+
+    Min: Sent[int]
+    Max: Sent[int]
+    Policy: dict[str, Any] | None
+    Enabled: Sent[bool]
+    Type: str
+    ID: str
+    Namespace: str
+    Target: dict[str, str] | None
+    CreateIndex: int
+    ModifyIndex: int
+
+
 class Action(TypedDict):
-    """A command that may be run in a task."""
+    """A named command that an operator may run inside a task."""
 
     Name: str
     Command: str
@@ -51,97 +79,73 @@ class Action(TypedDict):
 
 
 class Task(TypedDict):
-    """One process, container or virtual machine."""
+    """One process, container or virtual machine, started by a task driver."""
 
     Name: str
     Driver: str
     User: str
-    Lifecycle: dict[str, Any] | None
+    Lifecycle: "blocks.Lifecycle | None"
     Config: dict[str, Any] | None
-    Constraints: list[dict[str, Any]] | None
-    Affinities: list[dict[str, Any]] | None
+    Constraints: "list[blocks.Constraint] | None"
+    Affinities: "list[blocks.Affinity] | None"
     Env: dict[str, str] | None
-    Services: list[dict[str, Any]] | None
-    Resources: dict[str, Any] | None
-    RestartPolicy: dict[str, Any] | None
+    Services: "list[blocks.Service] | None"
+    Resources: "blocks.Resources | None"
+    RestartPolicy: "blocks.RestartPolicy | None"
     Meta: dict[str, str] | None
-    KillTimeout: int | None
+    KillTimeout: Sent[int]
     LogConfig: LogConfig | None
-    Artifacts: list[dict[str, Any]] | None
-    Vault: dict[str, Any] | None
-    Consul: dict[str, Any] | None
-    Templates: list[dict[str, Any]] | None
-    DispatchPayload: dict[str, Any] | None
-    VolumeMounts: list[dict[str, Any]] | None
+    Artifacts: "list[blocks.Artifact] | None"
+    Vault: "blocks.VaultConfig | None"
+    Consul: "blocks.ConsulConfig | None"
+    Templates: "list[blocks.Template] | None"
+    DispatchPayload: "blocks.DispatchPayload | None"
+    VolumeMounts: "list[blocks.VolumeMount] | None"
     Leader: bool
     ShutdownDelay: int
     KillSignal: str
     Kind: str
     ScalingPolicies: list[ScalingPolicy] | None
-    Secrets: list[dict[str, Any]] | None
+    Secrets: "list[blocks.Secret] | None"
     Identity: WorkloadIdentity | None
     Identities: list[WorkloadIdentity] | None
     Actions: list[Action] | None
-    Schedule: dict[str, Any] | None
-    CSIPluginConfig: NotRequired[dict[str, Any] | None]
-    Orch: NotRequired[dict[str, Any]]
-
-
-class Port(TypedDict):
-    """A labelled port."""
-
-    Label: str
-    Value: int
-    To: int
-    HostNetwork: str
-    IgnoreCollision: bool
-
-
-class NetworkResource(TypedDict):
-    """A network with its ports."""
-
-    Mode: str
-    Device: str
-    CIDR: str
-    IP: str
-    DNS: dict[str, Any] | None
-    ReservedPorts: list[Port] | None
-    DynamicPorts: list[Port] | None
-    Hostname: str
-    MBits: int | None
-    CNI: dict[str, Any] | None
+    Schedule: "blocks.Schedule | None"
+    CSIPluginConfig: NotRequired["blocks.CSIPluginConfig | None"]
+    Orch: NotRequired["blocks.TaskOptions"]
 
 
 class TaskGroup(TypedDict):
-    """Tasks that run together."""
+    """Tasks that are placed together on one node, as `count` allocations."""
 
-    Name: str | None
-    Count: int | None
-    Constraints: list[dict[str, Any]] | None
-    Affinities: list[dict[str, Any]] | None
-    Tasks: list[Task] | None
-    Spreads: list[dict[str, Any]] | None
-    Volumes: dict[str, dict[str, Any]] | None
-    RestartPolicy: dict[str, Any] | None
-    Disconnect: dict[str, Any] | None
-    ReschedulePolicy: dict[str, Any] | None
-    EphemeralDisk: dict[str, Any] | None
-    Update: dict[str, Any] | None
-    Migrate: dict[str, Any] | None
+    Name: Sent[str]
+    Count: Sent[int]
+    Constraints: "list[blocks.Constraint] | None"
+    Affinities: "list[blocks.Affinity] | None"
+    Tasks: Sent[list[Task]]
+    Spreads: "list[blocks.Spread] | None"
+    Volumes: "dict[str, blocks.VolumeRequest] | None"
+    RestartPolicy: "blocks.RestartPolicy | None"
+    Disconnect: "blocks.DisconnectStrategy | None"
+    ReschedulePolicy: "blocks.ReschedulePolicy | None"
+    EphemeralDisk: "blocks.EphemeralDisk | None"
+    Update: "blocks.UpdateStrategy | None"
+    Migrate: "blocks.MigrateStrategy | None"
     Networks: list[NetworkResource] | None
     Meta: dict[str, str] | None
-    Services: list[dict[str, Any]] | None
+    Services: "list[blocks.Service] | None"
     ShutdownDelay: int | None
     MaxRunDuration: int | None
     StopAfterClientDisconnect: int | None
     MaxClientDisconnect: int | None
     Scaling: ScalingPolicy | None
-    Consul: dict[str, Any] | None
-    PreventRescheduleOnLost: bool | None
+    Consul: "blocks.ConsulConfig | None"
+    PreventRescheduleOnLost: Sent[bool]
+    Orch: NotRequired[Extra["blocks.GroupOptions | None"]]
 
 
 class JobVersionTag(TypedDict):
-    """A tag that names a job version."""
+    """A name for one version of a job. A tagged version is not garbage-collected."""
 
     Name: str
     Description: str
@@ -149,119 +153,51 @@ class JobVersionTag(TypedDict):
 
 
 class Job(TypedDict):
-    """A job; its groups have the blocks of a job file."""
+    """A job specification. (namespace, id) is its identity; `version` grows with each change."""
 
-    Region: str | None
-    Namespace: str | None
-    ID: str | None
-    Name: str | None
-    Type: str | None
-    Priority: int | None
-    AllAtOnce: bool | None
+    Region: Sent[str]
+    Namespace: Sent[str]
+    ID: Sent[str]
+    Name: Sent[str]
+    Type: Sent[str]
+    Priority: Sent[int]
+    AllAtOnce: Sent[bool]
     Datacenters: list[str] | None
-    NodePool: str | None
-    Constraints: list[dict[str, Any]] | None
-    Affinities: list[dict[str, Any]] | None
-    TaskGroups: list[TaskGroup] | None
-    Update: dict[str, Any] | None
-    Multiregion: dict[str, Any] | None
-    Spreads: list[dict[str, Any]] | None
-    Periodic: dict[str, Any] | None
-    ParameterizedJob: dict[str, Any] | None
-    Reschedule: dict[str, Any] | None
-    Migrate: dict[str, Any] | None
+    NodePool: Sent[str]
+    Constraints: "list[blocks.Constraint] | None"
+    Affinities: "list[blocks.Affinity] | None"
+    TaskGroups: Sent[list[TaskGroup]]
+    Update: "Sent[blocks.UpdateStrategy]"
+    Multiregion: "blocks.Multiregion | None"
+    Spreads: "list[blocks.Spread] | None"
+    Periodic: "blocks.PeriodicConfig | None"
+    ParameterizedJob: "blocks.ParameterizedJobConfig | None"
+    Reschedule: "blocks.ReschedulePolicy | None"
+    Migrate: "blocks.MigrateStrategy | None"
     Meta: dict[str, str] | None
-    UI: dict[str, Any] | None
-    Stop: bool | None
-    ParentID: str | None
+    UI: "blocks.JobUI | None"
+    Stop: Sent[bool]
+    ParentID: Sent[str]
     Dispatched: bool
-    DispatchIdempotencyToken: str | None
+    DispatchIdempotencyToken: Sent[str]
     Payload: str | None
-    ConsulNamespace: str | None
-    VaultNamespace: str | None
-    NomadTokenID: str | None
-    Status: str | None
-    StatusDescription: str | None
-    Stable: bool | None
-    Version: int | None
-    SubmitTime: int | None
-    CreateIndex: int | None
-    ModifyIndex: int | None
-    JobModifyIndex: int | None
+    ConsulNamespace: Sent[str]
+    VaultNamespace: Sent[str]
+    NomadTokenID: Sent[str]
+    Status: Sent[str]
+    StatusDescription: Sent[str]
+    Stable: Sent[bool]
+    Version: Sent[int]
+    SubmitTime: Sent[int]
+    CreateIndex: Sent[int]
+    ModifyIndex: Sent[int]
+    JobModifyIndex: Sent[int]
     VersionTag: JobVersionTag | None
-    Orch: NotRequired[dict[str, Any]]
-
-
-class FieldDiff(TypedDict):
-    """The old and new value of a changed field."""
-
-    Type: str
-    Name: str
-    Old: str
-    New: str
-    Annotations: list[str] | None
-
-
-class ObjectDiff(TypedDict):
-    """The differences in a block."""
-
-    Type: str
-    Name: str
-    Fields: list[FieldDiff] | None
-    Objects: "list[ObjectDiff] | None"
-
-
-class TaskDiff(TypedDict):
-    """The differences in a task."""
-
-    Type: str
-    Name: str
-    Fields: list[FieldDiff] | None
-    Objects: list[ObjectDiff] | None
-    Annotations: list[str] | None
-
-
-class TaskGroupDiff(TypedDict):
-    """The differences in a group."""
-
-    Type: str
-    Name: str
-    Fields: list[FieldDiff] | None
-    Objects: list[ObjectDiff] | None
-    Tasks: list[TaskDiff] | None
-    Updates: dict[str, int] | None
-
-
-class JobDiff(TypedDict):
-    """The differences between two versions of a job."""
-
-    Type: str
-    ID: str
-    Fields: list[FieldDiff] | None
-    Objects: list[ObjectDiff] | None
-    TaskGroups: list[TaskGroupDiff] | None
-
-
-class JobRegisterResponse(TypedDict):
-    """The response to a job registration or update."""
-
-    EvalID: str
-    EvalCreateIndex: int
-    JobModifyIndex: int
-    Warnings: str
-
-
-class JobValidateResponse(TypedDict):
-    """A job's validation errors and warnings."""
-
-    DriverConfigValidated: bool
-    ValidationErrors: list[str] | None
-    Error: str
-    Warnings: str
+    Orch: NotRequired["blocks.JobOptions"]
 
 
 class TaskGroupSummary(TypedDict):
-    """A task group's allocation counts, by status."""
+    """A task group's allocation counts by client status."""
 
     Queued: int
     Complete: int
@@ -273,7 +209,7 @@ class TaskGroupSummary(TypedDict):
 
 
 class JobChildrenSummary(TypedDict):
-    """Counts of child jobs, by status."""
+    """The child jobs of a periodic or parameterized job, counted by status."""
 
     Pending: int
     Running: int
@@ -281,12 +217,12 @@ class JobChildrenSummary(TypedDict):
 
 
 class JobSummary(TypedDict):
-    """Counts of a job's allocations, by group."""
+    """A job's allocation and child counts."""
 
     JobID: str
     Namespace: str
     Summary: dict[str, TaskGroupSummary] | None
-    Children: JobChildrenSummary | None
+    Children: Sent[JobChildrenSummary]
     CreateIndex: int
     ModifyIndex: int
 
@@ -311,34 +247,65 @@ class JobListStub(TypedDict):
     ModifyIndex: int
     JobModifyIndex: int
     SubmitTime: int
+    NodePool: NotRequired[Extra[str]]
+    Multiregion: NotRequired[Extra["blocks.Multiregion | None"]]
+    Meta: NotRequired[Extra[dict[str, str] | None]]
+    Outcome: NotRequired[Extra[str]]
+    OverflowRegion: NotRequired[Extra[str]]
 
 
-class JobDeregisterResponse(TypedDict):
-    """The response to stopping a job."""
+class FieldDiff(TypedDict):
+    """The diff of a primitive field. `old` and `new` are strings, empty for an absent value."""
 
-    EvalID: str
-    EvalCreateIndex: int
-    JobModifyIndex: int
-
-
-class JobDispatchResponse(TypedDict):
-    """The dispatched child job and its evaluation."""
-
-    DispatchedJobID: str
-    EvalID: str
-    EvalCreateIndex: int
-    JobCreateIndex: int
+    Type: str
+    Name: str
+    Old: str
+    New: str
+    Annotations: list[str] | None
 
 
-class JobVersionsResponse(TypedDict):
-    """Versions of a job, the newest first, and what changed from one to the next."""
+class ObjectDiff(TypedDict):
+    """The diff of a block."""
 
-    Versions: list[Job] | None
-    Diffs: list[JobDiff] | None
+    Type: str
+    Name: str
+    Fields: list[FieldDiff] | None
+    Objects: "list[ObjectDiff] | None"
+
+
+class TaskDiff(TypedDict):
+    """The diff of a task; `annotations` describe the effects of the change."""
+
+    Type: str
+    Name: str
+    Fields: list[FieldDiff] | None
+    Objects: list[ObjectDiff] | None
+    Annotations: list[str] | None
+
+
+class TaskGroupDiff(TypedDict):
+    """The diff of a task group; `updates` counts the scheduler's planned changes to the group's allocations."""
+
+    Type: str
+    Name: str
+    Fields: list[FieldDiff] | None
+    Objects: list[ObjectDiff] | None
+    Tasks: list[TaskDiff] | None
+    Updates: dict[str, int] | None
+
+
+class JobDiff(TypedDict):
+    """The diff of two jobs."""
+
+    Type: str
+    ID: str
+    Fields: list[FieldDiff] | None
+    Objects: list[ObjectDiff] | None
+    TaskGroups: list[TaskGroupDiff] | None
 
 
 class JobSource(TypedDict):
-    """The source of a job version."""
+    """The source of a job file with its variables. Format: hcl2 or json."""
 
     Source: str
     Format: str
@@ -346,14 +313,8 @@ class JobSource(TypedDict):
     Variables: str
 
 
-class JobStabilityResponse(TypedDict):
-    """The index at which a job version's stability was changed."""
-
-    JobModifyIndex: int
-
-
 class ScalingEvent(TypedDict):
-    """A change of a group's count, or a message or error without a change."""
+    """A change to a group's count, or an autoscaler's report about the group."""
 
     Count: int | None
     PreviousCount: int
@@ -363,28 +324,6 @@ class ScalingEvent(TypedDict):
     EvalID: str | None
     Time: int
     CreateIndex: int
-
-
-class TaskGroupScaleStatus(TypedDict):
-    """The scaling status of a task group."""
-
-    Desired: int
-    Placed: int
-    Running: int
-    Healthy: int
-    Unhealthy: int
-    Events: list[ScalingEvent] | None
-
-
-class JobScaleStatusResponse(TypedDict):
-    """A job's counts and scaling events."""
-
-    JobID: str
-    Namespace: str
-    JobCreateIndex: int
-    JobModifyIndex: int
-    JobStopped: bool
-    TaskGroups: dict[str, TaskGroupScaleStatus] | None
 
 
 class ScalingPolicyListStub(TypedDict):

@@ -1,48 +1,77 @@
-"""CSI volumes, snapshots and plugins."""
-
-from __future__ import annotations
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
 
 from typing import Any, TypedDict
 
-from orch.client.objects.allocations import AllocationListStub
+from orch.client import objects as blocks
+from orch.client.objects.allocations import (
+    AllocationListStub,
+)
 
 
-class CSIVolumeListStub(TypedDict):
-    """The list stub of a CSI volume."""
+class HostVolume(TypedDict):
+    """A dynamic host volume: a directory on one node, created by a plugin. State: pending, ready or unavailable."""
 
-    ID: str
     Namespace: str
+    ID: str
     Name: str
-    ExternalID: str
-    Topologies: list[dict[str, Any]] | None
-    AccessMode: str
-    AttachmentMode: str
-    CurrentReaders: int
-    CurrentWriters: int
-    Schedulable: bool
     PluginID: str
-    Provider: str
-    ControllerRequired: bool
-    ControllersHealthy: int
-    ControllersExpected: int
-    NodesHealthy: int
-    NodesExpected: int
-    ResourceExhausted: str
+    NodePool: str
+    NodeID: str
+    RequestedCapacityMinBytes: int
+    RequestedCapacityMaxBytes: int
+    CapacityBytes: int
+    RequestedCapabilities: "list[blocks.VolumeCapability] | None"
+    HostPath: str
+    State: str
     CreateIndex: int
-    ModifyIndex: int
     CreateTime: int
+    ModifyIndex: int
+    ModifyTime: int
+    Constraints: "list[blocks.Constraint] | None"
+    Parameters: dict[str, str] | None
+    Allocations: list[AllocationListStub] | None
+
+
+class HostVolumeStub(TypedDict):
+    """The list stub of a host volume."""
+
+    Namespace: str
+    ID: str
+    Name: str
+    PluginID: str
+    NodePool: str
+    NodeID: str
+    CapacityBytes: int
+    State: str
+    CreateIndex: int
+    CreateTime: int
+    ModifyIndex: int
     ModifyTime: int
 
 
+class TaskGroupHostVolumeClaim(TypedDict):
+    """A task group's claim on a sticky host volume, for an allocation and its replacements."""
+
+    ID: str
+    Namespace: str
+    JobID: str
+    TaskGroupName: str
+    AllocID: str
+    VolumeID: str
+    VolumeName: str
+    CreateIndex: int
+    ModifyIndex: int
+
+
 class CSIVolume(TypedDict):
-    """A CSI volume. The values of `Secrets` are never shown."""
+    """A CSI volume. The plugin's health fields are filled in on read."""
 
     ID: str
     Name: str
     ExternalID: str
     Namespace: str
-    RequestedTopologies: dict[str, Any] | None
-    Topologies: list[dict[str, Any]] | None
+    RequestedTopologies: "blocks.TopologyRequest | None"
+    Topologies: "list[blocks.Topology] | None"
     AccessMode: str
     AttachmentMode: str
     MountOptions: dict[str, Any] | None
@@ -52,7 +81,7 @@ class CSIVolume(TypedDict):
     Capacity: int
     RequestedCapacityMin: int
     RequestedCapacityMax: int
-    RequestedCapabilities: list[dict[str, str]] | None
+    RequestedCapabilities: "list[blocks.VolumeCapability] | None"
     CloneID: str
     SnapshotID: str
     ReadAllocs: dict[str, None] | None
@@ -74,82 +103,42 @@ class CSIVolume(TypedDict):
     ModifyTime: int
 
 
-class CSIVolumeCreateResponse(TypedDict):
-    """The created or registered volumes."""
-
-    Volumes: list[CSIVolume] | None
-    Warnings: str
-
-
-class CSIVolumeExternalStub(TypedDict):
-    """A volume as its CSI plugin reports it."""
-
-    ExternalID: str
-    CapacityBytes: int
-    VolumeContext: dict[str, str] | None
-    CloneID: str
-    SnapshotID: str
-    PublishedExternalNodeIDs: list[str] | None
-    IsAbnormal: bool
-    Status: str
-
-
-class CSIVolumeListExternalResponse(TypedDict):
-    """A page of the volumes that a CSI plugin reports."""
-
-    Volumes: list[CSIVolumeExternalStub] | None
-    NextToken: str
-
-
-class CSISnapshot(TypedDict):
-    """A volume snapshot, which its plugin stores. `CreateTime` is in seconds."""
+class CSIVolumeListStub(TypedDict):
+    """The list stub of a CSI volume."""
 
     ID: str
-    ExternalSourceVolumeID: str
-    SizeBytes: int
-    CreateTime: int
-    IsReady: bool
-    SourceVolumeID: str
-    PluginID: str
+    Namespace: str
     Name: str
-
-
-class CSISnapshotCreateResponse(TypedDict):
-    """The created snapshots."""
-
-    Snapshots: list[CSISnapshot] | None
-
-
-class CSISnapshotListResponse(TypedDict):
-    """A page of a plugin's snapshots."""
-
-    Snapshots: list[CSISnapshot] | None
-    NextToken: str
-
-
-class CSIPluginListStub(TypedDict):
-    """The list stub of a CSI plugin."""
-
-    ID: str
+    ExternalID: str
+    Topologies: "list[blocks.Topology] | None"
+    AccessMode: str
+    AttachmentMode: str
+    CurrentReaders: int
+    CurrentWriters: int
+    Schedulable: bool
+    PluginID: str
     Provider: str
     ControllerRequired: bool
     ControllersHealthy: int
     ControllersExpected: int
     NodesHealthy: int
     NodesExpected: int
+    ResourceExhausted: str
     CreateIndex: int
     ModifyIndex: int
+    CreateTime: int
+    ModifyTime: int
 
 
 class CSIPlugin(TypedDict):
-    """A CSI plugin, and its health on each node."""
+    """A CSI plugin's controller and node instances, by node ID."""
 
     ID: str
     Provider: str
     Version: str
     ControllerRequired: bool
-    Controllers: dict[str, dict[str, Any]] | None
-    Nodes: dict[str, dict[str, Any]] | None
+    Controllers: "dict[str, blocks.CSIInfo] | None"
+    Nodes: "dict[str, blocks.CSIInfo] | None"
     Allocations: list[AllocationListStub] | None
     ControllersHealthy: int
     ControllersExpected: int

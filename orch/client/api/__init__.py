@@ -1,0 +1,9 @@
+"""A function for each route of the API, which makes the route's `Request`. Internal; the modules are generated.
+
+A function is named after its method and path: `get_job_summary(job_id)` is `GET /v1/job/{job_id}/summary`.
+"""
+
+from orch.client.api.acl import *  # noqa: F403
+from orch.client.api.cluster import *  # noqa: F403
+from orch.client.api.jobs import *  # noqa: F403
+from orch.client.api.nodes import *  # noqa: F403

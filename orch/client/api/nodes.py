@@ -1,0 +1,288 @@
+"""Generated from the routes by `python -m scripts.client.generate`; do not edit."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Unpack
+
+from orch.client.request import Options, Request, at
+
+if TYPE_CHECKING:
+    from orch.client import objects
+
+
+def get_client_allocation_checks(
+    alloc_id: str, /, **options: Unpack[Options]
+) -> Request[dict[str, objects.AllocCheckStatus] | None]:
+    return Request("GET", at("client", "allocation", alloc_id, "checks"), options)
+
+
+def get_client_allocation_gc(alloc_id: str, /, **options: Unpack[Options]) -> Request[None]:
+    return Request("GET", at("client", "allocation", alloc_id, "gc"), options)
+
+
+def put_client_allocation_restart(
+    alloc_id: str, body: object, /, *, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[dict[str, object]]:
+    return Request("PUT", at("client", "allocation", alloc_id, "restart"), {"if_match": if_match, **options}, body=body)
+
+
+def put_client_allocation_signal(
+    alloc_id: str, body: object, /, *, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[dict[str, object]]:
+    return Request("PUT", at("client", "allocation", alloc_id, "signal"), {"if_match": if_match, **options}, body=body)
+
+
+def get_client_allocation_stats(alloc_id: str, /, **options: Unpack[Options]) -> Request[objects.AllocResourceUsage]:
+    return Request("GET", at("client", "allocation", alloc_id, "stats"), options, kind="AllocResourceUsage")
+
+
+def get_client_fs_ls(
+    alloc_id: str, /, *, path: str | None = None, **options: Unpack[Options]
+) -> Request[list[objects.AllocFileInfo]]:
+    return Request("GET", at("client", "fs", "ls", alloc_id), {"path": path, **options}, kind="AllocFileInfo")
+
+
+def get_client_gc(*, node_id: str | None = None, **options: Unpack[Options]) -> Request[None]:
+    return Request("GET", "/v1/client/gc", {"node_id": node_id, **options})
+
+
+def get_client_identity(*, node_id: str | None = None, **options: Unpack[Options]) -> Request[objects.NodeIdentity]:
+    return Request("GET", "/v1/client/identity", {"node_id": node_id, **options}, kind="NodeIdentity")
+
+
+def put_client_identity_renew(
+    body: object, /, *, node_id: str | None = None, **options: Unpack[Options]
+) -> Request[dict[str, object]]:
+    return Request("PUT", "/v1/client/identity/renew", {"node_id": node_id, **options}, body=body)
+
+
+def get_client_metadata(*, node_id: str | None = None, **options: Unpack[Options]) -> Request[objects.NodeMetaResponse]:
+    return Request("GET", "/v1/client/metadata", {"node_id": node_id, **options}, kind="NodeMetaResponse")
+
+
+def post_client_metadata(
+    body: object, /, *, node_id: str | None = None, **options: Unpack[Options]
+) -> Request[objects.NodeMetaResponse]:
+    return Request("POST", "/v1/client/metadata", {"node_id": node_id, **options}, kind="NodeMetaResponse", body=body)
+
+
+def get_client_stats(*, node_id: str | None = None, **options: Unpack[Options]) -> Request[objects.HostStats]:
+    return Request("GET", "/v1/client/stats", {"node_id": node_id, **options}, kind="HostStats")
+
+
+def delete_node_pool(name: str, /, **options: Unpack[Options]) -> Request[None]:
+    return Request("DELETE", at("node", "pool", name), options)
+
+
+def get_node_pool(name: str, /, **options: Unpack[Options]) -> Request[objects.NodePool]:
+    return Request("GET", at("node", "pool", name), options, kind="NodePool")
+
+
+def put_node_pool(name: str, body: object, /, **options: Unpack[Options]) -> Request[None]:
+    return Request("PUT", at("node", "pool", name), options, body=body)
+
+
+def get_node_pool_jobs(name: str, /, **options: Unpack[Options]) -> Request[list[objects.JobListStub]]:
+    return Request("GET", at("node", "pool", name, "jobs"), options, kind="JobListStub")
+
+
+def get_node_pool_nodes(name: str, /, **options: Unpack[Options]) -> Request[list[objects.NodeListStub]]:
+    return Request("GET", at("node", "pool", name, "nodes"), options, kind="NodeListStub")
+
+
+def get_node_pools(**options: Unpack[Options]) -> Request[list[objects.NodePool]]:
+    return Request("GET", "/v1/node/pools", options, kind="NodePool")
+
+
+def put_node_pools(body: object, /, **options: Unpack[Options]) -> Request[None]:
+    return Request("PUT", "/v1/node/pools", options, body=body)
+
+
+def get_node(node_id: str, /, **options: Unpack[Options]) -> Request[objects.Node]:
+    return Request("GET", at("node", node_id), options, kind="Node")
+
+
+def get_node_allocations(node_id: str, /, **options: Unpack[Options]) -> Request[list[objects.Allocation]]:
+    return Request("GET", at("node", node_id, "allocations"), options, kind="Allocation")
+
+
+def put_node_drain(
+    node_id: str, body: object, /, *, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[objects.NodeDrainUpdateResponse]:
+    return Request(
+        "PUT",
+        at("node", node_id, "drain"),
+        {"if_match": if_match, **options},
+        kind="NodeDrainUpdateResponse",
+        body=body,
+    )
+
+
+def put_node_eligibility(
+    node_id: str, body: object, /, *, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[objects.NodeEligibilityUpdateResponse]:
+    return Request(
+        "PUT",
+        at("node", node_id, "eligibility"),
+        {"if_match": if_match, **options},
+        kind="NodeEligibilityUpdateResponse",
+        body=body,
+    )
+
+
+def put_node_evaluate(node_id: str, /, **options: Unpack[Options]) -> Request[objects.NodeEvaluateResponse]:
+    return Request("PUT", at("node", node_id, "evaluate"), options, kind="NodeEvaluateResponse")
+
+
+def put_node_purge(node_id: str, /, **options: Unpack[Options]) -> Request[objects.NodePurgeResponse]:
+    return Request("PUT", at("node", node_id, "purge"), options, kind="NodePurgeResponse")
+
+
+def get_nodes(
+    *, resources: bool | None = None, os: bool | None = None, **options: Unpack[Options]
+) -> Request[list[objects.NodeListStub]]:
+    return Request("GET", "/v1/nodes", {"resources": resources, "os": os, **options}, kind="NodeListStub")
+
+
+def get_plugin_csi(plugin_id: str, /, **options: Unpack[Options]) -> Request[objects.CSIPlugin]:
+    return Request("GET", at("plugin", "csi", plugin_id), options, kind="CSIPlugin")
+
+
+def get_plugins(*, type: str | None = None, **options: Unpack[Options]) -> Request[list[objects.CSIPluginListStub]]:
+    return Request("GET", "/v1/plugins", {"type": type, **options}, kind="CSIPluginListStub")
+
+
+def delete_volume_csi(
+    volume_id: str, /, *, force: bool | None = None, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request(
+        "DELETE",
+        at("volume", "csi", volume_id),
+        {"force": force, "if_match": if_match, **options},
+        kind="WriteResponse",
+    )
+
+
+def get_volume_csi(volume_id: str, /, **options: Unpack[Options]) -> Request[objects.CSIVolume]:
+    return Request("GET", at("volume", "csi", volume_id), options, kind="CSIVolume")
+
+
+def put_volume_csi(
+    volume_id: str, body: object, /, **options: Unpack[Options]
+) -> Request[objects.CSIVolumeCreateResponse]:
+    return Request("PUT", at("volume", "csi", volume_id), options, kind="CSIVolumeCreateResponse", body=body)
+
+
+def put_volume_csi_create(
+    volume_id: str, body: object, /, **options: Unpack[Options]
+) -> Request[objects.CSIVolumeCreateResponse]:
+    return Request("PUT", at("volume", "csi", volume_id, "create"), options, kind="CSIVolumeCreateResponse", body=body)
+
+
+def delete_volume_csi_delete(volume_id: str, /, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
+    return Request("DELETE", at("volume", "csi", volume_id, "delete"), options, kind="WriteResponse")
+
+
+def delete_volume_csi_detach(
+    volume_id: str, /, *, node: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request("DELETE", at("volume", "csi", volume_id, "detach"), {"node": node, **options}, kind="WriteResponse")
+
+
+def put_volume_host_create(body: object, /, **options: Unpack[Options]) -> Request[objects.HostVolumeCreateResponse]:
+    return Request("PUT", "/v1/volume/host/create", options, kind="HostVolumeCreateResponse", body=body)
+
+
+def put_volume_host_register(
+    body: object, /, **options: Unpack[Options]
+) -> Request[objects.HostVolumeRegisterResponse]:
+    return Request("PUT", "/v1/volume/host/register", options, kind="HostVolumeRegisterResponse", body=body)
+
+
+def delete_volume_host(
+    volume_id: str, /, *, force: bool | None = None, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request(
+        "DELETE",
+        at("volume", "host", volume_id),
+        {"force": force, "if_match": if_match, **options},
+        kind="WriteResponse",
+    )
+
+
+def get_volume_host(volume_id: str, /, **options: Unpack[Options]) -> Request[objects.HostVolume]:
+    return Request("GET", at("volume", "host", volume_id), options, kind="HostVolume")
+
+
+def delete_volume_host_delete(
+    volume_id: str, /, *, force: bool | None = None, if_match: str | None = None, **options: Unpack[Options]
+) -> Request[objects.WriteResponse]:
+    return Request(
+        "DELETE",
+        at("volume", "host", volume_id, "delete"),
+        {"force": force, "if_match": if_match, **options},
+        kind="WriteResponse",
+    )
+
+
+def get_volumes(
+    *,
+    type: str | None = None,
+    plugin_id: str | None = None,
+    node_id: str | None = None,
+    node_pool: str | None = None,
+    **options: Unpack[Options],
+) -> Request[list[objects.HostVolumeStub]]:
+    return Request(
+        "GET",
+        "/v1/volumes",
+        {"type": type, "plugin_id": plugin_id, "node_id": node_id, "node_pool": node_pool, **options},
+        kind="HostVolumeStub",
+    )
+
+
+def put_volumes(body: object, /, **options: Unpack[Options]) -> Request[objects.CSIVolumeCreateResponse]:
+    return Request("PUT", "/v1/volumes", options, kind="CSIVolumeCreateResponse", body=body)
+
+
+def delete_volumes_claim(claim_id: str, /, **options: Unpack[Options]) -> Request[objects.WriteResponse]:
+    return Request("DELETE", at("volumes", "claim", claim_id), options, kind="WriteResponse")
+
+
+def get_volumes_claims(
+    *,
+    job_id: str | None = None,
+    task_group: str | None = None,
+    volume_name: str | None = None,
+    **options: Unpack[Options],
+) -> Request[list[objects.TaskGroupHostVolumeClaim]]:
+    return Request(
+        "GET",
+        "/v1/volumes/claims",
+        {"job_id": job_id, "task_group": task_group, "volume_name": volume_name, **options},
+        kind="TaskGroupHostVolumeClaim",
+    )
+
+
+def get_volumes_external(
+    *, plugin_id: str | None = None, **options: Unpack[Options]
+) -> Request[objects.CSIVolumeListExternalResponse]:
+    return Request(
+        "GET", "/v1/volumes/external", {"plugin_id": plugin_id, **options}, kind="CSIVolumeListExternalResponse"
+    )
+
+
+def delete_volumes_snapshot(
+    *, plugin_id: str | None = None, snapshot_id: str | None = None, **options: Unpack[Options]
+) -> Request[None]:
+    return Request("DELETE", "/v1/volumes/snapshot", {"plugin_id": plugin_id, "snapshot_id": snapshot_id, **options})
+
+
+def get_volumes_snapshot(
+    *, plugin_id: str | None = None, **options: Unpack[Options]
+) -> Request[objects.CSISnapshotListResponse]:
+    return Request("GET", "/v1/volumes/snapshot", {"plugin_id": plugin_id, **options}, kind="CSISnapshotListResponse")
+
+
+def put_volumes_snapshot(body: object, /, **options: Unpack[Options]) -> Request[objects.CSISnapshotCreateResponse]:
+    return Request("PUT", "/v1/volumes/snapshot", options, kind="CSISnapshotCreateResponse", body=body)

@@ -1,0 +1,479 @@
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
+
+from typing import Any, TypedDict
+
+from orch.client.objects.nodes import (
+    NodeCpuResources,
+    NodeDiskResources,
+    NodeMemoryResources,
+)
+
+
+class Termination(TypedDict, total=False):
+    """How an allocation terminated. `exit_code` is for a program that waited: 0 only for success."""
+
+    Reason: str
+    Message: str
+    Task: str
+    ExitCode: int
+
+
+class Candidate(TypedDict, total=False):
+    """A node that could take the next allocation: its final score, and the parts of which that is the mean."""
+
+    NodeID: str
+    Node: str
+    Score: float
+    Scores: dict[str, float] | None
+
+
+class FilteredNodes(TypedDict, total=False):
+    """The nodes that have the same filter reasons. `nodes` names some of them."""
+
+    Obstacles: list[str] | None
+    Count: int
+    Nodes: list[str] | None
+
+
+class Suggestion(TypedDict, total=False):
+    """A suggestion. `places`: how many of the unplaced allocations would then be placed."""
+
+    Text: str
+    Places: int
+    Nodes: list[str] | None
+
+
+class Explanation(TypedDict, total=False):
+    """`placed` and `missing` count the new allocations with and without a node. `nodes` counts the whole cluster."""
+
+    Group: str
+    Nodes: int
+    Fits: int
+    Placed: int
+    Missing: int
+    Candidates: list[Candidate] | None
+    Obstacles: list[FilteredNodes] | None
+    Remedies: list[Suggestion] | None
+
+
+class Reason(TypedDict, total=False):
+    """A readable explanation of the decision about one allocation."""
+
+    AllocID: str
+    Group: str
+    Rule: str
+    Decisions: list[str] | None
+
+
+class NodeReport(TypedDict, total=False):
+    """One node's filter reasons for a group's next allocation; empty if the node is feasible."""
+
+    Group: str
+    NodeID: str
+    Obstacles: list[str] | None
+
+
+class PlacementReport(TypedDict, total=False):
+    """`reasons`: each allocation, the rule that classified it, and the decision."""
+
+    Reasons: list[Reason] | None
+    Groups: list[Explanation] | None
+    Node: list[NodeReport] | None
+
+
+class HealthProblem(TypedDict, total=False):
+    """`kind` is `failing check`, `crash loop`, `missing allocations`, or the status of a broken allocation."""
+
+    Kind: str
+    Message: str
+    AllocID: str
+    Name: str
+    Task: str
+
+
+class Health(TypedDict, total=False):
+    """`status` is `healthy`, `degraded`, `pending` or `dead`. `problems` are the newest of `problem_count`."""
+
+    Namespace: str
+    JobID: str
+    Status: str
+    Problems: list[HealthProblem] | None
+    ProblemCount: int
+
+
+class LostHistory(TypedDict, total=False):
+    """A job that has lost a part of its history. `time` is in ns."""
+
+    JobID: str
+    Namespace: str
+    Time: int
+    Reason: str
+
+
+class HistoryHealth(TypedDict, total=False):
+    """`failing_since` is in ns, and 0 while uploads succeed. `losses` are the newest 20 of `loss_count`."""
+
+    Error: str
+    FailingSince: int
+    PendingJobs: int
+    Losses: list[LostHistory] | None
+    LossCount: int
+
+
+class CollectedJob(TypedDict, total=False):
+    """A batch job that only history has. `finish_time` is in ns."""
+
+    ID: str
+    Namespace: str
+    Outcome: str
+    FinishTime: int
+
+
+class RejectedJob(TypedDict, total=False):
+    """A stored job, and the rules that it breaks."""
+
+    JobID: str
+    Status: str
+    Problems: list[str] | None
+
+
+class NamespacePlan(TypedDict, total=False):
+    """How many jobs a namespace has, and those that it would reject after an update."""
+
+    Jobs: int
+    Rejected: list[RejectedJob] | None
+
+
+class AllocFailure(TypedDict, total=False):
+    """An allocation that terminated without success, and that no later allocation has made up for."""
+
+    ID: str
+    Name: str
+    Termination: Termination
+
+
+class Outcome(TypedDict, total=False):
+    """How a job ended. `status` is `unfinished`, `complete`, `failed`, `stopped` or `unknown`."""
+
+    Status: str
+    Reason: str | None
+    Message: str
+    ExitCode: int
+    Failures: list[AllocFailure] | None
+    FailureCount: int
+
+
+class ForecastEntry(TypedDict, total=False):
+    """When a waiting job starts its next allocation. With any other `outcome` than `starts`, `start` is 0."""
+
+    Position: int
+    Namespace: str
+    JobID: str
+    Outcome: str
+    Start: int
+    Message: str
+
+
+class Forecast(TypedDict, total=False):
+    """The waiting jobs in queue order, as of `time`."""
+
+    Time: int
+    IsPartial: bool
+    HorizonDays: int
+    Assumptions: list[str] | None
+    Jobs: list[ForecastEntry] | None
+
+
+class WebhookStatus(TypedDict, total=False):
+    """A webhook, with the counts of its notifications."""
+
+    Name: str
+    Namespace: str
+    Host: str
+    Format: str
+    Pending: int
+    Delivered: int
+    Dropped: int
+    LastError: str
+
+
+class AllocatedDevice(TypedDict, total=False):
+    """Instances of one device group that a task holds."""
+
+    Vendor: str
+    Type: str
+    Name: str
+    DeviceIDs: list[str] | None
+    MemoryMB: int
+
+
+class TaskLifecycle(TypedDict, total=False):
+    """A task's lifecycle phase, needed to total the resources of tasks that do not run at the same time."""
+
+    Hook: str
+    Sidecar: bool
+
+
+class AllocState(TypedDict, total=False):
+    """An entry in the allocation's state history. `field` 0, the default, means the client status."""
+
+    Field: int | str
+    Value: str
+    Time: int
+
+
+class GangAttempt(TypedDict, total=False):
+    """What the members of one attempt of a gang share. `number` counts from 1 for each run of the job."""
+
+    Number: int
+    Size: int
+    MasterAddr: str
+    MasterPort: int
+    Restarts: list[int] | None
+
+
+class CheckState(TypedDict, total=False):
+    """A health check as its node last reported it. A node reports when a status changes, not at every run."""
+
+    Service: str
+    Check: str
+    Task: str
+    Status: str
+    Output: str
+
+
+class DrainMetadata(TypedDict, total=False):
+    """A node's most recent drain. The status is draining, complete or canceled."""
+
+    StartedAt: str
+    UpdatedAt: str
+    Status: str
+    AccessorID: str
+    Meta: dict[str, str] | None
+
+
+class NodeFault(TypedDict, total=False):
+    """The cause of a quarantine: of the card `device_id`, or else of the host."""
+
+    Source: str
+    Message: str
+    DeviceID: str
+    Evicts: bool
+    Exempt: bool
+    Time: str
+
+
+class DeviceInstance(TypedDict, total=False):
+    """One device of a group."""
+
+    ID: str
+    Healthy: bool
+    HealthDescription: str
+    Locality: dict[str, Any] | None
+
+
+class DeviceAttribute(TypedDict, total=False):
+    """A typed value that a device reports. Exactly one value field is set; `unit` is, for example, `GiB`."""
+
+    Int: int | None
+    Float: float | str | None
+    String: str | None
+    Bool: bool | None
+    Unit: str
+
+
+class DeviceGroup(TypedDict, total=False):
+    """Devices of one vendor, type and name on a node."""
+
+    Vendor: str
+    Type: str
+    Name: str
+    Instances: list[DeviceInstance] | None
+    Attributes: dict[str, DeviceAttribute] | None
+
+
+class NodeNetworkAddress(TypedDict, total=False):
+    """An address of a host network; `alias` is the name that a port's `host_network` refers to."""
+
+    Family: str
+    Alias: str
+    Address: str
+    ReservedPorts: str
+    Gateway: str
+
+
+class NodeNetwork(TypedDict, total=False):
+    """A network interface of the node with its addresses."""
+
+    Mode: str
+    Device: str
+    MacAddress: str
+    Speed: int
+    Addresses: list[NodeNetworkAddress] | None
+
+
+class Core(TypedDict, total=False):
+    """One CPU core: its NUMA node, speed in MHz, and whether it may be used."""
+
+    ID: int
+    SocketID: int
+    NodeID: int
+    Grade: str
+    MHz: int
+    BaseSpeed: int
+    MaxSpeed: int
+    GuessSpeed: int
+    Disable: bool
+
+
+class CPUTopology(TypedDict, total=False):
+    """A node's cores, for when they differ, some are disabled, or their total compute is overridden."""
+
+    NodeIDs: list[int] | None
+    Distances: list[list[int] | None] | None
+    Cores: list[Core] | None
+    BusAssociativity: dict[str, int] | None
+    OverrideTotalCompute: int
+    OverrideWitholding: int
+
+
+class Processors(TypedDict, total=False):
+    """CPU topology of a node."""
+
+    Topology: CPUTopology | None
+
+
+class ReservedNetworks(TypedDict, total=False):
+    """Ports that tasks may not use, as a string such as `22,8000-8080`."""
+
+    ReservedHostPorts: str
+
+
+class RayUsage(TypedDict, total=False):
+    """What Ray's own tasks and actors hold on a node: CPU in MHz, memory in MiB, and devices."""
+
+    CPU: int
+    MemoryMB: int
+    DeviceIDs: list[str] | None
+    DeclinedAllocs: list[str] | None
+
+
+class NodeReserved(TypedDict, total=False):
+    """The resources of a node that allocations cannot use."""
+
+    Cpu: NodeCpuResources
+    Memory: NodeMemoryResources
+    Disk: NodeDiskResources
+    Networks: ReservedNetworks
+    Ray: RayUsage | None
+
+
+class HostNetwork(TypedDict, total=False):
+    """A named host network, from a `host_network` block in the agent's configuration."""
+
+    Name: str
+    CIDR: str
+    Interface: str
+    ReservedPorts: str
+
+
+class CSIControllerInfo(TypedDict, total=False):
+    """The capabilities of a CSI controller plugin."""
+
+    SupportsCreateDelete: bool
+    SupportsAttachDetach: bool
+    SupportsListVolumes: bool
+    SupportsGetCapacity: bool
+    SupportsCreateDeleteSnapshot: bool
+    SupportsListSnapshots: bool
+    SupportsClone: bool
+    SupportsReadOnlyAttach: bool
+    SupportsExpand: bool
+    SupportsListVolumesAttachedNodes: bool
+    SupportsCondition: bool
+    SupportsGet: bool
+
+
+class Topology(TypedDict, total=False):
+    """The topology segments, such as a zone, from which a CSI volume is accessible."""
+
+    Segments: dict[str, str] | None
+
+
+class CSINodeInfo(TypedDict, total=False):
+    """The node information that a CSI node plugin reports."""
+
+    ID: str
+    MaxVolumes: int
+    AccessibleTopology: Topology | None
+    RequiresNodeStageVolume: bool
+    SupportsStats: bool
+    SupportsExpand: bool
+    SupportsCondition: bool
+
+
+class CSIInfo(TypedDict, total=False):
+    """Health of a CSI plugin on a node."""
+
+    PluginID: str
+    AllocID: str
+    Healthy: bool
+    HealthDescription: str
+    UpdateTime: str
+    Provider: str
+    ProviderVersion: str
+    RequiresControllerPlugin: bool
+    RequiresTopologies: bool
+    ControllerInfo: CSIControllerInfo | None
+    NodeInfo: CSINodeInfo | None
+
+
+class PoolSchedulerConfig(TypedDict, total=False):
+    """Scheduler settings that a node pool overrides."""
+
+    SchedulerAlgorithm: str
+    MemoryOversubscriptionEnabled: bool | None
+
+
+class VolumeCapability(TypedDict, total=False):
+    """An access mode and an attachment mode that a volume supports."""
+
+    AccessMode: str
+    AttachmentMode: str
+
+
+class TopologyRequest(TypedDict, total=False):
+    """The required and preferred topologies of a new CSI volume."""
+
+    Required: list[Topology] | None
+    Preferred: list[Topology] | None
+
+
+class NamespacePools(TypedDict, total=False):
+    """A namespace's default node pool, and the node pools that its jobs may or may not use."""
+
+    Default: str
+    Allowed: list[str] | None
+    Denied: list[str] | None
+
+
+class IdleGPURule(TypedDict, total=False):
+    """What happens to a task whose GPUs all stay below `below` percent for `after` ns: `fail` or `warn`."""
+
+    Below: int
+    After: int
+    Action: str
+
+
+class NamespacePolicy(TypedDict, total=False):
+    """Defaults and limits for a namespace's jobs. Durations are in ns, and 0 or () sets no rule."""
+
+    MaxPriority: int
+    DefaultRunDuration: int
+    MaxRunDuration: int
+    MaxMinRunDuration: int
+    ReservationTimeout: int
+    Images: list[str] | None
+    RequiredMeta: list[str] | None
+    IdleGPU: IdleGPURule | None
+    MaxStoredBytes: int

@@ -1,0 +1,76 @@
+"""A request whose response has a known type. `orch.client.api` makes requests, and any client sends them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar, cast
+
+from orch.model.path_segments import segment
+
+if TYPE_CHECKING:
+    from orch.client.base import Meta
+    from orch.client.calls import Calls
+    from orch.client.objects.shape import Keeps
+
+T = TypeVar("T", covariant=True)
+
+
+class Options(TypedDict, total=False):
+    """The query parameters that many routes share. None omits a parameter, also the client's namespace or region."""
+
+    namespace: str | None
+    region: str | None
+    history: bool
+    stale: bool | str | None
+    prefix: str | None
+    filter: str | None
+    per_page: int | None
+    next_token: str | None
+    reverse: bool
+
+
+def at(*parts: str) -> str:
+    """Build an API path. Each part is URL-quoted, so it may contain anything, such as the slashes of a job ID."""
+    return "/v1/" + "/".join(segment(part) for part in parts)
+
+
+class Request(Generic[T]):
+    """`kind` names the type in `objects` of the response or of its items, so that the type is imported only on use."""
+
+    def __init__(
+        self, method: str, path: str, params: Mapping[str, object], kind: str = "", body: object = None
+    ) -> None:
+        self.method = method
+        self.path = path
+        self.params = params
+        self.kind = kind
+        self.body = body
+
+    def send(self, client: Calls) -> T:
+        """The response as the server sent it: allocations and evaluations lack some empty fields. Raises: OrchError."""
+        return self.exchange(client)[0]
+
+    def exchange(self, client: Calls, *, index: int = 0, wait: str = "") -> tuple[T, Meta]:
+        """As `send`, with the response's metadata. With `index` this is a blocking query that lasts at most `wait`."""
+        blocking = {"index": index, "wait": wait} if index else {}
+        return client.request(self.method, self.path, self.body, {**self.params, **blocking})
+
+    def watch(self, client: Calls, wait: str) -> Iterator[T]:
+        """The response now, at each change, and whenever `wait` has passed without a change."""
+        index = 0
+        while True:
+            data, meta = self.exchange(client, index=index, wait=wait)
+            yield data
+            index = meta.index
+
+    def complete(self, data: object, keeps: Keeps | None = None) -> T:
+        """A response with every field of its type; see `shaped`."""
+        from orch.client import objects
+        from orch.client.objects.shape import keeps_everything, shaped
+
+        if not self.kind:
+            return cast(T, data)
+        kind, keeps = getattr(objects, self.kind), keeps or keeps_everything
+        return cast(
+            T, [shaped(kind, one, keeps) for one in data] if isinstance(data, list) else shaped(kind, data, keeps)
+        )
