@@ -6,6 +6,7 @@ import shlex
 
 from orch.cli.command import Call
 from orch.cli.flags import nearest
+from orch.client import api
 from orch.model.errors import Forbidden, NotFound, OrchError
 
 
@@ -31,7 +32,7 @@ def _for_token(call: Call) -> str:
     if not call.client.token:
         return f"No ACL token was sent. {suggestion}"
     try:
-        token = call.client.get("/v1/acl/token/self").data
+        token = call.send(api.get_acl_token_self())
     except (Forbidden, NotFound):
         return f"The ACL token is unknown or has expired. {suggestion}"
     except OrchError:
@@ -45,7 +46,7 @@ def _for_token(call: Call) -> str:
 def _for_namespace(call: Call) -> str:
     """A line break and the token's namespaces, if the command used the default namespace and that is not among them."""
     try:
-        names = [] if call.client.namespace else [one["Name"] for one in call.client.get("/v1/namespaces").data]
+        names = [] if call.client.namespace else [one["Name"] for one in call.send(api.get_namespaces())]
     except OrchError:
         return ""
     if not names or "default" in names:
@@ -58,10 +59,10 @@ def for_missing_job(call: Call, name: str) -> str:
     if not name or not is_wanted(call):
         return ""
     try:
-        if elsewhere := call.client.get("/v1/jobs", prefix=name, namespace="*", per_page=1).data:
+        if elsewhere := call.send(api.get_jobs(prefix=name, namespace="*", per_page=1)):
             job, namespace = elsewhere[0]["ID"], elsewhere[0]["Namespace"]
             return f'\nJob "{job}" is in another namespace: add -namespace {shlex.quote(namespace)}'
-        near = nearest(name, [job["ID"] for job in call.client.get("/v1/jobs", per_page=1000).data])
+        near = nearest(name, [job["ID"] for job in call.send(api.get_jobs(per_page=1000))])
     except OrchError:
         return ""
     return f'\nDid you mean "{near}"?' if near else ""

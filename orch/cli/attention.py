@@ -6,14 +6,13 @@ import shlex
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from orch.cli.command import Call
-from orch.cli.lookup import path
 from orch.cli.quarantine import faults_of, summary_of
 from orch.cli.render import age, short, wrapped
-from orch.model.errors import OrchError
-from orch.model.values import Json
+from orch.cli.tables import job_details
+from orch.client import api, objects
 
 MOST_SHOWN: Final = 5
 """Entries of each kind: degraded jobs, failed jobs, nodes."""
@@ -28,43 +27,47 @@ class Item(NamedTuple):
     command: tuple[str, ...]
 
 
-def job_health(call: Call, job: Json) -> Json | None:
+def job_health(call: Call, job: objects.Job) -> objects.Health | None:
     """The health of a job that is not dead; None under the name `nomad`, and from a server that derives none."""
     if call.program == "nomad" or job["Status"] == "dead":
         return None
-    health: Json | None = _optional(call, path("health", "job", job["ID"]), namespace=job["Namespace"])
-    return health
+    return call.optional(api.get_health_job(job["ID"], namespace=job["Namespace"]))
 
 
-def degraded_jobs(call: Call) -> Sequence[Json]:
+def degraded_jobs(call: Call) -> Sequence[objects.Health]:
     """The health of the degraded jobs in the command's namespace."""
-    return () if call.program == "nomad" else _optional(call, "/v1/health/jobs") or ()
+    return () if call.program == "nomad" else call.optional(api.get_health_jobs()) or ()
 
 
-def show_problems(call: Call, health: Json) -> None:
+def show_problems(call: Call, health: objects.Health) -> None:
     """Print the section of a degraded job."""
     call.title("Problems")
-    _show(call, [_problem(health, one) for one in health["Problems"]], health["ProblemCount"])
+    _show(call, [_problem(health, one) for one in health["Problems"] or ()], health["ProblemCount"])
 
 
-def show_cluster(call: Call, jobs: Sequence[Json], degraded: Sequence[Json]) -> None:
+def show_cluster(call: Call, jobs: Sequence[objects.JobListStub], degraded: Sequence[objects.Health]) -> None:
     """Print the state of the cluster, as far as the token may read it, and what needs attention."""
-    peers, nodes = _optional(call, "/v1/status/peers"), _optional(call, "/v1/nodes")
+    peers, nodes = call.optional(api.get_status_peers()), call.optional(api.get_nodes())
     parts = [f"{len(peers)} server{'s' * (len(peers) != 1)}"] if peers else []
     if nodes is not None:
         parts.append(f"nodes: {_counts(Counter(one['Status'] for one in nodes))}")
-    parts.append(f"jobs: {_counts(Counter(one.get('Outcome') or one.get('Health') or one['Status'] for one in jobs))}")
+    detail_of = job_details(degraded)
+    parts.append(f"jobs: {_counts(Counter(detail_of(one) or one['Status'] for one in jobs))}")
     call.say(f"{call.bold('Cluster')}  {'; '.join(parts)}")
     since = time.time_ns() - RECENT
     failed = [one for one in jobs if one.get("Outcome") == "failed" and one["SubmitTime"] > since]
     failed.sort(key=lambda one: -one["ModifyIndex"])
     broken = [one for one in nodes or () if one["Status"] in ("down", "disconnected")]
     faulty = [one for one in nodes or () if one["Status"] != "down" and faults_of(one)]
-    history = _optional(call, "/v1/history/health") or {}
+    history = call.optional(api.get_history_health()) or {}
     items = [
         *_history(history),
         *(Item(summary_of(one), ("node", "status", short(one["ID"]))) for one in faulty[:MOST_SHOWN]),
-        *(_problem(one, one["Problems"][0], f"{one['JobID']} is degraded: ") for one in degraded[:MOST_SHOWN]),
+        *(
+            _problem(one, one["Problems"][0], f"{one['JobID']} is degraded: ")
+            for one in degraded[:MOST_SHOWN]
+            if one["Problems"]
+        ),
         *_failures(call, failed[:MOST_SHOWN]),
         *(
             Item(f"node {one['Name']} is {one['Status']}", ("node", "status", short(one["ID"])))
@@ -86,19 +89,19 @@ def _space(namespace: str) -> tuple[str, ...]:
     return () if namespace == "default" else ("-namespace", namespace)
 
 
-def _problem(health: Json, problem: Json, prefix: str = "") -> Item:
+def _problem(health: objects.Health, problem: objects.HealthProblem, prefix: str = "") -> Item:
     space = _space(health["Namespace"])
     if not problem["AllocID"]:
         return Item(prefix + problem["Message"], ("eval", "explain", *space, health["JobID"]))
     alloc = short(problem["AllocID"])
     if problem["Kind"] == "crash loop":
-        command = ("alloc", "logs", *space, "-stderr", alloc, problem["Task"])
+        command: tuple[str, ...] = ("alloc", "logs", *space, "-stderr", alloc, problem["Task"])
     else:
         command = ("alloc", "status", *space, alloc)
     return Item(f"{prefix}{problem['Name']} ({problem['Kind']}): {problem['Message']}", command)
 
 
-def _history(health: Json) -> Iterator[Item]:
+def _history(health: objects.HistoryHealth) -> Iterator[Item]:
     if health.get("FailingSince"):
         waiting = f"{health['PendingJobs']} job{'s' * (health['PendingJobs'] != 1)}"
         text = f"uploads to the archive began to fail {age(health['FailingSince'])}; history of {waiting} is waiting"
@@ -108,9 +111,9 @@ def _history(health: Json) -> Iterator[Item]:
         yield Item(f"{loss['JobID']} lost a part of its history {age(loss['Time'])}: {loss['Reason']}", command)
 
 
-def _failures(call: Call, jobs: Sequence[Json]) -> Iterator[Item]:
+def _failures(call: Call, jobs: Sequence[objects.JobListStub]) -> Iterator[Item]:
     for job in jobs:
-        outcome = _optional(call, path("outcome", "job", job["ID"]), namespace=job["Namespace"]) or {}
+        outcome = call.optional(api.get_outcome_job(job["ID"], namespace=job["Namespace"])) or {}
         ends = [one["Termination"] for one in outcome.get("Failures") or ()]
         verb = "logs" if any(one["Task"] and one["Reason"] != "start failure" for one in ends) else "status"
         text = f"{job['ID']} failed: {outcome['Message']}" if outcome else f"{job['ID']} failed"
@@ -122,10 +125,3 @@ def _show(call: Call, items: Sequence[Item], total: int) -> None:
         call.say(f"{wrapped(' '.join(text.split()))}\n    {shlex.join((call.program, *command))}")
     if total > len(items):
         call.say(f"and {total - len(items)} more")
-
-
-def _optional(call: Call, where: str, **params: str) -> Any:
-    try:
-        return call.client.get(where, **params).data
-    except OrchError:  # the token may not read it, or the server is of an earlier release
-        return None

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from orch.cli.command import Call
 from orch.cli.render import size
-from orch.model.values import Json
+from orch.client import objects
 
 BAR_WIDTH: Final = 24
 ACCELERATORS: Final = ("gpu", "tpu")
@@ -31,9 +31,9 @@ class NodeLoad(NamedTuple):
     capacity: Amounts
 
 
-def node_loads(nodes: Iterable[Json], allocs: Iterable[Json]) -> list[NodeLoad]:
+def node_loads(nodes: Iterable[objects.NodeListStub], allocs: Iterable[objects.AllocationListStub]) -> list[NodeLoad]:
     """The ready nodes, fullest first. Both lists must have been requested with `resources=true`."""
-    by_node: dict[str, list[Json]] = {}
+    by_node: dict[str, list[objects.AllocationListStub]] = {}
     for alloc in allocs:
         if alloc["ClientStatus"] in ("pending", "running"):
             by_node.setdefault(alloc["NodeID"], []).append(alloc)
@@ -41,13 +41,14 @@ def node_loads(nodes: Iterable[Json], allocs: Iterable[Json]) -> list[NodeLoad]:
     return sorted(loads, key=lambda one: (-max(map(share, one.held, one.capacity)), one.name))
 
 
-def _load(node: Json, allocs: list[Json]) -> NodeLoad:
+def _load(node: objects.NodeListStub, allocs: list[objects.AllocationListStub]) -> NodeLoad:
     has, reserved = node["NodeResources"], node["ReservedResources"]
     ray = reserved.get("Ray") or {}
     groups = (group for group in has.get("Devices") or () if group["Type"] in ACCELERATORS)
     gpus = {one["ID"] for group in groups for one in group["Instances"] or ()}
-    tasks = [task for alloc in allocs for task in ((alloc.get("AllocatedResources") or {}).get("Tasks") or {}).values()]
-    taken = {name for task in tasks for device in task.get("Devices") or () for name in device["DeviceIDs"]}
+    allocated = filter(None, (alloc.get("AllocatedResources") for alloc in allocs))
+    tasks = [task for one in allocated for task in (one["Tasks"] or {}).values()]
+    taken = {name for task in tasks for device in task.get("Devices") or () for name in device["DeviceIDs"] or ()}
     held = Amounts(
         ray.get("CPU", 0) + sum(task["Cpu"]["CpuShares"] for task in tasks),
         ray.get("MemoryMB", 0) + sum(task["Memory"]["MemoryMB"] for task in tasks),
@@ -59,6 +60,12 @@ def _load(node: Json, allocs: list[Json]) -> NodeLoad:
         len(gpus),
     )
     return NodeLoad(node["ID"], node["Name"], len(allocs), held, capacity)
+
+
+def cpu_and_memory(usage: objects.ResourceUsage) -> tuple[float, int]:
+    """The MHz and the bytes that a task or an allocation uses; 0 for what its driver does not measure."""
+    cpu, memory = usage.get("CpuStats"), usage.get("MemoryStats")
+    return cpu["TotalTicks"] if cpu else 0, memory["Usage"] or memory["RSS"] if memory else 0
 
 
 def share(part: float, whole: float) -> float:

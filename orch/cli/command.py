@@ -4,7 +4,7 @@
     def status(call: Call) -> None:
         "Show one job."      # the docstring is the help text
         with call.trying("Error: cannot get the jobs"):
-            jobs, _ = call.client.get("/v1/jobs")
+            jobs = call.read(api.get_jobs())
         call.say(table(...))
 
 A command returns its exit code (None: 0), or raises `Failure`.
@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from orch.cli import tree
 from orch.cli.failure import Failure, said
@@ -29,7 +29,10 @@ from orch.client.environment import variable
 from orch.model.errors import OrchError
 
 if TYPE_CHECKING:
+    from orch.client.request import Request
     from orch.client.sync_client import Client
+
+T = TypeVar("T")
 
 COMMON: Final = (
     Flag("address", "URL of the HTTP API. Overrides ORCH_ADDR and NOMAD_ADDR.", "", "addr"),
@@ -183,11 +186,22 @@ class Call:
         """The requested namespace; empty for the default namespace."""
         return self.text("namespace") or self.variable("NAMESPACE")
 
-    def read(self, kind: str, path: str, **params: Any) -> Any:
-        """GET an object of this kind, or a list of objects in display order, with every field present."""
-        from orch.cli.shapes import in_order, shaped
+    def send(self, request: Request[T]) -> T:
+        """The response to a request, as the server sent it."""
+        return request.send(self.client)
 
-        return in_order(kind, shaped(kind, self.client.get(path, **params).data))
+    def read(self, request: Request[T]) -> T:
+        """The response with every released field present, and lists in display order."""
+        from orch.cli.shapes import shown
+
+        return shown(request, self.send(request))
+
+    def optional(self, request: Request[T]) -> T | None:
+        """As `send`, but None for any error, such as a missing permission or a server of an earlier release."""
+        try:
+            return self.send(request)
+        except OrchError:
+            return None
 
     def variable(self, name: str) -> str:
         """The environment variable ORCH_<name>, or else NOMAD_<name>."""

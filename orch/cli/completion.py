@@ -14,6 +14,7 @@ from orch.cli.app import Group, Leaf, node
 from orch.cli.command import COMMON, Call
 from orch.cli.flags import parse
 from orch.cli.lookup import HEX
+from orch.client import api
 from orch.model.errors import OrchError
 
 CONTEXTS: Final = {
@@ -78,16 +79,15 @@ def _ids(name: str, prefix: str) -> list[str]:
     try:
         client = Call(name, parse(COMMON, ())).client
         client.timeout = SECONDS
+        begins = f"Name matches {json.dumps('^' + re.escape(prefix))}"
         if context == "allocs" and not HEX.issuperset(prefix):
-            begins = f"Name matches {json.dumps('^' + re.escape(prefix))}"
-            return sorted({one["Name"] for one in client.get("/v1/allocations", filter=begins, per_page=MOST).data})
+            return sorted({one["Name"] for one in api.get_allocations(filter=begins, per_page=MOST).send(client)})
         names = []
         if context == "nodes" and prefix:
-            begins = f"Name matches {json.dumps('^' + re.escape(prefix))}"
-            names = sorted({one["Name"] for one in client.get("/v1/nodes", filter=begins, per_page=MOST).data})
+            names = sorted({one["Name"] for one in api.get_nodes(filter=begins, per_page=MOST).send(client)})
             if not HEX.issuperset(prefix):
                 return names
-        found = client.post("/v1/search", {"Prefix": prefix, "Context": context}).data
+        found = api.put_search({"Prefix": prefix, "Context": context}).send(client)
     except OrchError:
         return []
     return sorted((found["Matches"] or {}).get(context) or ()) + names

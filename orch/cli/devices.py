@@ -6,19 +6,21 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from orch.cli.render import short
-from orch.model.values import Json
+from orch.client import objects
 
 HEAD: Final = ("Device", "Model", "Holder", "Utilization", "Memory", "Temperature", "Health")
 
 
-def device_rows(groups: Iterable[Json] | None, allocs: Sequence[Json]) -> list[tuple[str, ...]]:
+def device_rows(
+    groups: Iterable[objects.DeviceGroupStats] | None, allocs: Sequence[objects.Allocation]
+) -> list[tuple[str, ...]]:
     """One row under `HEAD` for each device. `allocs` are the allocations whose jobs the user may see."""
     jobs = {alloc["ID"]: alloc["JobID"] for alloc in allocs}
     return [
         (
             name,
             f"{group['Vendor']}/{group['Type']}/{group['Name']}",
-            _holders(device, jobs),
+            _users(device, jobs),
             *(_measurement(device, key) for key in ("GPU utilization", "Memory state", "Temperature")),
             "healthy" if device.get("Healthy", True) else device["HealthDescription"] or "unhealthy",
         )
@@ -27,17 +29,17 @@ def device_rows(groups: Iterable[Json] | None, allocs: Sequence[Json]) -> list[t
     ]
 
 
-def _holders(device: Json, jobs: Mapping[str, str]) -> str:
+def _users(device: objects.DeviceStats, jobs: Mapping[str, str]) -> str:
     names = []
-    for holder in device.get("Holders") or ():
-        share = f", {holder['MemoryMB']} MiB" if holder["MemoryMB"] else ""
-        names.append(f"{jobs.get(holder['AllocID'], 'allocation')} ({short(holder['AllocID'])}{share})")
+    for user in device.get("Holders") or ():
+        share = f", {user['MemoryMB']} MiB" if user["MemoryMB"] else ""
+        names.append(f"{jobs.get(user['AllocID'], 'allocation')} ({short(user['AllocID'])}{share})")
     return ", ".join(names) or ("Ray" if device.get("HeldByRay") else "-")
 
 
-def _measurement(device: Json, key: str) -> str:
+def _measurement(device: objects.DeviceStats, key: str) -> str:
     value = ((device.get("Stats") or {}).get("Attributes") or {}).get(key)
     if not value:
         return "-"
-    keys = ("IntNumeratorVal", "FloatNumeratorVal", "IntDenominatorVal", "FloatDenominatorVal", "StringVal")
-    return f"{'/'.join(str(value[key]) for key in keys if value.get(key) is not None)} {value['Unit']}".rstrip()
+    keys: Final = ("IntNumeratorVal", "FloatNumeratorVal", "IntDenominatorVal", "FloatDenominatorVal", "StringVal")
+    return f"{'/'.join(str(value[name]) for name in keys if value.get(name) is not None)} {value['Unit']}".rstrip()

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from orch.cli.render import table
-from orch.model.values import Json
+from orch.client import objects
 
 MOST_LINES: Final = 12
 SCORERS: Final = (
@@ -15,12 +15,12 @@ SCORERS: Final = (
 """Scorers in column order."""
 
 
-def explanation(group: Json) -> str:
+def explanation(group: objects.Explanation) -> str:
     """The explanation for one task group."""
     return "\n\n".join(_parts(group))
 
 
-def _parts(group: Json) -> Iterator[str]:
+def _parts(group: objects.Explanation) -> Iterator[str]:
     placed, missing, nodes = group["Placed"], group["Missing"], group["Nodes"]
     if missing:
         yield f"Group {group['Group']!r}: {placed} of {placed + missing} new allocations can be placed"
@@ -36,7 +36,7 @@ def _parts(group: Json) -> Iterator[str]:
         yield f"  {group['Fits']} of {nodes} nodes could take one more, but not all that are missing"
     reasons = group["Obstacles"] or []
     if reasons and (missing or not placed):
-        rows = [(line["Count"], "; ".join(line["Obstacles"]), _some(line)) for line in reasons[:MOST_LINES]]
+        rows = [(line["Count"], "; ".join(line["Obstacles"] or ()), _some(line)) for line in reasons[:MOST_LINES]]
         lines = table((("Nodes", "Reason", "Examples"), *rows), indent=2).splitlines()
         if len(reasons) > MOST_LINES:
             rest = sum(line["Count"] for line in reasons[MOST_LINES:])
@@ -46,7 +46,7 @@ def _parts(group: Json) -> Iterator[str]:
         yield _indented(["Suggestions:", *(_suggestion(one, missing) for one in group["Remedies"])])
 
 
-def _ranking(candidates: Iterable[Json]) -> str:
+def _ranking(candidates: Iterable[objects.Candidate]) -> str:
     """A table of the best nodes, with a column for each scorer that applies."""
     candidates = list(candidates)
     used = [name for name in SCORERS if any((one["Scores"] or {}).get(name) for one in candidates)]
@@ -57,13 +57,13 @@ def _ranking(candidates: Iterable[Json]) -> str:
     return table((("Best nodes", "Score", *used), *rows), indent=2)
 
 
-def _some(line: Json) -> str:
+def _some(line: objects.FilteredNodes) -> str:
     """Up to three node names, with an ellipsis if there are more."""
     names = line["Nodes"] or []
     return ", ".join(names[:3]) + (", ..." if line["Count"] > min(len(names), 3) else "")
 
 
-def _suggestion(one: Json, missing: int) -> str:
+def _suggestion(one: objects.Suggestion, missing: int) -> str:
     places = (
         "then all can be placed" if one["Places"] >= missing else f"then {one['Places']} of {missing} can be placed"
     )

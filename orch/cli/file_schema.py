@@ -13,7 +13,7 @@ Schema: TypeAlias = Mapping[str, Any]
 """Key to type: `str`, `bool`, `float`, `list` or `dict` (of strings), a block's schema, or `[schema]` (repeats)."""
 
 
-def checked(call: Call, data: Mapping[str, Any], schema: Schema, path: str = "") -> dict[str, Any]:
+def checked(call: Call, data: Mapping[str, object], schema: Schema, path: str = "") -> dict[str, Any]:
     """The data with each value converted to its type. Unknown keys are dropped with a warning. Raises: Failure."""
     result = {}
     for key, value in data.items():
@@ -24,7 +24,7 @@ def checked(call: Call, data: Mapping[str, Any], schema: Schema, path: str = "")
     return result
 
 
-def check_api_json(call: Call, data: Mapping[str, Any], kind: str) -> None:
+def check_api_json(call: Call, data: Mapping[str, object], kind: str) -> None:
     """Warn about top-level keys that the API object of this kind does not have. The server checks the values."""
     from orch.client import objects
 
@@ -61,7 +61,7 @@ def _converted(call: Call, value: Any, kind: Any, path: str) -> Any:
         raise Failure(f'Error: "{path}" must be a block')
     if isinstance(kind, list):
         return [checked(call, one, kind[0], f"{path}.") for one in blocks]
-    merged: dict[str, Any] = {}
+    merged: dict[str, object] = {}
     for key, inner in (item for one in blocks for item in one.items()):
         if merged.setdefault(key, inner) != inner:
             raise Failure(f'Error: "{path}.{key}" is set twice')

@@ -5,7 +5,6 @@ from __future__ import annotations
 import codecs
 import json
 import sys
-from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -54,14 +53,14 @@ def block_of(text: str, where: str, block: str, *, is_json: bool = False) -> dic
         data = _from_hcl1(text, where, block)
     if block not in data:
         return data
-    if len(data) > 1 or not isinstance(data[block], dict):
+    if len(data) > 1 or not isinstance(inner := data[block], dict):
         raise Failure(f"Error: cannot read {where}: expected exactly one `{block}` block and nothing outside it")
-    return dict(data[block])
+    return inner
 
 
-def _from_json(text: str, where: str) -> dict[str, Any]:
-    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        found: dict[str, Any] = {}
+def _from_json(text: str, where: str) -> dict[str, object]:
+    def unique(pairs: list[tuple[str, object]]) -> dict[str, object]:
+        found: dict[str, object] = {}
         for key, value in pairs:
             if found.setdefault(key, value) is not value and found[key] != value:  # NaN differs from itself
                 raise ValueError(f'"{key}" is set twice')
@@ -76,12 +75,12 @@ def _from_json(text: str, where: str) -> dict[str, Any]:
     return data
 
 
-def _add_block(name: str, block: Mapping[str, Any], *, into: dict[str, Any]) -> None:
+def _add_block(name: str, block: object, *, into: dict[str, object]) -> None:
     before = into.get(name)
     into[name] = block if before is None else [*(before if isinstance(before, list) else [before]), block]
 
 
-def _from_hcl2(text: str, where: str) -> dict[str, Any] | None:
+def _from_hcl2(text: str, where: str) -> dict[str, object] | None:
     """The data, with expressions evaluated; None if the text is not valid HCL 2."""
     from orch.lang.hcl.diagnostics import Diagnostics
     from orch.lang.hcl.parse import parse_hcl
@@ -93,12 +92,12 @@ def _from_hcl2(text: str, where: str) -> dict[str, Any] | None:
     return None if found.has_errors else data
 
 
-def _evaluated(body: Body, *, into: Diagnostics) -> dict[str, Any]:
+def _evaluated(body: Body, *, into: Diagnostics) -> dict[str, object]:
     from orch.lang.hcl.evaluate import evaluate
     from orch.lang.hcl.scope import Scope
     from orch.lang.hcl.to_json import json_text
 
-    data: dict[str, Any] = {}
+    data: dict[str, object] = {}
     for attribute in body.attributes:
         value = evaluate(attribute.expression, Scope({}, keeps_unknown=False), into=into)
         data[attribute.name] = json.loads(json_text(value)) if value.is_wholly_known else None
@@ -108,14 +107,14 @@ def _evaluated(body: Body, *, into: Diagnostics) -> dict[str, Any]:
     return data
 
 
-def _from_hcl1(text: str, where: str, block: str) -> dict[str, Any]:
+def _from_hcl1(text: str, where: str, block: str) -> dict[str, object]:
     """Most such files are HCL 1, which allows quoted keys and takes `${attr.kernel.name}` literally."""
     from orch.agent.config.syntax import Block, ConfigError, parse
 
     def plain(value: Value) -> Any:
         if not isinstance(value, Block):
             return [plain(one) for one in value] if isinstance(value, list) else value
-        data: dict[str, Any] = {}
+        data: dict[str, object] = {}
         for key, inner, line in value.items:
             if isinstance(inner, Block):
                 _add_block(key, plain(inner), into=data)
@@ -124,7 +123,7 @@ def _from_hcl1(text: str, where: str, block: str) -> dict[str, Any]:
         return data
 
     try:
-        data: dict[str, Any] = plain(parse(text.encode(), where))
+        data: dict[str, object] = plain(parse(text.encode(), where))
     except ConfigError as error:
         raise Failure(f"Error: cannot read {error}") from None
     if isinstance(outer := data.get(block), dict) and len(outer) == 1:

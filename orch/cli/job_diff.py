@@ -6,10 +6,14 @@ Markers (`+`, `-`, `+/-`) and field names are aligned within a block.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
-Json = Mapping[str, Any]
+if TYPE_CHECKING:
+    from orch.client import objects
+
+    Block = objects.JobDiff | objects.TaskGroupDiff | objects.TaskDiff | objects.ObjectDiff
+
 Colour = Callable[[str, str], str]
 
 MARKERS: Final = {"Added": ("+ ", "32"), "Deleted": ("- ", "31"), "Edited": ("+/- ", "93")}
@@ -28,12 +32,12 @@ _COLOURS: Final = {
 }
 
 
-def job_diff(diff: Json, colour: Colour, *, verbose: bool = False) -> str:
+def job_diff(diff: objects.JobDiff, colour: Colour, *, verbose: bool = False) -> str:
     """The diff as text. `verbose` expands added and removed task groups and tasks."""
     return _Text(colour, verbose).job(diff)
 
 
-def _width(*parts: Sequence[Json] | None) -> int:
+def _width(*parts: Sequence[Block | objects.FieldDiff] | None) -> int:
     """The width of the marker column."""
     return max((len(MARKERS.get(one["Type"], ("", ""))[0]) for part in parts for one in part or ()), default=0)
 
@@ -43,7 +47,7 @@ class _Text:
         self._colour = colour
         self._verbose = verbose
 
-    def job(self, diff: Json) -> str:
+    def job(self, diff: objects.JobDiff) -> str:
         groups = diff["TaskGroups"] or ()
         width = _width(diff["Fields"], diff["Objects"], groups)
         lines = [self._marker(diff, 0) + self._colour(f'Job: "{diff["ID"]}"', "1")]
@@ -52,7 +56,7 @@ class _Text:
         blocks = ["\n".join(self._group(group, width)) for group in groups]
         return "\n".join([*lines, "\n\n".join(blocks)] if blocks else lines)
 
-    def _group(self, group: Json, width: int) -> Iterator[str]:
+    def _group(self, group: objects.TaskGroupDiff, width: int) -> Iterator[str]:
         updates = ", ".join(
             self._colour(f"{count} {kind}", _COLOURS.get(kind, "0"))
             for kind, count in sorted((group["Updates"] or {}).items())
@@ -67,34 +71,34 @@ class _Text:
         for task in tasks:
             yield from self._task(task, start, inner)
 
-    def _task(self, task: Json, start: int, width: int) -> Iterator[str]:
+    def _task(self, task: objects.TaskDiff, start: int, width: int) -> Iterator[str]:
         title = self._colour(f'Task: "{task["Name"]}"', "1")
         yield " " * start + self._marker(task, width) + title + self._notes(task)
         if task["Type"] == "Edited" or (task["Type"] in MARKERS and self._verbose):
             yield from self._content(task, start + 2, _width(task["Fields"], task["Objects"]))
 
-    def _content(self, block: Json, start: int, width: int) -> Iterator[str]:
+    def _content(self, block: Block, start: int, width: int) -> Iterator[str]:
         """The fields and inner blocks of a block."""
         fields = block["Fields"] or ()
         longest = max((len(one["Name"]) for one in fields), default=0)
         for one in fields:
             name = f"{one['Name']}: ".ljust(longest + 2)
             yield " " * start + self._marker(one, width) + name + _change(one) + self._notes(one)
-        for one in block["Objects"] or ():
-            yield " " * start + self._marker(one, width) + one["Name"] + " {"
-            padding = width - len(MARKERS.get(one["Type"], ("", ""))[0])
-            yield from self._content(one, start + padding + 2, _width(one["Fields"], one["Objects"]))
+        for inner in block["Objects"] or ():
+            yield " " * start + self._marker(inner, width) + inner["Name"] + " {"
+            padding = width - len(MARKERS.get(inner["Type"], ("", ""))[0])
+            yield from self._content(inner, start + padding + 2, _width(inner["Fields"], inner["Objects"]))
             yield " " * (start + width) + "}"
 
-    def _marker(self, one: Json, width: int) -> str:
+    def _marker(self, one: Block | objects.FieldDiff, width: int) -> str:
         text, code = MARKERS.get(one["Type"], ("", ""))
         return self._colour(text, code) + " " * (width - len(text))
 
-    def _notes(self, one: Json) -> str:
+    def _notes(self, one: objects.FieldDiff | objects.TaskDiff) -> str:
         notes = ", ".join(self._colour(note, _COLOURS.get(note, "0")) for note in one.get("Annotations") or ())
         return f" ({notes})" if notes else ""
 
 
-def _change(field: Json) -> str:
+def _change(field: objects.FieldDiff) -> str:
     old, new = (json.dumps(field[name], ensure_ascii=False) for name in ("Old", "New"))
     return f"{old} => {new}" if field["Type"] == "Edited" else old if field["Type"] == "Deleted" else new

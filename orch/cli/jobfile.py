@@ -18,6 +18,7 @@ from orch.cli.wrong_file import JobFile, format_problems
 from orch.jobfiles import NoJobFile, host_at, read_text, take_text
 
 if TYPE_CHECKING:
+    from orch.client.request import Options
     from orch.model.errors import Problem
 
 FETCH_SECONDS: Final = 30
@@ -155,7 +156,7 @@ def _with_prefix(environment: Mapping[str, str]) -> dict[str, str]:
     return found
 
 
-def _with_flags(call: Call, job: dict[str, Any]) -> dict[str, Any]:
+def _with_flags(call: Call, job: dict[str, object]) -> dict[str, object]:
     """The job with the fields that flags set."""
     for flag, field in (("vault-namespace", "VaultNamespace"), ("consul-namespace", "ConsulNamespace")):
         if call.has(flag) and call.text(flag):
@@ -163,6 +164,11 @@ def _with_flags(call: Call, job: dict[str, Any]) -> dict[str, Any]:
     return job
 
 
-def place_of(job: Mapping[str, Any]) -> dict[str, str]:
+def place_of(job: Mapping[str, Any]) -> Options:
     """The namespace and region that the job sets, which take precedence over flags."""
-    return {name.lower(): job[name] for name in ("Namespace", "Region") if job.get(name)}
+    place: Options = {}
+    if job.get("Namespace"):
+        place["namespace"] = job["Namespace"]
+    if job.get("Region"):
+        place["region"] = job["Region"]
+    return place

@@ -2,26 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import pairwise
-from typing import Any, NamedTuple
+from typing import NamedTuple, TypeVar
 
 from orch.cli.advice import for_missing_job
 from orch.cli.command import Call
 from orch.cli.failure import Failure
-from orch.cli.shapes import shaped
-from orch.cli.tables import alloc_list, deployment_list, job_list, node_list
+from orch.cli.tables import alloc_list, deployment_list, job_list, name_list, node_list
+from orch.client import api, objects
+from orch.client.request import Request
 from orch.model.errors import NotFound, OrchError
-from orch.model.path_segments import segment
-from orch.model.values import Json
+
+T = TypeVar("T")
+Named = TypeVar("Named", bound="objects.Namespace | objects.NodePool | objects.QuotaSpec")
 
 ID_LENGTH = 36
 HEX = frozenset("0123456789abcdefABCDEF-")
 
 
-def path(*parts: str) -> str:
-    """An API path with each part escaped; a job ID may contain slashes."""
-    return "/v1/" + "/".join(segment(part) for part in parts)
+def only(
+    found: Sequence[T], missing: str, plural: str, listing: Callable[[], str], exact: Sequence[T] = (), key: str = "ID"
+) -> T:
+    """The only object that a prefix has found, or else the only `exact` match.
+
+    Raises: Failure, with the text `missing` if there is no object, and with the `listing` if there are several.
+    """
+    if not found:
+        raise Failure(missing)
+    if len(found) > 1 and len(exact) != 1:
+        raise Failure(f"Several {plural} have this prefix; type more of the {key}\n\n{listing()}")
+    return (exact or found)[0]
+
+
+def find_named(call: Call, found: Sequence[Named], noun: str) -> Named:
+    """The namespace, node pool or quota that the first argument names, of those that have this prefix."""
+    missing = f'No {noun} starts with "{call.args[0]}": see `{call.program} {noun} list`'
+    exact = [one for one in found if one["Name"] == call.args[0]]
+    return only(found, missing, f"{noun}s", lambda: name_list(found), exact, "name")
 
 
 class Located(NamedTuple):
@@ -37,7 +56,12 @@ class Located(NamedTuple):
 
 
 def find_job(
-    call: Call, prefix: str, *, kind: str = "", block: str = "", fits: Callable[[Json], bool] | None = None
+    call: Call,
+    prefix: str,
+    *,
+    kind: str = "",
+    block: str = "",
+    fits: Callable[[objects.JobListStub], bool] | None = None,
 ) -> tuple[str, str]:
     """The ID and namespace of the job with this ID, or of the only job with this prefix.
 
@@ -52,12 +76,16 @@ def find_job(
 
 
 def locate_job(
-    call: Call, prefix: str, *, kind: str = "", block: str = "", fits: Callable[[Json], bool] | None = None
+    call: Call,
+    prefix: str,
+    *,
+    kind: str = "",
+    block: str = "",
+    fits: Callable[[objects.JobListStub], bool] | None = None,
 ) -> Located:
     """As `find_job`, but also finds a job that has not reached a region, and does not change the command's region."""
     with call.trying(f'Error: cannot look up job "{prefix}"'):
-        listed = call.client.get("/v1/jobs", prefix=prefix).data
-    found = shaped("JobListStub", listed)
+        found = call.send(api.get_jobs(prefix=prefix))
     is_exact = any(job["ID"] == prefix for job in found)
     if not kind and not is_exact and (past := collected_job(call, prefix, takes_prefix=not found)):
         return past
@@ -73,7 +101,7 @@ def locate_job(
     exact = [job for job in jobs if job["ID"] == prefix]
     if len(exact) == 1 or len(jobs) == 1:
         job = (exact or jobs)[0]
-        region = listed[found.index(job)].get("OverflowRegion")
+        region = job.get("OverflowRegion")
         return Located(job["ID"], job["Namespace"], region or "", job["StatusDescription"] if region == "" else "")
     raise Failure(
         f'Several jobs start with "{prefix}"; type more of the ID\n\n{job_list(jobs, with_namespace=has_all)}'
@@ -83,7 +111,7 @@ def locate_job(
 def collected_job(call: Call, prefix: str, *, takes_prefix: bool) -> Located | None:
     """A garbage-collected job that history has. Later requests of the command read its final record."""
     try:
-        found = call.client.get("/v1/history/jobs", prefix=prefix).data if prefix and call.program != "nomad" else []
+        found = call.send(api.get_history_jobs(prefix=prefix)) if prefix and call.program != "nomad" else []
     except OrchError:
         return None
     fitting = [one for one in found if one["ID"] == prefix] or (found if takes_prefix else [])
@@ -101,7 +129,7 @@ def collected_job(call: Call, prefix: str, *, takes_prefix: bool) -> Located | N
 def _in_other_regions(call: Call, job_id: str) -> Located | None:
     """A multi-region job that this region coordinates, or whose rollout has not reached this region."""
     try:
-        rows = call.client.get(path("multiregion", "job", job_id)).data["Regions"]
+        rows = call.send(api.get_multiregion_job(job_id))["Regions"]
     except OrchError:
         return None
     if all(row["JobVersion"] is None and row["Status"] == "stopped" for row in rows):  # it was purged
@@ -131,7 +159,7 @@ def is_name(text: str) -> bool:
     return text.endswith("]") and "[" in text
 
 
-def find_alloc(call: Call, prefix: str) -> Json:
+def find_alloc(call: Call, prefix: str) -> objects.Allocation:
     """The allocation with this ID prefix, or the newest allocation named `job.group[index]`."""
     call.client.history = call.program != "nomad"
     if is_name(prefix):
@@ -143,27 +171,21 @@ def find_alloc(call: Call, prefix: str) -> Json:
             advice = f"`{call.program} job logs {prefix}` prints the logs of a whole job"
         raise Failure(f'"{prefix}" is not an allocation: use an ID prefix or job.group[0]. {advice}')
     with call.trying("Error: cannot get the allocation"):
-        found = call.read("AllocationListStub", "/v1/allocations", prefix=begin, namespace=call.namespace or "*")
-    if not found:
-        raise Failure(f'No allocation starts with "{begin}"')
-    if len(found) > 1:
-        listed = alloc_list(found, full_ids=bool(call.parsed.flags.get("verbose")))
-        raise Failure(f"Several allocations have this prefix; type more of the ID\n\n{listed}")
-    with call.trying("Error: cannot get the allocation"):
-        alloc: Json = call.read("Allocation", path("allocation", found[0]["ID"]), namespace=found[0]["Namespace"])
-    return alloc
+        found = call.read(api.get_allocations(prefix=begin, namespace=call.namespace or "*"))
+        listing = partial(alloc_list, found, full_ids=bool(call.parsed.flags.get("verbose")))
+        stub = only(found, f'No allocation starts with "{begin}"', "allocations", listing)
+        return call.read(api.get_allocation(stub["ID"], namespace=stub["Namespace"]))
 
 
-def _by_name(call: Call, name: str) -> Json:
+def _by_name(call: Call, name: str) -> objects.Allocation:
     job = name[: name.rindex("[")].rpartition(".")[0]
     with call.trying("Error: cannot get the allocation"):
-        found = call.read("AllocationListStub", path("job", job, "allocations"))
+        found = call.read(api.get_job_allocations(job))
         named = [one for one in found if one["Name"] == name]
         if not named:
             raise Failure(f"Job {job!r} has no allocation {name!r}")
         newest = max(named, key=lambda one: (one["ClientStatus"] == "running", one["CreateIndex"]))
-        alloc: Json = call.read("Allocation", path("allocation", newest["ID"]))
-    return alloc
+        return call.read(api.get_allocation(newest["ID"]))
 
 
 def find_node(call: Call, prefix: str, what: str = "Error: cannot get the node", noun: str = "prefix or id") -> str:
@@ -172,38 +194,28 @@ def find_node(call: Call, prefix: str, what: str = "Error: cannot get the node",
     takes_names = call.program != "nomad"
     with call.trying(what):
         is_id = HEX.issuperset(prefix) or not takes_names
-        nodes = call.read("NodeListStub", "/v1/nodes", prefix=begin) if is_id else []
+        nodes = call.read(api.get_nodes(prefix=begin)) if is_id else []
         if not nodes and takes_names:
-            nodes = [node for node in call.read("NodeListStub", "/v1/nodes") if node["Name"] == prefix]
-    if not nodes and takes_names:
-        raise Failure(f'No node has the ID or name "{prefix}": see `{call.program} node status`')
-    if not nodes:
-        raise Failure(f'No node has the {noun} "{begin}"')
-    if len(nodes) > 1:
-        raise Failure(f"Several nodes have this prefix; type more of the ID\n\n{node_list(nodes, verbose=True)}")
-    return str(nodes[0]["ID"])
+            nodes = [node for node in call.read(api.get_nodes()) if node["Name"] == prefix]
+    missing = f'the ID or name "{prefix}": see `{call.program} node status`' if takes_names else f'the {noun} "{begin}"'
+    return only(nodes, f"No node has {missing}", "nodes", lambda: node_list(nodes, verbose=True))["ID"]
 
 
-def find_deployment(call: Call, prefix: str) -> Json:
+def find_deployment(call: Call, prefix: str) -> objects.Deployment:
     """The deployment with this ID prefix."""
     check_id(call, prefix, "deployment", "deployment list")
     with call.trying("Error: cannot get the deployment"):
         if len(prefix) == ID_LENGTH:
-            deployment: Json = call.read("Deployment", path("deployment", prefix))
-            return deployment
+            return call.read(api.get_deployment(prefix))
         begin = even(prefix)
-        found = call.read("Deployment", "/v1/deployments", prefix=begin)
-    if not found:
-        raise Failure(f'No deployment starts with "{begin}": see `{call.program} deployment list`')
-    if len(found) > 1:
-        raise Failure(f"Several deployments have this prefix; type more of the ID\n\n{deployment_list(found)}")
-    only: Json = found[0]
-    return only
+        found = call.read(api.get_deployments(prefix=begin))
+    missing = f'No deployment starts with "{begin}": see `{call.program} deployment list`'
+    return only(found, missing, "deployments", lambda: deployment_list(found))
 
 
-def read_or_none(call: Call, kind: str, *parts: str, **params: Any) -> Any:
-    """The object at an API path; None if it does not exist."""
+def read_or_none(call: Call, request: Request[T]) -> T | None:
+    """As `Call.read`; None if the object does not exist."""
     try:
-        return call.read(kind, path(*parts), **params)
+        return call.read(request)
     except NotFound:
         return None

@@ -6,11 +6,10 @@ import time
 from typing import Final
 
 from orch.cli.command import Call
-from orch.cli.lookup import path
 from orch.cli.render import moment, short
-from orch.cli.shapes import shaped
+from orch.cli.shapes import shown
 from orch.cli.tables import alloc_list, deployment_text, placement_failures, waiting_for_capacity
-from orch.model.values import Json
+from orch.client import api, objects
 
 POLL: Final = "1s"
 """Wait time of each blocking query."""
@@ -39,13 +38,12 @@ class _Follower:
         call = self._call
         name = short(eval_id, self._verbose)
         self._head(f'Monitoring evaluation "{name}"')
-        evaluation: Json = {}
-        index = 0
+        request = api.get_evaluation(eval_id)
         with call.trying("Error: cannot read the evaluation"):
-            while evaluation.get("Status") not in DONE:
-                found, meta = call.client.get(path("evaluation", eval_id), index=index or None, wait=POLL)
-                evaluation, index = shaped("Evaluation", found), meta.index
-                self._print_eval(evaluation)
+            for found in request.watch(call.client, POLL):
+                self._print_eval(evaluation := shown(request, found))
+                if evaluation["Status"] in DONE:
+                    break
         if not evaluation["FailedTGAllocs"]:
             self._head(f'Evaluation "{name}" finished with status "{evaluation["Status"]}"')
         else:
@@ -60,7 +58,7 @@ class _Follower:
                 self._line(waiting_for_capacity(blocked))
         return self._after(evaluation)
 
-    def _after(self, evaluation: Json) -> int:
+    def _after(self, evaluation: objects.Evaluation) -> int:
         """Continue with the next evaluation or the deployment."""
         if evaluation["NextEval"]:
             return self.follow(evaluation["NextEval"])
@@ -70,14 +68,14 @@ class _Follower:
             return 0 if status == "successful" and not evaluation["FailedTGAllocs"] else UNPLACED
         return UNPLACED if evaluation["FailedTGAllocs"] else 0
 
-    def _print_eval(self, evaluation: Json) -> None:
+    def _print_eval(self, evaluation: objects.Evaluation) -> None:
         """Print the changes since the last poll."""
         if not self._status:
             if evaluation["TriggeredBy"] == "node-update" or not evaluation["JobID"]:
                 self._line(f'Evaluating node "{short(evaluation["NodeID"], self._verbose)}"')
             else:
                 self._line(f'Evaluating job "{evaluation["JobID"]}"')
-        allocs = self._call.read("AllocationListStub", path("evaluation", evaluation["ID"], "allocations"))
+        allocs = self._call.read(api.get_evaluation_allocations(evaluation["ID"]))
         for one in allocs:
             self._print_alloc(one)
         if evaluation["DeploymentID"] and not self._deployment:
@@ -88,7 +86,7 @@ class _Follower:
             self._line(f'Evaluation went from "{self._status or "pending"}" to "{status}"')
         self._status = status
 
-    def _print_alloc(self, alloc: Json) -> None:
+    def _print_alloc(self, alloc: objects.AllocationListStub) -> None:
         before = self._allocs.get(alloc["ID"])
         name, status = short(alloc["ID"], self._verbose), alloc["ClientStatus"]
         self._allocs[alloc["ID"]] = status
@@ -118,37 +116,37 @@ def follow_deployment(call: Call, id: str, *, verbose: bool = False) -> str:
         deployment = watch_deployment(call, id)
     else:
         deployment = _print_deployment(call, id, verbose=verbose)
-    if deployment["Status"] != "failed" or not any(state["AutoRevert"] for state in deployment["TaskGroups"].values()):
-        return str(deployment["Status"])
+    groups = deployment["TaskGroups"] or {}
+    if deployment["Status"] != "failed" or not any(state["AutoRevert"] for state in groups.values()):
+        return deployment["Status"]
     newer = _rollback(call, deployment)
     if newer:
         follow_deployment(call, newer, verbose=verbose)
     return "failed"
 
 
-def _print_deployment(call: Call, id: str, *, verbose: bool) -> Json:
-    index, last = 0, ""
+def _print_deployment(call: Call, id: str, *, verbose: bool) -> objects.Deployment:
+    states, last = api.get_deployment(id).watch(call.client, POLL), ""
     while True:
         with call.trying("Error: cannot get the deployment"):
-            found, meta = call.client.get(path("deployment", id), index=index or None, wait=POLL)
-            deployment = shaped("Deployment", found)
+            deployment = next(states)
             text = deployment_text(deployment, call.bold, verbose=verbose)
             if verbose:
-                allocs = call.read("AllocationListStub", path("deployment", "allocations", id))
+                allocs = call.read(api.get_deployment_allocations(id))
                 text += f"\n\n{call.bold('Allocations')}\n{alloc_list(allocs, verbose=True)}"
         if text != last:  # a blocking query also returns on timeout
             call.say(f"\n{moment(time.time_ns())}\n{text}")
         if deployment["Status"] in OVER:
-            return dict(deployment)
-        index, last = meta.index, text
+            return deployment
+        last = text
 
 
-def _rollback(call: Call, failed: Json) -> str:
+def _rollback(call: Call, failed: objects.Deployment) -> str:
     """The ID of the deployment that rolls back a failed deployment; empty if none starts."""
     deadline = time.monotonic() + 5
     while time.monotonic() < deadline:
-        latest = call.read("Deployment", path("job", failed["JobID"], "deployment"), namespace=failed["Namespace"])
+        latest = call.read(api.get_job_deployment(failed["JobID"], namespace=failed["Namespace"]))
         if latest and latest["ID"] != failed["ID"]:
-            return str(latest["ID"])
+            return latest["ID"]
         time.sleep(0.2)
     return ""

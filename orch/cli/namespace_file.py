@@ -43,7 +43,7 @@ def namespace_request(call: Call, where: str) -> dict[str, Any]:
         check_api_json(call, {key: data[key] for key in data if key not in ("FairShareWeight", "Policy")}, "Namespace")
         return data | rules
     data = checked(call, data, SCHEMA)
-    request: dict[str, Any] = {
+    request: dict[str, object] = {
         "Name": data.get("name"),
         "Description": data.get("description", ""),
         "Quota": data.get("quota", ""),

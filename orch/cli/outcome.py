@@ -2,35 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any
+from typing import Unpack
 
 from orch.cli.command import Call
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
 from orch.cli.render import short
+from orch.client import api, objects
+from orch.client.request import Options
 from orch.model.errors import NotFound
-from orch.model.values import Json
 
 
-def list_jobs(call: Call, **params: Any) -> list[Json]:
+def list_jobs(call: Call, **options: Unpack[Options]) -> list[objects.JobListStub]:
     """The job list. Under the name `nomad` it has no `Outcome`, because scripts compare the status with `dead`."""
-    jobs: Iterable[Json] = call.client.get("/v1/jobs", **params).data
-    return [{**job, "Outcome": None} if call.program == "nomad" else job for job in jobs]
+    jobs = call.send(api.get_jobs(**options))
+    return [{**job, "Outcome": ""} if call.program == "nomad" else job for job in jobs]
 
 
-def finished_outcome(call: Call, job: Json) -> Json | None:
+def finished_outcome(call: Call, job: objects.Job) -> objects.Outcome | None:
     """The outcome of a job that has finished; None under the name `nomad`, and from a server that derives none."""
     if call.program == "nomad" or job["Status"] != "dead":
         return None
     try:
-        outcome: Json = call.client.get(path("outcome", "job", job["ID"]), namespace=job["Namespace"]).data
+        outcome = call.send(api.get_outcome_job(job["ID"], namespace=job["Namespace"]))
     except NotFound:
         return None
     return outcome if outcome["Reason"] else None
 
 
-def report(call: Call, job_id: str, outcome: Json) -> None:
+def report(call: Call, job_id: str, outcome: objects.Outcome) -> None:
     """Print the failures of a job that was waited for. Raises: Failure with the job's exit code, unless that is 0."""
     if not outcome["ExitCode"]:
         return
@@ -43,6 +42,7 @@ def report(call: Call, job_id: str, outcome: Json) -> None:
     elif outcome["Status"] == "stopped":
         text = f'Job "{job_id}" was stopped before it finished'
     else:
-        verb = {"dependency": "did not start:", "unplaced": "finished with"}.get(outcome["Reason"], "has finished, and")
+        verbs = {"dependency": "did not start:", "unplaced": "finished with"}
+        verb = verbs.get(outcome["Reason"] or "", "has finished, and")
         text = f'Job "{job_id}" {verb} {outcome["Message"]}'
     raise Failure(text, code=outcome["ExitCode"])

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from orch.cli.command import Call, option
-from orch.cli.shapes import in_order, shaped
+from orch.cli.shapes import shown
+from orch.client.request import Options, Request
+
+T = TypeVar("T")
 
 FILTER: Final = option("filter", "List only the objects that match this filter expression.", value="expression")
 PAGES: Final = (
@@ -15,7 +18,7 @@ PAGES: Final = (
 )
 
 
-def asked_page(call: Call) -> dict[str, Any]:
+def asked_page(call: Call) -> Options:
     """The filter and pagination flags as query parameters."""
     return {
         "filter": call.text("filter") or None,
@@ -24,10 +27,10 @@ def asked_page(call: Call) -> dict[str, Any]:
     }
 
 
-def read_page(call: Call, kind: str, where: str) -> tuple[list[Any], str]:
-    """One page of objects of a kind, and the next page's token."""
-    data, meta = call.client.get(where, **asked_page(call))
-    return in_order(kind, shaped(kind, data)), meta.next_token
+def read_page(call: Call, request: Request[T]) -> tuple[T, str]:
+    """As `Call.read` for a request with `asked_page`; also returns the next page's token."""
+    data, meta = request.exchange(call.client)
+    return shown(request, data), meta.next_token
 
 
 def print_next_token(call: Call, token: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from orch.cli.command import Call
+from orch.client import api
 from orch.model.errors import OrchError
 
 
@@ -14,10 +15,8 @@ def cluster_problems(call: Call) -> list[str]:
 
 
 def _broker_problems(call: Call) -> list[str]:
-    try:
-        broker = call.client.get("/v1/agent/schedulers").data.get("eval_broker")
-    except OrchError:
-        return []
+    found = call.optional(api.get_agent_schedulers())
+    broker = found.get("eval_broker") if found else None
     if not broker or broker["actor"] or not broker["failures"]:
         return []
     return ["the eval broker's actor is down, so the leader does its work; if this lasts, run `orch up`"]
@@ -26,7 +25,7 @@ def _broker_problems(call: Call) -> list[str]:
 def _server_problems(call: Call) -> list[str]:
     """One line for each degraded server, from autopilot's health report; empty if the report is unavailable."""
     try:
-        health = call.client.get("/v1/operator/autopilot/health").data
+        health = call.send(api.get_operator_autopilot_health())
     except OrchError as error:
         try:
             health = json.loads(str(error))  # an unhealthy cluster responds with status 429

@@ -7,24 +7,21 @@ import time
 from typing import Final
 
 from orch.cli.command import Call
-from orch.cli.lookup import path
+from orch.cli.monitor import OVER
 from orch.cli.render import duration, nanoseconds, short
-from orch.cli.shapes import shaped
 from orch.cli.terminal import control
-from orch.model.values import Json
+from orch.client import api, objects
 
-OVER: Final = ("successful", "failed", "cancelled", "blocked")
 WIDTH: Final = 24
 SPINNER: Final = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 
 
-def watch_deployment(call: Call, id: str) -> Json:
+def watch_deployment(call: Call, id: str) -> objects.Deployment:
     """Redraw a deployment until it is terminal, and return it."""
-    index, drawn, step = 0, 0, 0
+    states, drawn, step = api.get_deployment(id).watch(call.client, "500ms"), 0, 0
     while True:
         with call.trying("Error: cannot get the deployment"):
-            found, meta = call.client.get(path("deployment", id), index=index or None, wait="500ms")
-        deployment: Json = shaped("Deployment", found)
+            deployment = next(states)
         is_over = deployment["Status"] in OVER
         lines = draw(call, deployment, "" if is_over else SPINNER[step % len(SPINNER)])
         start = control(f"{drawn}A") if drawn else ""
@@ -32,10 +29,10 @@ def watch_deployment(call: Call, id: str) -> Json:
         call.stdout.flush()
         if is_over:
             return deployment
-        index, drawn, step = meta.index, len(lines), step + 1
+        drawn, step = len(lines), step + 1
 
 
-def draw(call: Call, deployment: Json, mark: str) -> list[str]:
+def draw(call: Call, deployment: objects.Deployment, mark: str) -> list[str]:
     """The lines that show a deployment's current progress, no wider than the terminal."""
     status = deployment["Status"]
     if not mark:
@@ -47,16 +44,17 @@ def draw(call: Call, deployment: Json, mark: str) -> list[str]:
     return lines + [f"    {name.ljust(widest)}  {_bar(call, state, width - widest - 6)}" for name, state in groups]
 
 
-def _bar(call: Call, state: Json, width: int) -> str:
+def _bar(call: Call, state: objects.DeploymentState, width: int) -> str:
     """A bar of healthy, unhealthy and placed allocations out of the desired total."""
     wanted = max(state["DesiredTotal"], state["DesiredCanaries"], 1)
-    cells = {name: min(state[f"{name}Allocs"], wanted) * WIDTH // wanted for name in ("Healthy", "Unhealthy", "Placed")}
-    healthy, bad = cells["Healthy"], min(cells["Unhealthy"], WIDTH - cells["Healthy"])
-    waiting = max(cells["Placed"] - healthy - bad, 0)
+    counts = state["HealthyAllocs"], state["UnhealthyAllocs"], state["PlacedAllocs"]
+    healthy, unhealthy, placed = (min(count, wanted) * WIDTH // wanted for count in counts)
+    bad = min(unhealthy, WIDTH - healthy)
+    waiting = max(placed - healthy - bad, 0)
     rest = "·" * (WIDTH - healthy - bad - waiting)
     bar = call.colour("█" * healthy, "32") + call.colour("█" * bad, "31") + call.colour("▒" * waiting, "33") + rest
     text = f" {state['HealthyAllocs']}/{state['DesiredTotal']} healthy, {state['PlacedAllocs']} placed"
     text += f", {state['UnhealthyAllocs']} unhealthy" if state["UnhealthyAllocs"] else ""
     left = (nanoseconds(state["RequireProgressBy"]) - time.time_ns()) // 10**9
     text += f", {duration(left)} left" if left > 0 and state["HealthyAllocs"] < state["DesiredTotal"] else ""
-    return str(bar) + text[: max(width - WIDTH, 0)]
+    return bar + text[: max(width - WIDTH, 0)]

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from orch.cli.command import Call
 from orch.cli.render import short
-from orch.model.values import Json
+from orch.client import objects
 
 
-def faults_of(node: Json) -> list[str]:
+def faults_of(node: objects.Node | objects.NodeListStub) -> list[str]:
     """What is wrong with a node or its list stub. Each line continues a sentence that starts with the node."""
     quarantine = node.get("Quarantine") or ()
     lines = [
@@ -26,20 +26,20 @@ def faults_of(node: Json) -> list[str]:
     ]
 
 
-def summary_of(node: Json) -> str:
+def summary_of(node: objects.NodeListStub) -> str:
     """The first fault of a node that has any."""
     first, *rest = faults_of(node)
     return f"node {node['Name']} {first}" + (f" (and {len(rest)} more)" if rest else "")
 
 
-def show_list(call: Call, nodes: Sequence[Json]) -> None:
+def show_list(call: Call, nodes: Sequence[objects.NodeListStub]) -> None:
     """Print a line for each faulty node."""
     if faulty := [node for node in nodes if faults_of(node)]:
         call.title("Quarantine")
         call.say("\n".join(map(summary_of, faulty)))
 
 
-def show_node(call: Call, node: Json) -> None:
+def show_node(call: Call, node: objects.Node) -> None:
     """Print a node's faults, and what to do next."""
     if lines := faults_of(node):
         call.title("Quarantine")

@@ -8,7 +8,7 @@ from typing import Final
 from orch.cli.command import Call
 from orch.cli.commands.quotas import quota_request
 from orch.cli.render import duration, moment, table, wrapped
-from orch.model.values import Json
+from orch.client import api, objects
 
 HEAD: Final = ("Position", "Job ID", "Namespace", "Expected Start", "In", "Details")
 SECOND: Final = 1_000_000_000
@@ -25,28 +25,28 @@ def show_forecast(call: Call) -> None:
     if call.is_terminal:
         call.warn("Playing the queue forward; a long queue takes up to 20 seconds")
     with call.trying("Error: cannot forecast the queue"):
-        forecast = call.client.put("/v1/queue/forecast", request).data
-    forecast["Jobs"] = [one for one in forecast["Jobs"] or () if call.text("job") in ("", one["JobID"])]
+        forecast = call.send(api.put_queue_forecast(request))
+    jobs = forecast["Jobs"] = [one for one in forecast["Jobs"] or () if call.text("job") in ("", one["JobID"])]
     if call.prints_data(forecast):
         return
-    if not forecast["Jobs"]:
+    if not jobs:
         call.say("No waiting jobs")
         return
-    call.say(table((HEAD, *(_row(entry, forecast) for entry in forecast["Jobs"]))))
+    call.say(table((HEAD, *(_row(entry, forecast) for entry in jobs))))
     call.title("Assumptions")
-    call.say("\n".join(wrapped(f"* {text}", "  ") for text in forecast["Assumptions"]))
+    call.say("\n".join(wrapped(f"* {text}", "  ") for text in forecast["Assumptions"] or ()))
     if forecast["IsPartial"]:
         call.warn("\nWarning: the forecast used up its CPU time, so it covers only the jobs that start first")
 
 
-def _added(call: Call, text: str) -> Json:
+def _added(call: Call, text: str) -> dict[str, object]:
     found = re.fullmatch(r"([1-9][0-9]{0,8}):(.+)", text)
     if found is None:
         raise call.usage_error(f"-add-nodes takes a number and a node's name or ID, such as 4:gpu-17; got {text!r}")
     return {"Count": int(found[1]), "Like": found[2]}
 
 
-def _row(entry: Json, forecast: Json) -> tuple[object, ...]:
+def _row(entry: objects.ForecastEntry, forecast: objects.Forecast) -> tuple[object, ...]:
     job = (entry["Position"], entry["JobID"], entry["Namespace"])
     if entry["Start"]:
         seconds = round((entry["Start"] - forecast["Time"]) / SECOND)

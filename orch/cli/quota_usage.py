@@ -3,25 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, Literal
 
 from orch.cli.command import Call
-from orch.cli.lookup import path
 from orch.cli.render import table
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
-AMOUNTS: Final = {
+AMOUNTS: Final[Mapping[Literal["CPU", "Cores", "MemoryMB", "MemoryMaxMB"], str]] = {
     "CPU": "CPU Usage", "Cores": "Core Usage", "MemoryMB": "Memory Usage", "MemoryMaxMB": "Memory Max Usage",
 }  # fmt: skip
 
 
-def read_usages(call: Call, quota: Json) -> tuple[dict[str, Json], dict[str, str]]:
+def read_usages(call: Call, quota: objects.QuotaSpec) -> tuple[dict[str, objects.QuotaUsage], dict[str, str]]:
     """The quota's usage in each of its regions, and the errors of the regions that did not respond."""
     usages, errors = {}, {}
     for region in (limit["Region"] for limit in quota["Limits"] or ()):
         try:
-            usages[region] = call.client.get(path("quota", "usage", quota["Name"]), region=region).data
+            usages[region] = call.send(api.get_quota_usage(quota["Name"], region=region))
         except OrchError as error:
             errors[region] = str(error)
     return usages, errors
@@ -30,19 +29,24 @@ def read_usages(call: Call, quota: Json) -> tuple[dict[str, Json], dict[str, str
 def show_quota(call: Call, name: str) -> None:
     """Print a quota's usage against its limits."""
     with call.trying("Error: cannot get the quota"):
-        quota = call.client.get(path("quota", name)).data
+        quota = call.send(api.get_quota(name))
     show_limits(call, quota, *read_usages(call, quota))
 
 
-def show_limits(call: Call, quota: Json, usages: Mapping[str, Json], errors: Mapping[str, str]) -> None:
+def show_limits(
+    call: Call, quota: objects.QuotaSpec, usages: Mapping[str, objects.QuotaUsage], errors: Mapping[str, str]
+) -> None:
     """Print the tables, and warn about the regions that did not respond."""
     rows, devices = [], []
-    for limit in sorted(quota["Limits"] or (), key=lambda one: str(one["Region"])):
+    for limit in sorted(quota["Limits"] or (), key=lambda one: one["Region"]):
         region, most = limit["Region"], limit["RegionLimit"]
-        used = usages.get(region, {}).get("Used", {}).get(limit["Hash"], {}).get("RegionLimit", {})
-        cells = (f"{used.get(field, '-')} / {max(most[field], 0) if most[field] else 'inf'}" for field in AMOUNTS)
+        usage = usages[region]["Used"].get(limit["Hash"]) if region in usages else None
+        used = usage["RegionLimit"] if usage else None
+        cells = (
+            f"{used[field] if used else '-'} / {max(most[field], 0) if most[field] else 'inf'}" for field in AMOUNTS
+        )
         rows.append((region, *cells, "yes" if limit["Borrow"] else "no"))
-        counts = {one["Name"]: f"{one['ExactCount']:g}" for one in used.get("Devices") or ()}
+        counts = {one["Name"]: f"{one['ExactCount']:g}" for one in (used["Devices"] if used else None) or ()}
         for one in most["Devices"] or ():
             devices.append((region, one["Name"], f"{counts.get(one['Name'], '-')} / {one['ExactCount']:g}"))
     if rows:

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from orch.cli.command import Call
 from orch.cli.failure import Failure
-from orch.cli.lookup import Located, path
+from orch.cli.lookup import Located
 from orch.cli.monitor import UNPLACED, monitor
 from orch.cli.render import moment, pairs, short, table
 from orch.cli.terminal import control
+from orch.client import api, objects
+from orch.client.regions import has_regions
 from orch.model.errors import NotFound, SystemFailure
-from orch.model.values import Json
 
 POLL_SECONDS: Final = 0.5
 RETRY_SECONDS: Final = 60.0
@@ -22,17 +23,16 @@ RETRY_SECONDS: Final = 60.0
 OVER: Final = ("successful", "failed", "superseded", "stopped")
 
 
-def spans(job: Json) -> bool:
-    """Whether a job's JSON has a `multiregion` block or overflow regions."""
-    return not job.get("ParentID") and any((job.get(block) or {}).get("Regions") for block in ("Multiregion", "Orch"))
+def spans(job: Mapping[str, object]) -> bool:
+    """Whether a job that is no child has a `multiregion` block or overflow regions."""
+    return not job.get("ParentID") and has_regions(job)
 
 
-def _read(call: Call, job_id: str, namespace: str) -> Json:
-    status: Json = call.client.get(path("multiregion", "job", job_id), namespace=namespace or None).data
-    return status
+def _read(call: Call, job_id: str, namespace: str) -> objects.JobRegions:
+    return call.send(api.get_multiregion_job(job_id, namespace=namespace or None))
 
 
-def _facts(status: Json) -> list[tuple[str, object]]:
+def _facts(status: objects.JobRegions) -> list[tuple[str, object]]:
     return [
         ("Status", status["Status"]),
         ("Description", status["StatusDescription"]),
@@ -40,8 +40,8 @@ def _facts(status: Json) -> list[tuple[str, object]]:
     ]
 
 
-def _table(status: Json, *, verbose: bool = False) -> str:
-    counts = ("Desired", "Placed", "Healthy", "Unhealthy", "Running")
+def _table(status: objects.JobRegions, *, verbose: bool = False) -> str:
+    counts: Final = ("Desired", "Placed", "Healthy", "Unhealthy", "Running")
     rows: list[tuple[object, ...]] = [("Region", "Deployment", "Status", "Version", *counts, "Description")]
     for row in status["Regions"]:
         version = "" if row["JobVersion"] is None else row["JobVersion"]
@@ -94,7 +94,9 @@ def follow(call: Call, job_id: str, namespace: str, *, waits: bool = False) -> i
         status = _read(call, job_id, namespace)
         if status["Regions"]:
             return _follow_rollout(call, job_id, namespace)
-        status = _watch(call, job_id, namespace, lambda now: _has_arrived(now, waits), _sentence)
+        status = _watch(
+            call, job_id, namespace, lambda now: _has_arrived(now, waits), lambda now: now["StatusDescription"]
+        )
     if status["Status"] == "stopped":
         raise Failure(f'Job "{job_id}" was stopped')
     if not status["Region"]:
@@ -106,16 +108,12 @@ def follow(call: Call, job_id: str, namespace: str, *, waits: bool = False) -> i
     return monitor(call, status["EvalID"], verbose=call.on("verbose"))
 
 
-def _has_arrived(status: Json, waits: bool) -> bool:
+def _has_arrived(status: objects.JobRegions, waits: bool) -> bool:
     is_queued = status["StatusDescription"].startswith("No region has capacity")
-    return bool(status["Status"] in ("placed", "stopped") or (is_queued and not waits))
+    return status["Status"] in ("placed", "stopped") or (is_queued and not waits)
 
 
-def _sentence(status: Json) -> str:
-    return str(status["StatusDescription"])
-
-
-def _progress(status: Json) -> str:
+def _progress(status: objects.JobRegions) -> str:
     detail = f": {status['StatusDescription']}" if status["StatusDescription"] else ""
     return f"Multiregion deployment {status['Status']}{detail}\n{_table(status)}"
 
@@ -133,8 +131,12 @@ def _follow_rollout(call: Call, job_id: str, namespace: str) -> int:
 
 
 def _watch(
-    call: Call, job_id: str, namespace: str, is_over: Callable[[Json], bool], show: Callable[[Json], str]
-) -> Json:
+    call: Call,
+    job_id: str,
+    namespace: str,
+    is_over: Callable[[objects.JobRegions], bool],
+    show: Callable[[objects.JobRegions], str],
+) -> objects.JobRegions:
     """Print the status whenever it changes, in place on a terminal, and return the last status."""
     last, drawn, seen, submission = "", 0, time.monotonic(), ""
     while True:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.failure import Failure
-from orch.model.values import Json
+from orch.client import objects
 
 OVER: Final = ("complete", "failed", "lost")
 
 
-def starts(alloc: Json, wanted: Sequence[str]) -> dict[str, Any]:
+def starts(alloc: objects.Allocation, wanted: Sequence[str]) -> dict[str, str | None]:
     """The start times of the tasks that a restart stops: the `wanted` tasks, or else all that run. Raises: Failure."""
     states = alloc.get("TaskStates") or {}
     running = {name: state["StartedAt"] for name, state in states.items() if state["State"] == "running"}
@@ -21,9 +21,9 @@ def starts(alloc: Json, wanted: Sequence[str]) -> dict[str, Any]:
     return {name: running[name] for name in wanted} or running
 
 
-def has_restarted(alloc: Json, before: Mapping[str, Any]) -> bool:
+def has_restarted(alloc: objects.Allocation, before: Mapping[str, str | None]) -> bool:
     """Whether each task has started since `before`, or has finished its work. Raises: Failure if that cannot happen."""
-    states = {name: alloc["TaskStates"][name] for name in before}
+    states = {name: (alloc["TaskStates"] or {})[name] for name in before}
     for name, state in states.items():
         if state["Failed"]:
             raise Failure(f'its task "{name}" failed')
@@ -35,7 +35,7 @@ def has_restarted(alloc: Json, before: Mapping[str, Any]) -> bool:
     )
 
 
-def has_started(replacement: Json) -> bool:
+def has_started(replacement: objects.Allocation) -> bool:
     """Whether a replacement runs, or has finished its work. Raises: Failure if it ended in another way."""
     status = replacement["ClientStatus"]
     if status == "running" or (status, replacement["DesiredStatus"]) == ("complete", "run"):

@@ -2,31 +2,54 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
-from orch.model.values import Json
+from orch.client import objects
 
 
-def job_list(jobs: Iterable[Json], *, with_namespace: bool = False) -> str:
-    """Jobs as a table."""
+def name_list(
+    named: Iterable[objects.Namespace | objects.NodePool | objects.QuotaSpec | objects.ACLPolicyListStub],
+) -> str:
+    """Names and descriptions as a table."""
+    return table((("Name", "Description"), *((one["Name"], one["Description"]) for one in named)))
+
+
+def job_list(
+    jobs: Iterable[objects.JobListStub], *, with_namespace: bool = False, health: Sequence[objects.Health] = ()
+) -> str:
+    """Jobs as a table. `health` is that of the degraded jobs."""
+    detail_of = job_details(health)
     space = ("Namespace",) if with_namespace else ()
     rows: list[tuple[object, ...]] = [("ID", *space, "Type", "Priority", "Status", "Submit Date")]
     for job in jobs:
         kind = job["Type"] + ("/periodic" if job["Periodic"] else "/parameterized" if job["ParameterizedJob"] else "")
         own = (job["Namespace"],) if with_namespace else ()
-        rows.append((job["ID"], *own, kind, job["Priority"], job_status(job), moment(job["SubmitTime"])))
+        rows.append(
+            (job["ID"], *own, kind, job["Priority"], job_status(job, detail_of(job)), moment(job["SubmitTime"]))
+        )
     return table(rows)
 
 
-def job_status(job: Json) -> str:
-    """The status of a job, with whether it was stopped, its outcome, or that it is degraded."""
-    detail = "stopped" if job.get("Stop") else job.get("Outcome") or job.get("Health")
-    return f"{job['Status']} ({detail})" if detail else str(job["Status"])
+def job_details(degraded: Sequence[objects.Health]) -> Callable[[objects.JobListStub], str]:
+    """A function that gives a listed job's outcome, or its health if the job is among the `degraded`."""
+    health = {(one["Namespace"], one["JobID"]): one["Status"] for one in degraded}
+    return lambda job: job.get("Outcome") or health.get((job["Namespace"], job["ID"]), "")
 
 
-def alloc_list(allocs: Sequence[Json], *, verbose: bool = False, full_ids: bool = False, by_job: bool = False) -> str:
+def job_status(job: objects.Job | objects.JobListStub, detail: str) -> str:
+    """The status of a job, with whether it was stopped, or else a `detail` such as its outcome."""
+    detail = "stopped" if job["Stop"] else detail
+    return f"{job['Status']} ({detail})" if detail else job["Status"]
+
+
+def alloc_list(
+    allocs: Sequence[objects.Allocation | objects.AllocationListStub],
+    *,
+    verbose: bool = False,
+    full_ids: bool = False,
+    by_job: bool = False,
+) -> str:
     """Allocations as a table. `verbose` adds evaluation IDs, node names, full IDs and exact times.
 
     `by_job` shows the job in place of the node.
@@ -46,11 +69,14 @@ def alloc_list(allocs: Sequence[Json], *, verbose: bool = False, full_ids: bool 
     return table(rows)
 
 
-def _version(alloc: Json) -> object:
-    return alloc["JobVersion"] if "JobVersion" in alloc else (alloc.get("Job") or {}).get("Version", "")
+def _version(alloc: objects.Allocation | objects.AllocationListStub) -> object:
+    if "JobVersion" in alloc:
+        return alloc.get("JobVersion")
+    job = alloc.get("Job")
+    return job["Version"] if job else ""
 
 
-def deployment_groups(deployment: Json) -> str:
+def deployment_groups(deployment: objects.Deployment) -> str:
     """A deployment's progress by task group. Columns that do not apply are omitted."""
     groups = sorted((deployment["TaskGroups"] or {}).items())
     has_revert = any(state["AutoRevert"] for _, state in groups)
@@ -71,9 +97,11 @@ def deployment_groups(deployment: Json) -> str:
     return table(rows)
 
 
-def deployment_text(deployment: Json, bold: Any = str, *, verbose: bool = False, is_part: bool = False) -> str:
+def deployment_text(
+    deployment: objects.Deployment, bold: Callable[[str], str] = str, *, verbose: bool = False, is_part: bool = False
+) -> str:
     """A deployment and its task groups. `is_part` omits the job, for use inside `job status`."""
-    facts = [("ID", short(deployment["ID"], verbose))]
+    facts: list[tuple[str, object]] = [("ID", short(deployment["ID"], verbose))]
     if not is_part:
         facts += [("Job ID", deployment["JobID"]), ("Job Version", deployment["JobVersion"])]
     facts += [("Status", deployment["Status"]), ("Description", deployment["StatusDescription"])]
@@ -81,7 +109,7 @@ def deployment_text(deployment: Json, bold: Any = str, *, verbose: bool = False,
     return f"{text}\n\n{bold('Deployed')}\n{deployment_groups(deployment)}" if deployment["TaskGroups"] else text
 
 
-def deployment_list(deployments: Sequence[Json], *, verbose: bool = False) -> str:
+def deployment_list(deployments: Sequence[objects.Deployment], *, verbose: bool = False) -> str:
     """Deployments as a table."""
     if not deployments:
         return "There are no deployments"
@@ -93,7 +121,7 @@ def deployment_list(deployments: Sequence[Json], *, verbose: bool = False) -> st
     return table(rows)
 
 
-def placement_failures(failed: Mapping[str, Json], indent: str = "  ") -> Iterator[tuple[str, str]]:
+def placement_failures(failed: Mapping[str, objects.AllocationMetric], indent: str = "  ") -> Iterator[tuple[str, str]]:
     """For each group that could not be placed: a heading, and the reasons."""
     for group, metrics in sorted(failed.items()):
         count = metrics["CoalescedFailures"] + 1
@@ -101,7 +129,7 @@ def placement_failures(failed: Mapping[str, Json], indent: str = "  ") -> Iterat
         yield f'Group "{group}" has {count} unplaced {noun}:', failure_reasons(metrics, indent)
 
 
-def failure_reasons(metrics: Json, indent: str = "") -> str:
+def failure_reasons(metrics: objects.AllocationMetric, indent: str = "") -> str:
     """The reasons for a placement failure, one per line."""
     reasons: list[str] = []
     if not metrics["NodesEvaluated"]:
@@ -136,7 +164,7 @@ def _sorted(counts: Mapping[str, int] | None) -> list[tuple[str, int]]:
     return sorted((counts or {}).items())
 
 
-def placement_scores(metrics: Json) -> str:
+def placement_scores(metrics: objects.AllocationMetric) -> str:
     """The nodes that were ranked, with their scores."""
     ranked = metrics["ScoreMetaData"] or ()
     names = sorted({name for one in ranked for name in one["Scores"] or ()})
@@ -147,7 +175,7 @@ def placement_scores(metrics: Json) -> str:
     return table(rows)
 
 
-def has_placement_failures(evaluation: Json) -> str:
+def has_placement_failures(evaluation: objects.Evaluation) -> str:
     """The "Placement Failures" cell of an evaluation."""
     if evaluation["Status"] == "blocked":
         return "N/A - In Progress"
@@ -155,7 +183,7 @@ def has_placement_failures(evaluation: Json) -> str:
 
 
 def node_list(
-    nodes: Sequence[Json],
+    nodes: Sequence[objects.NodeListStub],
     *,
     verbose: bool = False,
     running: Mapping[str, int] | None = None,
@@ -169,7 +197,7 @@ def node_list(
     head += ["Drain", "Eligibility", "Status"] + (["Running Allocs"] if running is not None else [])
     rows: list[Sequence[object]] = [head]
     for node in nodes:
-        row = [short(node["ID"], verbose), *([node["NodePool"]] if with_pool else [])]
+        row: list[object] = [short(node["ID"], verbose), *([node["NodePool"]] if with_pool else [])]
         row += [node["Datacenter"], node["Name"], node["NodeClass"]]
         row += [(node.get("Attributes") or {}).get("os.name", "")] if with_os else []
         row += [node["Address"], node["Version"]] if verbose else []

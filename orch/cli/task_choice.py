@@ -6,8 +6,8 @@ from typing import Final
 
 from orch.cli.command import Call, option, switch
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_alloc, find_job, path
-from orch.model.values import Json
+from orch.cli.lookup import find_alloc, find_job
+from orch.client import api, objects
 
 JOB: Final = switch("job", "Treat the first argument as a job and use its newest running allocation.")
 GROUP: Final = option("group", "With -job, choose the allocation from this task group.", value="name", needs="job")
@@ -16,7 +16,7 @@ TASK: Final = option(
 )
 
 
-def chosen_alloc(call: Call) -> tuple[Json, tuple[str, ...]]:
+def chosen_alloc(call: Call) -> tuple[objects.Allocation, tuple[str, ...]]:
     """The allocation that the first argument names, and the other arguments."""
     if not call.args:
         noun = "A job ID" if call.on("job") else "An allocation ID"
@@ -26,22 +26,28 @@ def chosen_alloc(call: Call) -> tuple[Json, tuple[str, ...]]:
         return find_alloc(call, first), rest
     job_id, namespace = find_job(call, first)
     with call.trying(f'Error: cannot list the allocations of job "{job_id}"'):
-        found = call.read("AllocationListStub", path("job", job_id, "allocations"), namespace=namespace)
+        found = call.read(api.get_job_allocations(job_id, namespace=namespace))
         group = call.parsed.flags.get("group")
         fitting = [one for one in found if not group or one["TaskGroup"] == group]
         if not fitting:
             raise Failure(f"Job {job_id} has no allocation" + (f" of group {group}" if group else ""))
         best = max(fitting, key=lambda one: (one["ClientStatus"] == "running", one["CreateIndex"]))
-        return call.read("Allocation", path("allocation", best["ID"]), namespace=namespace), rest
+        return call.read(api.get_allocation(best["ID"], namespace=namespace)), rest
 
 
-def tasks_of(alloc: Json) -> list[str]:
-    """The tasks of an allocation's group."""
-    group = next(one for one in alloc["Job"]["TaskGroups"] if one["Name"] == alloc["TaskGroup"])
-    return [task["Name"] for task in group["Tasks"]]
+def group_of(alloc: objects.Allocation) -> objects.TaskGroup | None:
+    """An allocation's task group; None if the servers no longer have the allocation's job."""
+    groups = alloc["Job"]["TaskGroups"] if alloc["Job"] else ()
+    return next((one for one in groups if one["Name"] == alloc["TaskGroup"]), None)
 
 
-def only_task(alloc: Json, named: str) -> str:
+def tasks_of(alloc: objects.Allocation) -> list[str]:
+    """The names of an allocation's tasks."""
+    group = group_of(alloc)
+    return [task["Name"] for task in group["Tasks"]] if group else list(alloc["TaskStates"] or ())
+
+
+def only_task(alloc: objects.Allocation, named: str) -> str:
     """The named task, or the allocation's only task. Raises: Failure if the task is unknown or ambiguous."""
     tasks = tasks_of(alloc)
     if named:
@@ -53,7 +59,7 @@ def only_task(alloc: Json, named: str) -> str:
     raise Failure(f'Allocation "{alloc["ID"][:8]}" has several tasks:\n{listed}\n\nName one of them.')
 
 
-def check_task(alloc: Json, named: str) -> None:
+def check_task(alloc: objects.Allocation, named: str) -> None:
     """Raises: Failure when the allocation has no task of this name."""
     tasks = tasks_of(alloc)
     if named not in tasks:

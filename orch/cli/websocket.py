@@ -43,7 +43,7 @@ class WebSocket:
             raise client.broken(error) from error
         self._socket.settimeout(None)
 
-    def send(self, message: Mapping[str, Any]) -> None:
+    def send(self, message: Mapping[str, object]) -> None:
         """Send one message. If the connection is lost, `messages` reports that."""
         with suppress(OSError, websocket.WebSocketException):
             self._socket.send(json.dumps(message))

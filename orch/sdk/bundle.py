@@ -31,7 +31,7 @@ from orch.sdk.task.standin import by_name, is_named
 
 log: Final = logging.getLogger("orch.sdk")
 
-Call = tuple[tuple[Any, ...], Mapping[str, Any]]
+Call = tuple[tuple[Any, ...], Mapping[str, object]]
 Variable = tuple[str, str, object, bytes]
 """A module, the name of one of its variables, the variable's literal, and its pickled value."""
 GENERATORS: Final = (("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from orch.client import api
 from orch.client.base import DEFAULT_ADDRESS, NEEDS_TLS, TLS, tls_of
 from orch.client.environment import variable
 from orch.client.sync_client import Client
@@ -32,7 +33,7 @@ class Cluster:
     client: Client
 
     def submit(
-        self, source: str | Path | Mapping[str, Any] | Any, variables: Mapping[str, Any] | None = None
+        self, source: str | Path | Mapping[str, object] | Any, variables: Mapping[str, object] | None = None
     ) -> JobHandle:
         """Run a job: a path to a job file, the job as a dict, or an `orch.Job`. `variables` are those of the file.
 
@@ -69,7 +70,7 @@ class Cluster:
         return f"<orch cluster at {self.client.address}>"
 
 
-def _document(source: Any, variables: Mapping[str, Any]) -> dict[str, Any]:
+def _document(source: Any, variables: Mapping[str, object]) -> dict[str, Any]:
     """The job in the API's JSON format. `Namespace` is empty unless the source sets one."""
     from orch.model.job import Job
     from orch.spec import builders
@@ -95,7 +96,7 @@ def _document(source: Any, variables: Mapping[str, Any]) -> dict[str, Any]:
     return _with_own_namespace(valid_job(written, str(path)).to_json(), written)
 
 
-def _with_own_namespace(job: Mapping[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
+def _with_own_namespace(job: Mapping[str, object], written: Mapping[str, object]) -> dict[str, Any]:
     """The job with the namespace that its source sets, in place of the default. The API reads keys in any case."""
     own = [value for key, value in written.items() if key.lower() == "namespace"]
     return {**job, "Namespace": own[-1] if own else ""}
@@ -143,7 +144,7 @@ def connect(
 def _greet(client: Client) -> None:
     """Raises: SystemFailure when no server responds."""
     with suppress(UserError):  # a denial is a response too
-        client.get("/v1/status/leader")
+        api.get_status_leader().send(client)
 
 
 def _address() -> str:
@@ -177,14 +178,14 @@ def current() -> Cluster:
     return _chosen[0] if _chosen else connect()
 
 
-def submit(source: str | Path | Mapping[str, Any] | Any, variables: Mapping[str, Any] | None = None) -> JobHandle:
+def submit(source: str | Path | Mapping[str, object] | Any, variables: Mapping[str, object] | None = None) -> JobHandle:
     """Run a job: a path to a job file, the job as a dict, or an `orch.Job`. `variables` sets the file's variables."""
     job = _document(source, variables or {})  # errors are reported even if no cluster responds
     _warn_of(job)
     return current()._run(job)
 
 
-async def submit_async(source: Any, variables: Mapping[str, Any] | None = None) -> JobHandle:
+async def submit_async(source: Any, variables: Mapping[str, object] | None = None) -> JobHandle:
     """The async version of `submit`."""
     return await asyncio.to_thread(submit, source, variables)
 

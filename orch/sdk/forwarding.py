@@ -7,13 +7,13 @@ import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import aiohttp
 
+from orch.client import api, objects
 from orch.client.sync_client import Client, error_of
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, OrchError, SystemFailure
-from orch.model.values import Json
 from orch.platform.reset import reset
 
 CHUNK: Final = 256 << 10
@@ -28,8 +28,8 @@ class Job(Protocol):
     id: str
     client: Client
 
-    def describe(self) -> dict[str, Any]: ...
-    def allocations(self) -> list[dict[str, Any]]: ...
+    def _get(self) -> objects.Job: ...
+    def _allocations(self) -> list[objects.AllocationListStub]: ...
     def wait(self, until: str, timeout: float) -> object: ...
 
 
@@ -42,21 +42,21 @@ def forward_job(job: Job, label: str, local_port: int | None, timeout: float, re
             for network in group.get("Networks") or ()
             for port in (*(network.get("ReservedPorts") or ()), *(network.get("DynamicPorts") or ()))
         ]
-        for group in job.describe()["TaskGroups"]
+        for group in job._get()["TaskGroups"]
     }
     if not any(label in labels for labels in groups.values()):
         known = ", ".join(one for labels in groups.values() for one in labels) or "none"
         raise NotFound(f'job {job.id!r} has no port labelled "{label}"; its labels: {known}')
 
     def target() -> str:
-        running = (one for one in job.allocations() if one["ClientStatus"] == "running")
+        running = (one for one in job._allocations() if one["ClientStatus"] == "running")
         fitting = [one for one in running if label in groups.get(one["TaskGroup"], ())]
         if not fitting:
             raise Conflict(f'job {job.id!r} has no running allocation with the port "{label}"')
-        return str(min(fitting, key=lambda one: (len(one["Name"]), one["Name"]))["ID"])
+        return min(fitting, key=lambda one: (len(one["Name"]), one["Name"]))["ID"]
 
     job.wait("running", timeout)
-    alloc = job.client.get(f"/v1/allocation/{target()}").data
+    alloc = api.get_allocation(target()).send(job.client)
     with forward(job.client, alloc, label, local_port, report, target) as address:
         yield address
 
@@ -64,7 +64,7 @@ def forward_job(job: Job, label: str, local_port: int | None, timeout: float, re
 @contextmanager
 def forward(
     client: Client,
-    alloc: Json,
+    alloc: objects.Allocation,
     label: str,
     local_port: int | None,
     report: Report,
@@ -74,7 +74,8 @@ def forward(
 
     Without `local_port`, the port has the task's own number if that is free. Raises: OrchError.
     """
-    ports = {one["Label"]: one for one in alloc["AllocatedResources"]["Shared"].get("Ports") or ()}
+    allocated = alloc["AllocatedResources"]
+    ports = {one["Label"]: one for one in (allocated and allocated["Shared"].get("Ports")) or ()}
     if label not in ports:
         raise NotFound(f'the allocation has no port labelled "{label}"; its labels: {", ".join(ports) or "none"}')
     if alloc["ClientStatus"] not in ("pending", "running"):
@@ -82,7 +83,7 @@ def forward(
     _check_permission(client, alloc["ID"])
     with _listen(ports[label], local_port) as listener:
         address = f"{LOOPBACK}:{listener.getsockname()[1]}"
-        relay = _Relay(client, label, target or (lambda: str(alloc["ID"])), report)
+        relay = _Relay(client, label, target or (lambda: alloc["ID"]), report)
         loop, stop = asyncio.new_event_loop(), asyncio.Event()
         thread = threading.Thread(target=loop.run_until_complete, args=(relay.serve(listener, stop),), daemon=True)
         thread.start()
@@ -107,7 +108,7 @@ def _check_permission(client: Client, alloc_id: str) -> None:
         raise Forbidden("Permission denied: port forwarding needs the capability alloc-port-forward") from None
 
 
-def _listen(port: Json, wanted: int | None) -> socket.socket:
+def _listen(port: objects.PortMapping, wanted: int | None) -> socket.socket:
     if wanted is None:
         own = port["To"] if (port.get("To") or 0) > 0 else port["Value"]
         if own != port["Value"] or not _is_local(port.get("HostIP") or ""):  # or the task itself needs that port

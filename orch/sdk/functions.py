@@ -23,6 +23,7 @@ from orch.sdk import bundle, cluster
 from orch.sdk.handle import JobHandle
 from orch.sdk.runs import RunOptions
 from orch.sdk.sweeps import check_max_parallel
+from orch.sdk.task.plan import Plan
 from orch.sdk.task.standin import IN_CALL, LocalFunction, nested_run_error
 from orch.spec.durations import parse_duration
 
@@ -103,7 +104,7 @@ class Function(LocalFunction, Generic[P, R]):
         own, run = _options_of(self._settings)
         uploaded = None if run.working_dir is None and run.project is None else run.root
         entries, paths = bundle.pickle_calls(self._function, calls, setup=own.setup, working_dir=uploaded)
-        plan = {"calls": len(calls), "workers": workers, "paths": paths, "timeout": own.seconds or None}
+        plan: Plan = {"calls": len(calls), "workers": workers, "paths": paths, "timeout": own.seconds or None}
         name = getattr(self._function, "__name__", "function")
         return run.start(name, {**plan, "reuse": bool(own.reuse) or own.setup is not None}, entries)
 

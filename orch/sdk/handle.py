@@ -8,23 +8,27 @@ import math
 import secrets
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Any, Final, TypedDict, TypeVar
 
-from orch.client.logs import follow_all
+from orch.client import api, objects
+from orch.client.logs import IN_ARCHIVE, follow_all
+from orch.client.regions import has_regions
+from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
-from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout
+from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.sdk import outputs, regions, results, threads
 from orch.sdk.logs import Source, read_chunks, read_lines, stderr_tail
-from orch.sdk.progress import GOALS, Json, Progress, failing_task, last_error, status_of
+from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of
 from orch.sdk.sweeps import CallCounts, Sweep
 
 log: Final = logging.getLogger("orch.sdk")
+
+T = TypeVar("T")
 
 SUBMIT_TRIES: Final = 3
 POLL_SECONDS: Final = 1.0
@@ -42,37 +46,41 @@ def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
     """
     token = secrets.token_hex(16)
     namespace = job.get("Namespace") or ("default" if client.namespace in ("", "*") else client.namespace)
-    if not client.region and job.get("Region") not in (None, "", "global") and not regions.spans(job):
+    if not client.region and job.get("Region") not in (None, "", "global") and not has_regions(job):
         client = regions.in_region(client, job["Region"])
 
-    def put() -> Any:
-        return client.put("/v1/jobs", {"Job": job}, namespace=namespace, idempotency_token=token).data
-
-    response = None
+    request, response = api.put_jobs({"Job": job}, namespace=namespace, idempotency_token=token), None
     for _ in range(SUBMIT_TRIES - 1):
         with suppress(Timeout, NoLeader):
-            response = put()
+            response = request.send(client)
             break
-    response = response or put()
+    response = response or request.send(client)
     if response.get("Warnings"):
         log.warning("job %r: %s", job["ID"], response["Warnings"])
     index, eval_id = response["JobModifyIndex"], response.get("EvalID") or ""
-    home = client if regions.spans(job) else None
+    home = client if has_regions(job) else None
     handle = JobHandle(client, job["ID"], namespace, eval_id, submitted_index=index, home=home)
     return handle, not eval_id or index >= response["EvalCreateIndex"]
 
 
-def _has_upload(job: Json) -> bool:
+def _has_upload(job: objects.Job) -> bool:
     """Whether the job is a run, whose code is stored on the servers."""
     templates = (one for group in job["TaskGroups"] for task in group["Tasks"] for one in task.get("Templates") or ())
     return any(one["DestPath"] == f"local/{RUNNER}" for one in templates)
 
 
-def _work_of(job: Json) -> Any:
+def _work_of(job: objects.Job) -> object:
     """What a version runs. Scaling and retrying failed calls make a new version of the same work."""
     return {**(job["Meta"] or {}), ROUND_KEY: ""}, [
         {**group, "Count": 0, "Scaling": None} for group in job["TaskGroups"]
     ]
+
+
+class _Seen(TypedDict, total=False):
+    """What a handle has found out, and need not read again."""
+
+    region: str
+    submitted: objects.Job | None
 
 
 @dataclass(repr=False)
@@ -84,7 +92,7 @@ class JobHandle:
     namespace: str = ""
     eval_id: str = ""
     """The evaluation of the submission, if this program submitted the job."""
-    _seen: dict[str, Any] = field(default_factory=dict, compare=False)
+    _seen: _Seen = field(default_factory=lambda: _Seen(), compare=False)
     submitted_index: int = field(default=0, kw_only=True, compare=False)
     """The job's modify index after this program submitted it; 0 for a job that was looked up."""
     home: Client | None = field(default=None, kw_only=True, compare=False)
@@ -103,28 +111,37 @@ class JobHandle:
         """The job's status: `pending`, `running` or `dead`."""
         if (where := self._locate()) is not None and not where.region:
             return "dead" if where.failure else "pending"
-        return str(self._get()["Status"])
+        return self._get()["Status"]
 
     def outcome(self) -> dict[str, Any]:
         """How the job ended: `Status` (`unfinished`, `complete`, `failed`, `stopped`), `Reason`, `Message`."""
-        return self._derived("outcome")
+        return dict(self._outcome())
 
     def health(self) -> dict[str, Any]:
         """`Status` (`healthy`, `degraded`, `pending`, `dead`), and the `Problems` of a degraded job."""
-        return self._derived("health")
-
-    def _derived(self, what: str) -> dict[str, Any]:
         self._locate()
-        return dict(self.client.get(f"/v1/{what}/job/{quote(self.id, safe='')}", namespace=self.namespace or None).data)
+        return dict(api.get_health_job(self.id, namespace=self.namespace or None).send(self.client))
+
+    def _outcome(self) -> objects.Outcome:
+        self._locate()
+        return api.get_outcome_job(self.id, namespace=self.namespace or None).send(self.client)
 
     def allocations(self) -> list[dict[str, Any]]:
         """The job's allocations, newest first."""
-        found = [] if (where := self._locate()) is not None and not where.region else self._get("allocations")
-        return sorted(found, key=lambda one: one["CreateIndex"], reverse=True)
+        return [dict(one) for one in self._allocations()]
 
-    def _get(self, *parts: str, **params: Any) -> Any:
+    def _allocations(self) -> list[objects.AllocationListStub]:
+        if (where := self._locate()) is not None and not where.region:
+            return []
+        return sorted(self._read(api.get_job_allocations), key=lambda one: one["CreateIndex"], reverse=True)
+
+    def _get(self) -> objects.Job:
+        return self._read(api.get_job)
+
+    def _read(self, request: Callable[..., Request[T]]) -> T:
+        """Read a route of the job, from the job's final record if the job was garbage-collected."""
         self._locate()
-        return self.client.get(self._path(*parts), namespace=self.namespace or None, history=True, **params).data
+        return request(self.id, namespace=self.namespace or None, history=True).send(self.client)
 
     def _locate(self) -> regions.Whereabouts | None:
         """Point `client` at the region of a job that spans regions. None once there is nothing to wait for."""
@@ -154,9 +171,6 @@ class JobHandle:
             if time.monotonic() - begun >= timeout:
                 raise Timeout(f"job {self.id!r} was not {goal} after {timeout:g} s: {reason}")
             time.sleep(POLL_SECONDS / 4)
-
-    def _path(self, *parts: str) -> str:
-        return "/".join(("/v1/job", quote(self.id, safe=""), *parts))
 
     # --- lifecycle -----------------------------------------------------------------------------------------------
 
@@ -206,7 +220,7 @@ class JobHandle:
         """Change the number of a map's workers. Another worker repeats the call of a worker that is stopped."""
         count = Sweep(self, results.RETRY_SECONDS).workers_for(max_parallel)
         scaling = {"Target": {"Group": "main"}, "Count": count}
-        self.client.put(self._path("scale"), scaling, namespace=self.namespace or None)
+        api.put_job_scale(self.id, scaling, namespace=self.namespace or None).send(self.client)
 
     def retry_failed(self, timeout: float | None = None) -> JobHandle:
         """Wait until the run has ended, and start its calls without a result again. Returns this handle."""
@@ -244,24 +258,23 @@ class JobHandle:
 
     def _progress(self, index: int = 0, seconds: float = 0) -> tuple[Progress, int]:
         """Read the job, once its allocations have changed since `index` or the time has passed."""
-        blocking = {"index": index, "wait": f"{max(int(seconds * 1000), 1)}ms"} if index else {}
-        allocs, meta = self.client.get(self._path("allocations"), namespace=self.namespace or None, **blocking)
+        request = api.get_job_allocations(self.id, namespace=self.namespace or None)
+        allocs, meta = request.exchange(self.client, index=index, wait=f"{max(int(seconds * 1000), 1)}ms")
         job = self._get()
-        deployment = self._get("deployment") if job["Type"] in ("service", "system") else None
-        outcome = self.outcome() if job["Status"] == "dead" else None
-        return Progress(job, self._get("evaluations"), allocs, deployment, outcome), meta.index
+        deployment = self._read(api.get_job_deployment) if job["Type"] in ("service", "system") else None
+        outcome = self._outcome() if job["Status"] == "dead" else None
+        return Progress(job, self._read(api.get_job_evaluations), allocs, deployment, outcome), meta.index
 
-    def _submitted(self, job: Json) -> Json | None:
+    def _submitted(self, job: objects.Job) -> objects.Job | None:
         """The version that this program submitted; None if the cluster has it no more."""
         if "submitted" not in self._seen:
             is_present = job["JobModifyIndex"] <= self.submitted_index
-            versions = [job] if is_present else self._get("versions")["Versions"]
+            versions = [job] if is_present else self._read(api.get_job_versions)["Versions"]
             older = [one for one in versions if one["JobModifyIndex"] <= self.submitted_index]
             self._seen["submitted"] = max(older, key=lambda one: one["Version"], default=None)
-        submitted: Json | None = self._seen["submitted"]
-        return submitted
+        return self._seen["submitted"]
 
-    def _check_not_replaced(self, job: Json, goal: str) -> None:
+    def _check_not_replaced(self, job: objects.Job, goal: str) -> None:
         if not self.submitted_index:
             return
         submitted = self._submitted(job)
@@ -272,8 +285,8 @@ class JobHandle:
             return
         reason = ""
         if submitted is not None:
-            ended = [one for one in self._get("deployments") if one["JobVersion"] == submitted["Version"]]
-            own = Progress(submitted, (), self.allocations())
+            ended = [one for one in self._read(api.get_job_deployments) if one["JobVersion"] == submitted["Version"]]
+            own = Progress(submitted, (), self._allocations())
             reason = "".join(f" ({one['StatusDescription']})" for one in ended[:1]) + self._evidence(own, "")
         raise OrchError(
             f"job {self.id!r} will not be {goal} as submitted: version {job['Version']} replaced it{reason}"
@@ -285,12 +298,13 @@ class JobHandle:
         text = ", ".join(f"{count} {status}" for status, count in counts.items()) or "nothing was placed yet"
         text += f"; {progress.description}" if progress.description else ""
         if unplaced := progress.unplaced:
-            limits = {one for metric in unplaced["FailedTGAllocs"].values() for one in metric["QuotaExhausted"] or ()}
+            metrics = (unplaced["FailedTGAllocs"] or {}).values()
+            limits = {one for metric in metrics for one in metric["QuotaExhausted"] or ()}
             if limits:
                 return f"{text}; the namespace's quota is exhausted: {', '.join(sorted(limits))}"
             with suppress(OrchError):
-                report = self.client.get(f"/v1/evaluation/{unplaced['ID']}/explain", namespace=self.namespace or None)
-                text += "".join(_why_unplaced(group) for group in report.data["Groups"] or () if group["Missing"])
+                report = api.get_evaluation_explain(unplaced["ID"], namespace=self.namespace or None).send(self.client)
+                text += "".join(_why_unplaced(group) for group in report["Groups"] or () if group["Missing"])
         return text + self._evidence(progress, text)
 
     def _evidence(self, progress: Progress, said: str) -> str:
@@ -304,7 +318,7 @@ class JobHandle:
 
     def rerun(self) -> JobHandle:
         """Run the job again as a new version. Submitting an unchanged batch job that has finished runs nothing."""
-        job = self.describe()
+        job = self._get()
         if CALLS_KEY in (job["Meta"] or {}):
             raise BadRequest(f"the results of job {self.id!r} are final: call retry_failed(), or submit again")
         if _has_upload(job) and not self._is_stored():
@@ -315,13 +329,13 @@ class JobHandle:
     def _is_stored(self) -> bool:
         """Whether the servers have the job itself, and not only its final record."""
         with suppress(NotFound):
-            return bool(self.client.get(self._path(), namespace=self.namespace or None).data)
+            return bool(api.get_job(self.id, namespace=self.namespace or None).send(self.client))
         return False
 
     def stop(self, *, purge: bool = False) -> None:
         """Stop the job, in all of its regions; `purge` also removes its record."""
-        everywhere: dict[str, Any] = {"global": True}
-        (self.home or self.client).delete(self._path(), namespace=self.namespace or None, purge=purge, **everywhere)
+        request = api.delete_job(self.id, namespace=self.namespace or None, purge=purge, global_=True)
+        request.send(self.home or self.client)
 
     def forward(
         self, label: str | int, local_port: int | None = None, *, timeout: float = 300
@@ -349,8 +363,13 @@ class JobHandle:
         """The lines that the tasks print, without those of versions before this submission.
 
         `task` selects a task or a group. `follow` waits for tasks to start, and continues until the job has ended.
+        Raises: Unavailable, after the last line, if the start of a log is in an archive that cannot be read now.
         """
-        kind = "stderr" if stderr else "stdout"
+        kind, incomplete = "stderr" if stderr else "stdout", set[Source]()
+
+        def read(source: Source) -> Iterator[str]:
+            return read_lines(self.client, source, kind, into=incomplete, follow=follow)
+
         if follow:
             check = threads.checker()
 
@@ -358,10 +377,12 @@ class JobHandle:
                 check()
                 return self._sources(task)
 
-            yield from follow_all(discover, lambda one: read_lines(self.client, one, kind, follow=True))
-            return
-        for source in self._sources(task)[0]:
-            yield from read_lines(self.client, source, kind, follow=False)
+            yield from follow_all(discover, read)
+        else:
+            for source in self._sources(task)[0]:
+                yield from read(source)
+        if incomplete:
+            raise Unavailable(f"the logs of job {self.id!r} are incomplete: {IN_ARCHIVE}")
 
     def output(self, task: str = "", *, stderr: bool = False) -> Iterator[bytes]:
         """As `logs(follow=True)`, but the raw bytes as they arrive."""
@@ -376,7 +397,7 @@ class JobHandle:
         names = {one["Name"] for group in progress.job["TaskGroups"] for one in (group, *group["Tasks"])}
         submitted = self._submitted(progress.job) if self.submitted_index else None
         is_over = progress.is_over and progress.job["Status"] == "dead"
-        allocs = self.allocations() if is_over else progress.allocs  # read last, so that none is missed
+        allocs = self._allocations() if is_over else progress.allocs  # read last, so that none is missed
         sources = [
             (alloc["ID"], name)
             for alloc in sorted(allocs, key=lambda one: one["CreateIndex"])
@@ -440,12 +461,12 @@ class JobHandle:
     def _rows(self) -> tuple[str, list[tuple[str, ...]]]:
         """The job's status, and a row for each allocation. An error becomes the status."""
         try:
-            status, allocs = self.status(), self.allocations()
+            status, allocs = self.status(), self._allocations()
         except NotFound:
             return "not found", []
         except OrchError as error:
             return str(error), []
-        names = ("ID", "Name", "NodeName", "ClientStatus", "ClientDescription")
+        names: Final = ("ID", "Name", "NodeName", "ClientStatus", "ClientDescription")
         return status, [tuple(str(one.get(name) or "") for name in names) for one in allocs]
 
     def __repr__(self) -> str:
@@ -464,9 +485,10 @@ class JobHandle:
         return f"<b>{html.escape(self.id)}</b>: {html.escape(status)}<table><tr>{head}</tr>{body}</table>"
 
 
-def _why_unplaced(group: Json) -> str:
+def _why_unplaced(group: objects.Explanation) -> str:
     """One group of a placement report: what keeps it off the nodes, and what would help."""
-    reasons = [f"{line['Count']} node(s): {'; '.join(line['Obstacles'])}" for line in (group["Obstacles"] or ())[:5]]
+    filtered = (group["Obstacles"] or ())[:5]
+    reasons = [f"{line['Count']} node(s): {'; '.join(line['Obstacles'] or ())}" for line in filtered]
     fixes = [f"To fix: {one['Text']}" for one in (group["Remedies"] or ())[:3]]
     if not reasons and not group["Fits"]:
         reasons = ["no node has capacity left" if group["Nodes"] else "no node is ready"]

@@ -6,12 +6,11 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from orch.client.logs import log_chunks
+from orch.client.logs import LINE_END, is_archive_marker, lines_of, log_chunks
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError
 
 TAIL_BYTES: Final = 2000
-_LINE: Final = re.compile(rb"\n")
 _LINE_OR_BAR: Final = re.compile(rb"\n|(?<=[^\r\n])\r(?=[^\n])")
 Source = tuple[str, str]
 """An allocation's ID, and the name of a task."""
@@ -29,23 +28,21 @@ def read_chunks(client: Client, source: Source, kind: str, **params: Any) -> Ite
         ) from error
 
 
-def read_lines(client: Client, source: Source, kind: str, **params: Any) -> Iterator[str]:
-    """The same as lines of text. When following, each state of a progress bar is a line."""
-    rest, ends = b"", _LINE_OR_BAR if params.get("follow") else _LINE
-    for chunk in read_chunks(client, source, kind, **params):
-        *lines, rest = ends.split(rest + chunk)
-        yield from (_text(line, ends) for line in lines)
-    if rest:
-        yield _text(rest, ends)
+def read_lines(client: Client, source: Source, kind: str, *, into: set[Source], **params: Any) -> Iterator[str]:
+    """The same as lines of text. When following, each state of a progress bar is a line.
 
-
-def _text(line: bytes, ends: re.Pattern[bytes]) -> str:
-    return (line if ends is _LINE else line.lstrip(b"\r")).decode("utf-8", "replace")
+    A source whose start is in an archive that cannot be read now is added to `into`.
+    """
+    ends = _LINE_OR_BAR if params.get("follow") else LINE_END
+    for number, line in enumerate(lines_of(read_chunks(client, source, kind, **params), ends)):
+        if number == 0 and is_archive_marker(line):
+            into.add(source)
+        yield (line if ends is LINE_END else line.lstrip(b"\r")).decode("utf-8", "replace")
 
 
 def stderr_tail(client: Client, source: Source) -> str:
     """The end of a task's stderr; empty if it cannot be read."""
     try:
-        return "\n".join(read_lines(client, source, "stderr", origin="end", offset=TAIL_BYTES, follow=False))
+        return "\n".join(read_lines(client, source, "stderr", into=set(), origin="end", offset=TAIL_BYTES))
     except OrchError:
         return ""

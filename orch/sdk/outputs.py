@@ -14,6 +14,7 @@ from typing import IO, Final
 
 import msgspec
 
+from orch.client import api
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.run_data import Archive, Head, layers, read_archive
@@ -93,7 +94,7 @@ def _fetch(client: Client, job: tuple[str, str], progress: Progress | None) -> I
     def get(name: str) -> bytes:
         return b"".join(client.read(f"/v1/blob/{name}", namespace=job[0] or None, job=job[1]))
 
-    names = client.get("/v1/blobs", namespace=job[0] or None, job=job[1]).data
+    names = api.get_blobs(namespace=job[0] or None, job=job[1]).send(client)
     current: list[Archive] = [one for one in layers(names) if one.kind == "output"]
     heads = {one: msgspec.json.decode(get(one.name), type=Head) for one in current}
     done, total = 0, sum(head.size for head in heads.values())

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Final
+from typing import Final
 
+from orch.client import objects
 from orch.model.errors import OrchError
-
-Json = Mapping[str, Any]
 
 OVER: Final = ("complete", "failed", "lost")
 """The terminal client statuses of an allocation."""
 GOALS: Final = ("running", "healthy", "complete")
 
 
-def failure_of(alloc: Json) -> str:
+def failure_of(alloc: objects.AllocationListStub) -> str:
     """Why a terminal allocation did not finish its work, as the servers recorded it; empty if it did, or still runs."""
     how = alloc.get("Termination")
     if alloc["ClientStatus"] not in OVER:
@@ -33,30 +32,28 @@ def failure_of(alloc: Json) -> str:
     return f"it {state}: {how['Message']}"
 
 
-def status_of(alloc: Json) -> str:
+def status_of(alloc: objects.AllocationListStub) -> str:
     """The client status; for an allocation that is `complete` only because it was stopped, the reason for the stop."""
     reason = (alloc.get("Termination") or {}).get("Reason")
-    return str(
-        reason if alloc["ClientStatus"] == "complete" and reason not in (None, "success") else alloc["ClientStatus"]
-    )
+    return reason if alloc["ClientStatus"] == "complete" and reason and reason != "success" else alloc["ClientStatus"]
 
 
-def failing_task(alloc: Json) -> str:
+def failing_task(alloc: objects.AllocationListStub) -> str:
     """The task that failed, else one that was restarted; empty if there is none."""
     states = alloc["TaskStates"] or {}
     return next((name for key in ("Failed", "Restarts") for name, state in states.items() if state[key]), "")
 
 
-def _failing_checks(alloc: Json) -> list[Json]:
+def _failing_checks(alloc: objects.AllocationListStub) -> list[objects.CheckState]:
     return [check for check in alloc.get("Checks") or () if check["Status"] == "failure"]
 
 
-def last_error(alloc: Json) -> str:
+def last_error(alloc: objects.AllocationListStub) -> str:
     """The event that says why the troubled task exited or did not start, or else a failing check."""
     task = failing_task(alloc)
     if not task and (checks := _failing_checks(alloc)):
         return f"check {checks[0]['Check']!r} of service {checks[0]['Service']!r} fails: {checks[0]['Output']}"
-    events = (alloc["TaskStates"][task]["Events"] or ()) if task else ()
+    events = ((alloc["TaskStates"] or {})[task]["Events"] or ()) if task else ()
     causes = [
         event["DisplayMessage"]
         for event in events
@@ -71,15 +68,15 @@ def last_error(alloc: Json) -> str:
 class Progress:
     """The present version of a job with its evaluations, allocations and newest deployment."""
 
-    job: Json
-    evals: Sequence[Json]
-    allocs: Sequence[Json]
-    deployment: Json | None = None
-    outcome: Json | None = None
+    job: objects.Job
+    evals: Sequence[objects.Evaluation]
+    allocs: Sequence[objects.AllocationListStub]
+    deployment: objects.Deployment | None = None
+    outcome: objects.Outcome | None = None
     """The servers' outcome of a job that is dead. Where it is given, it decides."""
 
     @cached_property
-    def newest(self) -> list[Json]:
+    def newest(self) -> list[objects.AllocationListStub]:
         """The latest allocation of this version in each slot."""
         by_node = self.job["Type"] in ("system", "sysbatch")
         slots = {
@@ -89,10 +86,10 @@ class Progress:
         }
         return [alloc for alloc in slots.values() if self._is_wanted(alloc)]
 
-    def _is_wanted(self, alloc: Json) -> bool:
+    def _is_wanted(self, alloc: objects.AllocationListStub) -> bool:
         """Not scaled away, nor a system allocation whose node has left."""
         if self.job["Type"] == "system":
-            return bool(alloc["DesiredStatus"] == "run")
+            return alloc["DesiredStatus"] == "run"
         return int(alloc["Name"].rpartition("[")[2][:-1]) < self._counts.get(alloc["TaskGroup"], 0)
 
     @cached_property
@@ -105,7 +102,7 @@ class Progress:
         return any(one["Status"] in ("pending", "blocked") for one in self.evals)
 
     @property
-    def _options(self) -> Json:
+    def _options(self) -> objects.JobOptions:
         return self.job.get("Orch") or {}
 
     @property
@@ -117,10 +114,10 @@ class Progress:
     @property
     def description(self) -> str:
         """The server's reason why the job waits, or why it will never start."""
-        return str(self.job.get("StatusDescription") or "")
+        return self.job.get("StatusDescription") or ""
 
     @property
-    def unplaced(self) -> Json | None:
+    def unplaced(self) -> objects.Evaluation | None:
         """The evaluation that explains why allocations are missing."""
         failed = [one for one in self.evals if one.get("FailedTGAllocs")]
         is_missing = len(self.newest) < sum(self._counts.values()) or self.is_scheduling
@@ -140,7 +137,7 @@ class Progress:
         return has_ended and (self.job["Stop"] or not self.may_place)
 
     @property
-    def _own_deployment(self) -> Json | None:
+    def _own_deployment(self) -> objects.Deployment | None:
         found, job = self.deployment, self.job
         is_own = found and (found["JobVersion"], found["JobCreateIndex"]) == (job["Version"], job["CreateIndex"])
         return found if is_own else None
@@ -148,11 +145,11 @@ class Progress:
     def has_reached(self, goal: str) -> bool:
         """Whether every allocation that the job asks for is at the goal."""
         if self.outcome is not None and self.outcome["Reason"] and (goal == "complete" or not self.job["Stop"]):
-            return bool(self.outcome["Status"] == "complete")
+            return self.outcome["Status"] == "complete"
         if self.job["Stop"] or (goal == "complete" and self.job["Type"] in ("batch", "sysbatch")):
             return False  # only the servers know whether more allocations are due
         if goal == "healthy" and (deployment := self._own_deployment):
-            return bool(deployment["Status"] == "successful")
+            return deployment["Status"] == "successful"
         if self._options.get("Gang") and any(alloc["DesiredStatus"] != "run" for alloc in self.newest):
             return False
         statuses = ("complete",) if goal == "complete" else ("running", "complete")
@@ -161,7 +158,7 @@ class Progress:
         )
 
     @property
-    def culprit(self) -> Json | None:
+    def culprit(self) -> objects.AllocationListStub | None:
         """The allocation that best explains a failure or a delay."""
         failed = [alloc for alloc in self.newest if failure_of(alloc)]
         earlier = [alloc for alloc in self.allocs if alloc["JobVersion"] == self.job["Version"] and failing_task(alloc)]
@@ -194,7 +191,7 @@ class Progress:
                 if (reason := failure_of(alloc)) and not (alloc["FollowupEvalID"] and self.may_place):
                     return f"{alloc['Name']} will not be rescheduled: {reason}"
         if self.outcome is not None and self.outcome["Reason"]:
-            return str(self.outcome["Message"])
+            return self.outcome["Message"]
         if self.job["Status"] == "dead" and not self.is_scheduling:
             return "it has finished, and not all of its allocations are on record"
         return ""

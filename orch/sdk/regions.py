@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping
-from typing import Any, NamedTuple
-from urllib.parse import quote
+from typing import NamedTuple
 
+from orch.client import api
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound
 
@@ -22,15 +21,10 @@ class Whereabouts(NamedTuple):
     is_overflow: bool = False
 
 
-def spans(job: Mapping[str, Any]) -> bool:
-    """Whether a job's JSON has a `multiregion` block or overflow regions."""
-    return any((job.get(block) or {}).get("Regions") for block in ("Multiregion", "Orch"))
-
-
 def whereabouts(client: Client, job_id: str, namespace: str) -> Whereabouts | None:
     """Ask the client's region; None if the job belongs to that region alone."""
     try:
-        status = client.get(f"/v1/multiregion/job/{quote(job_id, safe='')}", namespace=namespace or None).data
+        status = api.get_multiregion_job(job_id, namespace=namespace or None).send(client)
     except NotFound:
         return None
     state, description = status["Status"], status["StatusDescription"]

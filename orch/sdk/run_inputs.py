@@ -8,8 +8,9 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from orch.client import api
 from orch.client.sync_client import Client
 from orch.lang.hcl.suggest import did_you_mean
 from orch.model.errors import BadRequest, Forbidden, NotFound
@@ -116,9 +117,9 @@ class Volume(NamedTuple):
         return cls(found[1], found[2], found[3] == "ro")
 
 
-def volume_block(client: Client, namespace: str, volume: Volume) -> dict[str, Any]:
+def volume_block(client: Client, namespace: str, volume: Volume) -> dict[str, object]:
     """The group's `volume` block for a host volume or a CSI volume. Raises: NotFound."""
-    block: dict[str, Any] = {"type": "host", "source": volume.source, "read_only": volume.read_only}
+    block: dict[str, object] = {"type": "host", "source": volume.source, "read_only": volume.read_only}
     known: list[str] = []
     is_complete = True
     for kind in ("host", "csi", "static"):
@@ -129,11 +130,11 @@ def volume_block(client: Client, namespace: str, volume: Volume) -> dict[str, An
             continue
         known += names
         if volume.source in names and kind == "csi":
-            found = client.get(f"/v1/volume/csi/{volume.source}", namespace=namespace).data
-            offers = found["RequestedCapabilities"] or [found]
-            offers = [one for one in offers if volume.read_only or "reader-only" not in one["AccessMode"]] or offers
-            mode = min(offers, key=lambda one: not one["AccessMode"].startswith("multi"))
-            return {**block, "type": "csi", "access_mode": mode["AccessMode"], "attachment_mode": "file-system"}
+            found = api.get_volume_csi(volume.source, namespace=namespace).send(client)
+            modes = [one["AccessMode"] for one in found["RequestedCapabilities"] or ()] or [found["AccessMode"]]
+            modes = [one for one in modes if volume.read_only or "reader-only" not in one] or modes
+            mode = min(modes, key=lambda one: not one.startswith("multi"))
+            return {**block, "type": "csi", "access_mode": mode, "attachment_mode": "file-system"}
         if volume.source in names:
             return block
     if not is_complete:  # a token that cannot list volumes may still mount a host volume

@@ -12,6 +12,7 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final
 
+from orch.client import api
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY
 from orch.model.errors import BadRequest, Forbidden, OrchError, SystemFailure, UserError
@@ -23,6 +24,7 @@ from orch.sdk.project_files import Tree, survey
 from orch.sdk.results import put_blob
 from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
 from orch.sdk.task import runner
+from orch.sdk.task.plan import Plan
 from orch.spec import builders
 
 log: Final = logging.getLogger("orch.sdk")
@@ -137,8 +139,8 @@ class RunOptions:
         input_name: str,
         workers: int,
         meta: Mapping[str, str],
-        volumes: Sequence[Mapping[str, Any]] = (),
-        kept: Mapping[str, Any] | None = None,
+        volumes: Sequence[Mapping[str, object]] = (),
+        kept: Mapping[str, object] | None = None,
     ) -> builders.Job:
         """`volumes` has a block for each of the run's volumes; `kept` has the task's outputs and checkpoint."""
         group = builders.Group(
@@ -156,7 +158,7 @@ class RunOptions:
         settings = {**self.job, "meta": meta or None, "nodes": self.gang_size or None}
         return builders.Job(job_id, group, type="batch", **settings)
 
-    def _task(self, job_id: str, input_name: str, volumes: int, kept: Mapping[str, Any]) -> builders.Task:
+    def _task(self, job_id: str, input_name: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
         arguments = [f"${{NOMAD_TASK_DIR}}/{RUNNER}", input_name]
         run = builders.Driver("python", args=arguments)
         if self.image:
@@ -189,7 +191,7 @@ class RunOptions:
         settings = {name: value for name, value in settings.items() if value is not None}
         return builders.Task("main", run, identity={"env": True}, **settings)
 
-    def _kept(self, *, is_single: bool) -> dict[str, Any]:
+    def _kept(self, *, is_single: bool) -> dict[str, object]:
         """The task's outputs and checkpoint directory."""
         if not is_single and (self.outputs or self.checkpoint is not None):
             raise BadRequest("a map has no outputs and no checkpoint: return each call's value, or write to a volume")
@@ -213,9 +215,7 @@ class RunOptions:
             log.warning("%s", note)
         return tree
 
-    def start(
-        self, name: str, plan: Mapping[str, Any], entries: Mapping[str, bytes], needed: tuple[Path, ...] = ()
-    ) -> JobHandle:
+    def start(self, name: str, plan: Plan, entries: Mapping[str, bytes], needed: tuple[Path, ...] = ()) -> JobHandle:
         """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
         env = {key: str(value) for key, value in (self.task.get("env") or {}).items()}
         files = [self.requirements] if isinstance(self.requirements, str | Path) else self.requirements
@@ -230,8 +230,9 @@ class RunOptions:
             **plan, "pip": packages.pip, "requirements": packages.requirements, "project": packages.project,
             "retries": self.retries, "python": "{}.{}".format(*sys.version_info), "ray": self.ray,
             "writable": [one.destination for one in map(Volume.parse, self.volumes) if not one.read_only],
-            **({"nodes": self.gang_size} if self.gang_size else {}),
         }  # fmt: skip
+        if self.gang_size:
+            plan["nodes"] = self.gang_size
         data = upload.archive(plan, entries, self._tree((*needed, *packages.paths)))
         job_id = f"{re.sub(r'[^A-Za-z0-9_-]', '', name)[:40] or 'run'}-{token_hex(6)}"
         parts: dict[str, bytes] = {}
@@ -246,18 +247,18 @@ class RunOptions:
 def _submit(
     client: Client,
     job: tuple[str, str],
-    document: dict[str, Any],
+    document: dict[str, object],
     blobs: Mapping[str, bytes],
     secrets: Mapping[str, str],
 ) -> JobHandle:
     """Store a run's input and secrets, and register its job. A run that does not start leaves neither behind."""
-    path, is_sent = f"/v1/var/{variable_path(job[1])}", False
+    path, is_sent = variable_path(job[1]), False
     try:
         for name, content in blobs.items():
             put_blob(client, job, name, content)
         try:
             if secrets:
-                client.put(path, {"Items": secrets}, namespace=job[0])
+                api.put_var(path, {"Items": secrets}, namespace=job[0]).send(client)
         except Forbidden:
             raise Forbidden(
                 f'a run with secrets needs a token that may write the variables "nomad/jobs/*" in namespace {job[0]}'
@@ -268,10 +269,10 @@ def _submit(
         is_unknown = isinstance(error, SystemFailure) or (is_sent and isinstance(error, KeyboardInterrupt))
         if not is_unknown:  # or else the job may yet be registered, or no server responds
             with suppress(OrchError):
-                client.delete("/v1/blobs", namespace=job[0], job=job[1])
+                api.delete_blobs(namespace=job[0], job=job[1]).send(client)
             if secrets and isinstance(error, UserError | KeyboardInterrupt):
                 with suppress(OrchError):
-                    client.delete(path, namespace=job[0])
+                    api.delete_var(path, namespace=job[0]).send(client)
         raise
 
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
+from orch.client import objects
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY, Outcome
 from orch.model.errors import BadRequest, SystemFailure, Timeout
@@ -29,7 +30,7 @@ class Watched(Protocol):
     client: Client
     id: str
 
-    def _get(self) -> Any: ...
+    def _get(self) -> objects.Job: ...
     def _arrive(self, goal: str, timeout: float) -> float: ...
     def _progress(self) -> tuple[Progress, int]: ...
     def _watch(self, goal: str, timeout: float, begun: float, *, blocks: bool = True) -> Iterator[Progress]: ...
@@ -184,13 +185,14 @@ class Sweep:
         self._check_has_log("change its number of workers")
         return min(max_parallel, self.total)
 
-    def next_round(self) -> dict[str, Any] | None:
+    def next_round(self) -> dict[str, object] | None:
         """Once the job has ended: its version that makes the calls without a result; None if there are none."""
         missing = sum(not isinstance(one, Outcome) or one.is_error for one in self._outcomes())
         if not missing:
             return None
         self._check_has_log("retry its calls")
         job = next(one.job for one in self._handle._watch("complete", self._timeout, self._begun) if one.is_over)
-        meta = {**job["Meta"], ROUND_KEY: str(int(job["Meta"].get(ROUND_KEY, 0)) + 1)}
+        meta = dict(job["Meta"] or {})
+        meta[ROUND_KEY] = str(int(meta.get(ROUND_KEY, 0)) + 1)
         groups = [{**one, "Count": min(one["Count"] or 1, missing)} for one in job["TaskGroups"]]
         return {**job, "Stop": False, "Meta": meta, "TaskGroups": job["TaskGroups"] if self._is_gang else groups}

@@ -13,7 +13,6 @@ import zipfile
 from collections.abc import Collection, Mapping
 from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
-from typing import Any
 
 from orch.model.errors import BadRequest
 from orch.sdk.project_files import Tree, survey
@@ -40,7 +39,7 @@ def library(directory: Path, package: str) -> Mapping[str, bytes]:
     return entries
 
 
-def archive(plan: Mapping[str, Any], entries: Mapping[str, bytes], tree: Tree | None) -> bytes:
+def archive(plan: Mapping[str, object], entries: Mapping[str, bytes], tree: Tree | None) -> bytes:
     """Raises: BadRequest."""
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED, compresslevel=1, strict_timestamps=False) as bundle:

@@ -10,8 +10,10 @@ import pytest
 
 import orch
 from orch.cli.main import main
-from orch.cli.shapes import shaped
+from orch.cli.shapes import shown
+from orch.client import api as routes
 from orch.client import objects
+from orch.client.request import Request
 from orch.spec.load import load
 from tests.compat.pin import JOBS
 from tests.support.secured import secured
@@ -78,7 +80,8 @@ async def test_other_objects_are_written_back_unchanged(tmp_path: Path) -> None:
             unstable = {"Hash": ""} if kind in ("ACLAuthMethod", "ACLBindingRule") else {}  # it covers ModifyTime
             typed = await client.ask(getattr(objects, kind), "GET", where)
             assert stored.keys() <= typed.keys() | {name for name in stored if stored[name] is None}, kind
-            for copy in (typed, shaped(kind, stored)):
+            printed = shown(Request("GET", where, {}, kind), stored) if kind in ("Namespace", "NodePool") else stored
+            for copy in (typed, printed):
                 await client.put(where, copy)
                 assert settled(await api.ok("GET", where)) | unstable == settled(stored) | unstable, kind
 
@@ -89,6 +92,7 @@ async def test_the_scheduler_configuration_is_written_back_unchanged(tmp_path: P
         await api.ok(
             "PUT", where, {"SchedulerAlgorithm": "spread", "PreemptionConfig": {"BatchSchedulerEnabled": True}}
         )
-        stored = (await api.ok("GET", where))["SchedulerConfig"]
-        await api.ok("PUT", where, shaped("SchedulerConfiguration", stored))
+        response = await api.ok("GET", where)
+        stored, printed = response["SchedulerConfig"], shown(routes.get_operator_scheduler_configuration(), response)
+        await api.ok("PUT", where, printed["SchedulerConfig"])
         assert settled((await api.ok("GET", where))["SchedulerConfig"]) == settled(stored)

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
+import orch
 from orch.model.errors import NotFound
 from orch.model.values import DAY, HOUR
 from orch.runtime.fs import gc, spool
@@ -110,6 +111,10 @@ def test_a_failing_archive_loses_nothing_and_the_servers_copy_stays_readable(tmp
             )
             with pytest.raises(AssertionError, match="could not be read: their start is in the archive"):
                 cli(world, "job", "logs", "early")
+            lines = []
+            with pytest.raises(orch.Unavailable, match="incomplete: their start is in the archive"):
+                lines.extend(orch.Cluster(world.client).job("early").logs())
+            assert (lines[0], lines[-1]) == (marker.decode(), "5000")
         wait_until(lambda: is_archived(world, "late") and not world.row("late").output_bytes)
         maintain(world, later=7200)
         assert stored(world, "default")[0] < 1 << 20

@@ -212,6 +212,7 @@ def test_a_requeued_script_continues_from_its_checkpoint_without_a_retry(running
     )
     done = cli(running, tmp_path, "run", "-memory=200MiB", "-checkpoint=saved", "-requeue-on-exit-code=75", "m.py")
     assert (done.returncode, done.stdout) == (0, "0\n1\n2\n"), done.stderr
+    assert [line[:10] for line in done.stderr.splitlines() if "Requeue" in line] == ["Requeue 1:", "Requeue 2:"]
 
 
 @pytest.mark.parametrize("afterwards", ["pass", "time.sleep(600)"])

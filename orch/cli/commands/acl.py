@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.commands.acl_tokens import token_text
 from orch.cli.hcl_file import read_source
-from orch.cli.lookup import path
 from orch.cli.render import pairs, table
+from orch.cli.tables import name_list
+from orch.client import api
 
 
 @command("[options] [<path>]", JSON, TEMPLATE, takes=(0, 1))
@@ -19,7 +18,7 @@ def bootstrap(call: Call) -> None:
     """
     secret = read_source(call.args[0]).decode().strip() if call.args else ""
     with call.trying("Error: cannot bootstrap ACLs"):
-        token = call.client.put("/v1/acl/bootstrap", {"BootstrapSecret": secret} if secret else None).data
+        token = call.send(api.put_acl_bootstrap({"BootstrapSecret": secret} if secret else None))
     if not call.prints_data(token):
         call.say(token_text(token))
 
@@ -28,18 +27,17 @@ def bootstrap(call: Call) -> None:
 def policy_list(call: Call) -> None:
     """List the cluster's ACL policies."""
     with call.trying("Error: cannot list the ACL policies"):
-        found = call.client.get("/v1/acl/policies").data
+        found = call.send(api.get_acl_policies())
     if call.prints_data(found):
         return
-    rows = [("Name", "Description"), *((one["Name"], one["Description"]) for one in found or ())]
-    call.say(table(rows) if found else "There are no policies")
+    call.say(name_list(found) if found else "There are no policies")
 
 
 @command("[options]", JSON, TEMPLATE)
 def own_policies(call: Call) -> None:
     """List the ACL policies of the current token."""
     with call.trying("Error: cannot get the workload identity's policies"):
-        found = call.client.get("/v1/acl/policy/self").data
+        found = call.send(api.get_acl_policy_self())
     if call.prints_data(found):
         return
     rows = [("Name", "Job ID", "Group Name", "Task Name")]
@@ -53,11 +51,10 @@ def own_policies(call: Call) -> None:
 def policy_info(call: Call) -> None:
     """Show an ACL policy and its rules."""
     with call.trying("Error: cannot get the ACL policy"):
-        policy = call.client.get(path("acl", "policy", call.args[0])).data
+        policy = call.send(api.get_acl_policy(call.args[0]))
     if call.prints_data(policy):
         return
-    names = ("Name", "Description", "CreateIndex", "ModifyIndex")
-    call.say(pairs((name, policy[name]) for name in names))
+    call.say(pairs((name, policy[name]) for name in ("Name", "Description", "CreateIndex", "ModifyIndex")))
     call.title("Rules")
     call.say(policy["Rules"].strip())
 
@@ -82,7 +79,7 @@ def policy_apply(call: Call) -> None:
     A path of - reads the rules from standard input.
     """
     name, where = call.args
-    request: dict[str, Any] = {
+    request: dict[str, object] = {
         "Name": name,
         "Description": call.text("description"),
         "Rules": read_source(where).decode("utf-8", "replace"),
@@ -92,7 +89,7 @@ def policy_apply(call: Call) -> None:
         request["JobACL"] = {"Namespace": space, "JobID": call.text("job"), "Group": call.text("group"),
                              "Task": call.text("task")}  # fmt: skip
     with call.trying("Error: cannot write the ACL policy"):
-        call.client.put(path("acl", "policy", name), request)
+        call.send(api.put_acl_policy(name, request))
     call.say(f'Applied ACL policy "{name}"')
 
 
@@ -100,5 +97,5 @@ def policy_apply(call: Call) -> None:
 def policy_delete(call: Call) -> None:
     """Remove an ACL policy."""
     with call.trying("Error: cannot delete the ACL policy"):
-        call.client.delete(path("acl", "policy", call.args[0]))
+        call.send(api.delete_acl_policy(call.args[0]))
     call.say(f'Deleted ACL policy "{call.args[0]}"')

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
-from typing import Any
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
 from orch.cli.render import moment, nanoseconds, pairs, table
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 
-def token_text(token: Json) -> str:
+def token_text(token: objects.ACLToken) -> str:
     """A token with its policies and roles."""
     expires = moment(nanoseconds(token.get("ExpirationTime"))) or "<none>"
     facts = [
@@ -41,7 +39,7 @@ def own(call: Call) -> None:
     if not call.client.token:
         raise Failure("No token is set: pass -token, or set NOMAD_TOKEN")
     with call.trying("Error: cannot get your token"):
-        token = call.client.get("/v1/acl/token/self").data
+        token = call.send(api.get_acl_token_self())
     if not call.prints_data(token):
         call.say(token_text(token))
 
@@ -50,7 +48,7 @@ def own(call: Call) -> None:
 def list_all(call: Call) -> None:
     """List the cluster's ACL tokens."""
     with call.trying("Error: cannot list the ACL tokens"):
-        found = call.client.get("/v1/acl/tokens").data
+        found = call.send(api.get_acl_tokens())
     if call.prints_data(found):
         return
     rows: list[tuple[object, ...]] = [("Name", "Type", "Global", "Accessor ID", "Expired")]
@@ -64,7 +62,7 @@ def list_all(call: Call) -> None:
 def info(call: Call) -> None:
     """Show an ACL token by accessor ID."""
     with call.trying("Error: cannot get the token"):
-        token = call.client.get(path("acl", "token", call.args[0])).data
+        token = call.send(api.get_acl_token(call.args[0]))
     if not call.prints_data(token):
         call.say(token_text(token))
 
@@ -73,7 +71,7 @@ def info(call: Call) -> None:
 def delete(call: Call) -> None:
     """Invalidate an ACL token."""
     with call.trying("Error: cannot delete the token"):
-        call.client.delete(path("acl", "token", call.args[0]))
+        call.send(api.delete_acl_token(call.args[0]))
     call.say(f"Deleted token {call.args[0]}")
 
 
@@ -95,7 +93,7 @@ def _warn_of_unknown_policies(call: Call) -> None:
     if not (names := call.texts("policy")):
         return
     with suppress(OrchError):  # the token is stored, so the command has succeeded
-        known = {policy["Name"] for policy in call.client.get("/v1/acl/policies").data or ()}
+        known = {policy["Name"] for policy in call.send(api.get_acl_policies()) or ()}
         for name in dict.fromkeys(names):
             if name not in known:
                 call.warn(
@@ -111,14 +109,14 @@ def update(call: Call) -> None:
     Fields that no flag names keep their value.
     """
     with call.trying("Error: cannot get the token"):
-        token = dict(call.client.get(path("acl", "token", call.args[0])).data)
+        token = dict(call.send(api.get_acl_token(call.args[0])))
     given = {"Name": ("name", call.text("name")), "Type": ("type", call.text("type")),
              "Policies": ("policy", list(call.texts("policy")))}  # fmt: skip
     token |= {field: value for field, (flag, value) in given.items() if call.has(flag)}
     if call.has("role-name") or call.has("role-id"):
         token["Roles"] = _roles(call)
     with call.trying("Error: cannot update the token"):
-        stored = call.client.put(path("acl", "token", call.args[0]), token).data
+        stored = call.send(api.put_acl_token_by_accessor_id(call.args[0], token))
     call.say(token_text(stored))
     _warn_of_unknown_policies(call)
 
@@ -133,7 +131,7 @@ def update(call: Call) -> None:
 )
 def create(call: Call) -> None:
     """Issue an ACL token."""
-    request: dict[str, Any] = {
+    request: dict[str, object] = {
         "Name": call.text("name"),
         "Type": call.text("type"),
         "Policies": list(call.texts("policy")),
@@ -143,7 +141,7 @@ def create(call: Call) -> None:
     if call.text("ttl"):
         request["ExpirationTTL"] = call.text("ttl")
     with call.trying("Error: cannot create the token"):
-        token = call.client.put("/v1/acl/token", request).data
+        token = call.send(api.put_acl_token(request))
     if not call.prints_data(token):
         call.say(token_text(token))
     _warn_of_unknown_policies(call)

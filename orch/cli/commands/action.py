@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import closing
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.alloc_exec import ESCAPE, connect, has_terminal, raw_terminal
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import find_alloc, find_job, path
+from orch.cli.lookup import find_alloc, find_job
+from orch.cli.task_choice import group_of
 from orch.cli.websocket import WebSocket
+from orch.client import api, objects
+from orch.client.request import at
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 
 @command(
@@ -36,7 +39,7 @@ def action(call: Call) -> int:
     named = {"action": call.args[0], **_target(call, job_id, call.args[0])}
     escape = "" if call.text("e") == "none" else call.text("e")
     try:
-        where = path("job", job_id, "action")
+        where = at("job", job_id, "action")
         with (
             closing(WebSocket(call.client, where, tty=with_terminal, **named)) as socket,
             raw_terminal(with_terminal),
@@ -46,18 +49,18 @@ def action(call: Call) -> int:
         raise Failure(f"Error: cannot run the command in the task: {said(error)}") from error
 
 
-def _task_with(call: Call, job: Json, name: str) -> tuple[str, str]:
+def _task_with(call: Call, job_id: str, groups: Iterable[objects.TaskGroup], name: str) -> tuple[str, str]:
     """The only group and task that define the action, among those that the flags allow. Raises: Failure."""
     found = [
         (group["Name"], task["Name"])
-        for group in job["TaskGroups"]
+        for group in groups
         for task in group["Tasks"]
         if any(one["Name"] == name for one in task.get("Actions") or ())
         and call.text("group") in ("", group["Name"])
         and call.text("task") in ("", task["Name"])
     ]
     if not found:
-        raise Failure(f'No matching task of job "{job["ID"]}" defines "{name}": `job status` lists the actions')
+        raise Failure(f'No matching task of job "{job_id}" defines "{name}": `job status` lists the actions')
     if len(found) > 1:
         listed = ", ".join(f"{group}/{task}" for group, task in found)
         raise Failure(f'Several tasks define "{name}" ({listed}): choose with -group and -task')
@@ -68,12 +71,11 @@ def _target(call: Call, job_id: str, name: str) -> dict[str, str]:
     """The allocation, group and task to run the action in. Raises: Failure."""
     if call.text("alloc"):
         alloc = find_alloc(call, call.text("alloc"))
-        groups = [one for one in alloc["Job"]["TaskGroups"] if one["Name"] == alloc["TaskGroup"]]
-        group, task = _task_with(call, {**alloc["Job"], "TaskGroups": groups}, name)
+        group, task = _task_with(call, alloc["JobID"], filter(None, [group_of(alloc)]), name)
         return {"allocID": alloc["ID"], "group": group, "task": task}
     with call.trying("Error: cannot get the job"):
-        group, task = _task_with(call, call.read("Job", path("job", job_id)), name)
-        allocs = call.read("AllocationListStub", path("job", job_id, "allocations"))
+        group, task = _task_with(call, job_id, call.read(api.get_job(job_id))["TaskGroups"], name)
+        allocs = call.read(api.get_job_allocations(job_id))
     for one in allocs:
         if one["ClientStatus"] == "running" and one["TaskGroup"] == group:
             return {"allocID": one["ID"], "group": group, "task": task}

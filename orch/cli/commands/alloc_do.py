@@ -5,10 +5,11 @@ from __future__ import annotations
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import DETACH, follow
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_alloc, path
+from orch.cli.lookup import find_alloc
 from orch.cli.render import moment, pairs
-from orch.cli.shapes import shaped
 from orch.cli.task_choice import TASK, check_task
+from orch.client import api, objects
+from orch.client.objects.shape import shaped
 
 
 @command(
@@ -28,7 +29,7 @@ def restart(call: Call) -> None:
         check_task(alloc, task)
     with call.trying("Error: cannot restart the allocation"):
         request = {"TaskName": task, "AllTasks": call.on("all-tasks")}
-        call.client.put(path("client", "allocation", alloc["ID"], "restart"), request)
+        call.send(api.put_client_allocation_restart(alloc["ID"], request))
 
 
 @command(
@@ -43,7 +44,7 @@ def stop(call: Call) -> int:
     alloc = find_alloc(call, call.args[0])
     with call.trying("Error: cannot stop the allocation"):
         skip = call.on("no-shutdown-delay")
-        response = call.client.put(path("allocation", alloc["ID"], "stop"), no_shutdown_delay=skip).data
+        response = call.send(api.put_allocation_stop(alloc["ID"], no_shutdown_delay=skip))
     return follow(call, response["EvalID"])
 
 
@@ -61,7 +62,7 @@ def signal(call: Call) -> None:
     if task:
         check_task(alloc, task)
     with call.trying("Error: cannot signal the allocation"):
-        call.client.put(path("client", "allocation", alloc["ID"], "signal"), {"Task": task, "Signal": call.text("s")})
+        call.send(api.put_client_allocation_signal(alloc["ID"], {"Task": task, "Signal": call.text("s")}))
 
 
 @command("[options] <allocation>", VERBOSE, JSON, TEMPLATE, takes=(1, 1))
@@ -69,14 +70,14 @@ def checks(call: Call) -> None:
     """Show the latest results of an allocation's health checks."""
     alloc = find_alloc(call, call.args[0])
     with call.trying("Error: cannot get the allocation checks"):
-        found = call.client.get(path("client", "allocation", alloc["ID"], "checks"), namespace=alloc["Namespace"]).data
+        found = call.send(api.get_client_allocation_checks(alloc["ID"], namespace=alloc["Namespace"]))
     if call.prints_data(found):
         return
-    results = shaped("AllocCheckStatus", [one for _, one in sorted((found or {}).items())])
+    results = [shaped(objects.AllocCheckStatus, one) for _, one in sorted((found or {}).items())]
     call.say(f"Status of {len(results)} {call.product} Service Checks\n")
     for one in results:
-        facts = [("ID", one["ID"]), ("Name", one["Check"]), ("Group", one["Group"]), ("Task", one["Task"] or "(group)")]
-        facts += [("Service", one["Service"]), ("Status", one["Status"])]
+        facts: list[tuple[str, object]] = [("ID", one["ID"]), ("Name", one["Check"]), ("Group", one["Group"])]
+        facts += [("Task", one["Task"] or "(group)"), ("Service", one["Service"]), ("Status", one["Status"])]
         facts += [("StatusCode", one["StatusCode"])] if one["StatusCode"] else []
         facts += [("Mode", one["Mode"]), ("Timestamp", moment(one["Timestamp"] * 10**9) or "N/A")]
         call.say(pairs([*facts, ("Output", one["Output"])]) + "\n")

@@ -8,14 +8,13 @@ import sys
 import threading
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, closing, nullcontext, suppress
-from typing import Any
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import path
 from orch.cli.task_choice import GROUP, JOB, TASK, chosen_alloc, only_task
 from orch.cli.terminal import is_terminal
 from orch.cli.websocket import WebSocket
+from orch.client.request import at
 from orch.model.errors import OrchError
 from orch.platform import terminal
 
@@ -60,14 +59,14 @@ def execute(call: Call) -> int:
 
 
 def run_in(
-    call: Call, alloc_id: str, what: Mapping[str, Any], is_interactive: bool, with_terminal: bool, escape: str
+    call: Call, alloc_id: str, what: Mapping[str, object], is_interactive: bool, with_terminal: bool, escape: str
 ) -> int:
     """Run a command in an allocation, connected to this terminal, and return its exit code."""
     from json import dumps
 
     params = {name: dumps(value) if name == "command" else value for name, value in what.items()}
     try:
-        where = path("client", "allocation", alloc_id, "exec")
+        where = at("client", "allocation", alloc_id, "exec")
         with (
             closing(WebSocket(call.client, where, tty=with_terminal, **params)) as socket,
             raw_terminal(with_terminal),

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
-from typing import Any
+from typing import TypeVar
 from urllib.parse import quote
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.commands.alloc_logs import LINE_BYTES
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import path
 from orch.cli.render import moment, nanoseconds, size, table
 from orch.cli.task_choice import GROUP, JOB, chosen_alloc
+from orch.client import api, objects
+from orch.client.request import Request, at
 from orch.model.errors import OrchError
-from orch.model.values import Json
+
+T = TypeVar("T")
 
 
 @command(
@@ -37,28 +39,28 @@ def fs(call: Call) -> None:
     """
     alloc, rest = chosen_alloc(call)
     wanted = rest[0] if rest else "/"
-    about = _ask(call, "stat", alloc["ID"], wanted)
+    about: objects.AllocFileInfo = _send(call, Request("GET", _file("stat", alloc["ID"], wanted), {}))
     if call.on("stat"):
         call.say(_table(call, [about], with_type=True))
     elif about["IsDir"]:
-        call.say(_table(call, _ask(call, "ls", alloc["ID"], wanted) or (), with_type=False))
+        call.say(_table(call, _send(call, api.get_client_fs_ls(alloc["ID"], path=wanted)) or (), with_type=False))
     else:
         _show(call, alloc["ID"], wanted, about["Size"])
 
 
 def _file(verb: str, alloc_id: str, wanted: str) -> str:
     """The API path for an operation on a file."""
-    return f"{path('client', 'fs', verb, alloc_id)}?path={quote(wanted, safe='')}"
+    return f"{at('client', 'fs', verb, alloc_id)}?path={quote(wanted, safe='')}"
 
 
-def _ask(call: Call, verb: str, alloc_id: str, wanted: str) -> Any:
+def _send(call: Call, request: Request[T]) -> T:
     try:
-        return call.client.get(_file(verb, alloc_id, wanted)).data
+        return call.send(request)
     except OrchError as error:
         raise Failure(said(error)) from error
 
 
-def _table(call: Call, files: Sequence[Json], *, with_type: bool) -> str:
+def _table(call: Call, files: Sequence[objects.AllocFileInfo], *, with_type: bool) -> str:
     kind = ("Content Type",) if with_type else ()
     rows: list[tuple[object, ...]] = [("Mode", "Size", "Modified Time", *kind, "Name")]
     for one in files:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.failure import Failure, said
@@ -40,33 +39,28 @@ def logs(call: Call) -> int:
     kinds = [kind for kind in ("stdout", "stderr") if call.on(kind)]
     if not kinds:
         kinds = ["stdout", "stderr"] if call.on("f") else ["stdout"]
-    where = (call, alloc["ID"], task)
     if call.on("f"):
         return _follow(call, alloc["ID"], task, kinds)
     for kind in kinds:
         out = call.stdout if kind == "stdout" or len(kinds) == 1 else call.stderr
+        source = alloc["ID"], task, kind
         try:
-            for part in _tail(*where, kind) if call.on("tail") else log_parts(*where, kind):
+            for part in _tail(call, *source) if call.on("tail") else log_chunks(call.client, *source):
                 out.write_raw(part)
         except OrchError as error:
             raise Failure(f"Error: cannot read the task's {kind}: {said(error)}") from error
     return 0
 
 
-def log_parts(call: Call, alloc_id: str, task: str, kind: str, **params: Any) -> Iterator[bytes]:
-    """The chunks of a task's log as they arrive."""
-    return log_chunks(call.client, alloc_id, task, kind, **params)
-
-
 def _tail(call: Call, alloc_id: str, task: str, kind: str) -> Iterator[bytes]:
     """The last lines or bytes."""
     if call.number("c"):
-        yield from log_parts(call, alloc_id, task, kind, origin="end", offset=call.number("c"))
+        yield from log_chunks(call.client, alloc_id, task, kind, origin="end", offset=call.number("c"))
         return
     lines = call.number("n") or 10
     window = lines * LINE_BYTES
     while True:
-        text = b"".join(log_parts(call, alloc_id, task, kind, origin="end", offset=window))
+        text = b"".join(log_chunks(call.client, alloc_id, task, kind, origin="end", offset=window))
         if text.count(b"\n") > lines or len(text) < window:
             break
         window *= 4
@@ -80,7 +74,7 @@ def _follow(call: Call, alloc_id: str, task: str, kinds: list[str]) -> int:
         out = call.stdout if kind == "stdout" or len(kinds) == 1 else call.stderr
         first = b"".join(_tail(call, alloc_id, task, kind)) if call.on("tail") else b""
         start = {"origin": "end", "offset": len(first)} if call.on("tail") else {}
-        return ((out, part) for part in log_parts(call, alloc_id, task, kind, follow=True, **start))
+        return ((out, part) for part in log_chunks(call.client, alloc_id, task, kind, follow=True, **start))
 
     with call.trying("Error: cannot read the logs"):
         for out, part in follow_all(lambda: (kinds, False), read):

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
+from orch.cli.capacity import cpu_and_memory
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.devices import HEAD, device_rows
 from orch.cli.failure import said
-from orch.cli.lookup import find_alloc, path
+from orch.cli.lookup import find_alloc
 from orch.cli.render import age, go_duration, moment, nanoseconds, pairs, short, size, table
 from orch.cli.tables import placement_scores
+from orch.cli.task_choice import group_of
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 MIB = 1 << 20
 
@@ -32,7 +34,7 @@ def status(call: Call) -> None:
     """
     if not call.args:
         with call.trying("Error: cannot list the allocations"):
-            if call.prints_data(lambda: call.read("AllocationListStub", "/v1/allocations")):
+            if call.prints_data(lambda: call.read(api.get_allocations())):
                 return
         raise call.usage_error("Name an allocation, or list all allocations with -json or -t")
     alloc = find_alloc(call, call.args[0])
@@ -45,19 +47,19 @@ def status(call: Call) -> None:
     call.hint("This allocation in the web UI", f"allocations/{alloc['ID']}")
 
 
-def _short(call: Call, alloc: Json) -> None:
+def _short(call: Call, alloc: objects.Allocation) -> None:
     times = (("Created", age(alloc["CreateTime"])), ("Modified", age(alloc["ModifyTime"])))
     call.say(pairs((("ID", alloc["ID"]), ("Name", alloc["Name"]), *times)))
     call.title("Tasks")
     rows: list[tuple[object, ...]] = [("Name", "State", "Last Event", "Time", "Lifecycle")]
     for name, state in _tasks(alloc):
-        event = (state["Events"] or [None])[-1]
+        event = state["Events"][-1] if state["Events"] else None
         about = (event["Type"], moment(event["Time"])) if event else ("", "")
         rows.append((name, state["State"], *about, _lifecycle(alloc, name)))
     call.say(table(rows))
 
 
-def _full(call: Call, alloc: Json) -> None:
+def _full(call: Call, alloc: objects.Allocation) -> None:
     call.say(pairs(_head(call, alloc, verbose=call.on("verbose")) + _causes(call, alloc)))
     _network(call, alloc)
     usage = _usage(call, alloc)
@@ -70,17 +72,17 @@ def _full(call: Call, alloc: Json) -> None:
             _details(call, usage[name])
         _volumes(call, alloc, name)
         _events(call, state)
-    if call.on("verbose"):
+    if call.on("verbose") and alloc["Metrics"]:
         call.title("Placement Metrics")
         call.say(placement_scores(alloc["Metrics"]))
 
 
-def _causes(call: Call, alloc: Json) -> list[tuple[str, object]]:
+def _causes(call: Call, alloc: objects.Allocation) -> list[tuple[str, object]]:
     """Why the allocation terminated, or which of its checks fail. Nomad's allocation has neither."""
     if call.program == "nomad":
         return []
     with call.trying("Error: cannot get the allocation"):
-        own = call.client.get(path("allocation", alloc["ID"]), namespace=alloc["Namespace"]).data
+        own = call.send(api.get_allocation(alloc["ID"], namespace=alloc["Namespace"]))
     if how := own.get("Termination"):
         return [("Termination", f"{how['Reason']}: {how['Message']}")]
     return [
@@ -90,22 +92,25 @@ def _causes(call: Call, alloc: Json) -> list[tuple[str, object]]:
     ]
 
 
-def _tasks(alloc: Json) -> list[tuple[str, Json]]:
+def _tasks(alloc: objects.Allocation) -> list[tuple[str, objects.TaskState]]:
     """The tasks, sorted by lifecycle phase and then by name."""
     order = ("prestart", "poststart", "main", "poststop")
     return sorted((alloc["TaskStates"] or {}).items(),
                   key=lambda one: (order.index(_lifecycle(alloc, one[0]).split()[0]), one[0]))  # fmt: skip
 
 
-def _lifecycle(alloc: Json, task: str) -> str:
-    for group in alloc["Job"]["TaskGroups"]:
-        for one in group["Tasks"]:
-            if group["Name"] == alloc["TaskGroup"] and one["Name"] == task and one["Lifecycle"]:
-                return str(one["Lifecycle"]["Hook"]) + (" sidecar" if one["Lifecycle"]["Sidecar"] else "")
+def _task(alloc: objects.Allocation, name: str) -> objects.Task | None:
+    group = group_of(alloc)
+    return next((one for one in group["Tasks"] if one["Name"] == name), None) if group else None
+
+
+def _lifecycle(alloc: objects.Allocation, name: str) -> str:
+    if (task := _task(alloc, name)) and (lifecycle := task["Lifecycle"]):
+        return lifecycle["Hook"] + (" sidecar" if lifecycle["Sidecar"] else "")
     return "main"
 
 
-def _head(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, object]]:
+def _head(call: Call, alloc: objects.Allocation, *, verbose: bool) -> list[tuple[str, object]]:
     when = moment if verbose else age
     facts: list[tuple[str, object]] = [
         ("ID", alloc["ID"]),
@@ -114,7 +119,7 @@ def _head(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, object]]
         ("Node ID", short(alloc["NodeID"], verbose)),
         ("Node Name", alloc["NodeName"]),
         ("Job ID", alloc["JobID"]),
-        ("Job Version", alloc["Job"]["Version"]),
+        ("Job Version", alloc["Job"]["Version"] if alloc["Job"] else ""),
         ("Client Status", alloc["ClientStatus"]),
         ("Client Description", alloc["ClientDescription"]),
         ("Desired Status", alloc["DesiredStatus"]),
@@ -123,10 +128,10 @@ def _head(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, object]]
         ("Modified", when(alloc["ModifyTime"])),
     ]
     if alloc["DeploymentID"]:
-        about = alloc["DeploymentStatus"] or {}
-        health = {None: "unset", True: "healthy"}.get(about.get("Healthy"), "unhealthy")
+        about = alloc["DeploymentStatus"]
+        health = {None: "unset", True: "healthy"}.get(about["Healthy"] if about else None, "unhealthy")
         facts += [("Deployment ID", short(alloc["DeploymentID"], verbose)), ("Deployment Health", health)]
-        facts += [("Canary", True)] if about.get("Canary") else []
+        facts += [("Canary", True)] if about and about["Canary"] else []
     facts += _rescheduling(call, alloc, verbose=verbose)
     if verbose and (metrics := alloc["Metrics"]):
         facts += [
@@ -139,11 +144,11 @@ def _head(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, object]]
     return facts
 
 
-def _rescheduling(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, object]]:
+def _rescheduling(call: Call, alloc: objects.Allocation, *, verbose: bool) -> list[tuple[str, object]]:
     """Reschedule attempts, the replacement allocation, and the time of the next attempt."""
     facts: list[tuple[str, object]] = []
-    events = (alloc["RescheduleTracker"] or {}).get("Events") or ()
-    policy = next((g["ReschedulePolicy"] for g in alloc["Job"]["TaskGroups"] if g["Name"] == alloc["TaskGroup"]), None)
+    tracker, group = alloc["RescheduleTracker"], group_of(alloc)
+    events, policy = tracker["Events"] if tracker else None, group["ReschedulePolicy"] if group else None
     if events and policy and policy["Attempts"]:
         since = alloc["ModifyTime"] - policy["Interval"]
         facts.append(
@@ -153,7 +158,7 @@ def _rescheduling(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, 
         facts.append(("Replacement Alloc ID", short(alloc["NextAllocation"], verbose)))
     if alloc["FollowupEvalID"]:
         try:
-            due = nanoseconds(call.read("Evaluation", path("evaluation", alloc["FollowupEvalID"]))["WaitUntil"])
+            due = nanoseconds(call.read(api.get_evaluation(alloc["FollowupEvalID"]))["WaitUntil"])
         except OrchError:
             due = 0  # the evaluation was garbage-collected
         if due and "from now" in age(due):
@@ -161,11 +166,11 @@ def _rescheduling(call: Call, alloc: Json, *, verbose: bool) -> list[tuple[str, 
     return facts
 
 
-def _network(call: Call, alloc: Json) -> None:
-    shared = (alloc["AllocatedResources"] or {}).get("Shared") or {}
-    networks, ports = shared.get("Networks") or (), shared.get("Ports") or ()
-    if not ports:
+def _network(call: Call, alloc: objects.Allocation) -> None:
+    allocated = alloc["AllocatedResources"]
+    if not allocated or not (ports := allocated["Shared"]["Ports"]):
         return
+    networks = allocated["Shared"]["Networks"] or ()
     dynamic = {port["Label"] for network in networks for port in network["DynamicPorts"] or ()}
     mode = next((f' (mode = "{network["Mode"]}")' for network in networks if network["Mode"]), "")
     rows: list[tuple[object, ...]] = [("Label", "Dynamic", "Address")]
@@ -176,31 +181,31 @@ def _network(call: Call, alloc: Json) -> None:
     call.say(f"\nAllocation Addresses{mode}:\n{table(rows)}")
 
 
-def _usage(call: Call, alloc: Json) -> Mapping[str, Json]:
+def _usage(call: Call, alloc: objects.Allocation) -> Mapping[str, objects.TaskResourceUsage]:
     """Current resource usage by task; empty if the node does not respond."""
     try:
-        found = call.client.get(path("client", "allocation", alloc["ID"], "stats")).data
-        return dict((found or {}).get("Tasks") or {})
+        found = call.send(api.get_client_allocation_stats(alloc["ID"]))
+        return (found["Tasks"] if found else None) or {}
     except OrchError as error:
         if alloc["ClientStatus"] == "running":
             call.warn(f"Resource usage is unavailable: {said(error)}")
         return {}
 
 
-def _resources(call: Call, alloc: Json, task: str, usage: Json | None) -> None:
-    asked = alloc["AllocatedResources"]["Tasks"].get(task)
-    if not asked:
+def _resources(call: Call, alloc: objects.Allocation, task: str, usage: objects.TaskResourceUsage | None) -> None:
+    allocated = alloc["AllocatedResources"]
+    if not allocated or not (asked := (allocated["Tasks"] or {}).get(task)):
         return
-    used = (usage or {}).get("ResourceUsage") or {}
-    cpu = f"{(used.get('CpuStats') or {}).get('TotalTicks') or 0:.0f}/{asked['Cpu']['CpuShares']} MHz"
-    memory = used.get("MemoryStats") or {}
-    memory_use = size(memory.get("Usage") or memory.get("RSS") or 0) + "/" + size(asked["Memory"]["MemoryMB"] * MIB)
+    used = usage["ResourceUsage"] if usage else None
+    ticks, memory = cpu_and_memory(used) if used else (0, 0)
+    cpu = f"{ticks:.0f}/{asked['Cpu']['CpuShares']} MHz"
+    memory_use = size(memory) + "/" + size(asked["Memory"]["MemoryMB"] * MIB)
     addresses = [
         f"{port['Label']}: {network['IP']}:{port['Value']}"
         for network in asked["Networks"] or ()
         for port in (*(network["DynamicPorts"] or ()), *(network["ReservedPorts"] or ()))
     ]
-    disk = size(alloc["AllocatedResources"]["Shared"]["DiskMB"] * MIB)
+    disk = size(allocated["Shared"]["DiskMB"] * MIB)
     call.say("Task Resources:")
     text = table((("CPU", "Memory", "Disk", "Addresses"), (cpu, memory_use, disk, (addresses or [" "])[0])))
     call.say(text.removesuffix("<none>").rstrip() if not addresses else text)
@@ -208,30 +213,33 @@ def _resources(call: Call, alloc: Json, task: str, usage: Json | None) -> None:
         call.say(" " * next(line.index("Addresses") for line in text.splitlines() if "Addresses" in line) + address)
     if (asked["Memory"].get("MemoryMaxMB") or 0) > asked["Memory"]["MemoryMB"]:
         call.say(f"(Memory max: {size(asked['Memory']['MemoryMaxMB'] * MIB)})")
-    if devices := device_rows(used.get("DeviceStats"), [alloc]):
+    if devices := device_rows(used.get("DeviceStats") if used else None, [alloc]):
         call.say(f"\nDevice Stats:\n{table((HEAD, *devices))}")
-    elif names := [name for device in asked.get("Devices") or () for name in device["DeviceIDs"]]:
+    elif names := [name for device in asked.get("Devices") or () for name in device["DeviceIDs"] or ()]:
         call.say(f"\nDevices: {', '.join(names)}")
     call.say()
 
 
-def _details(call: Call, usage: Json) -> None:
+def _details(call: Call, usage: objects.TaskResourceUsage) -> None:
     """Print a task's detailed CPU and memory statistics."""
-    for title, key, form in (
-        ("Memory Stats", "MemoryStats", size),
-        ("CPU Stats", "CpuStats", lambda one: f"{one:.2f}"),
-    ):
-        stats = usage["ResourceUsage"][key] or {}
-        names = [name for name in stats.get("Measured") or () if name.replace(" ", "") in stats]
-        if names:
-            call.say(title)
-            call.say(table((names, [form(stats[name.replace(" ", "")]) for name in names])) + "\n")
+    _measured(call, "Memory Stats", usage["ResourceUsage"]["MemoryStats"], size)
+    _measured(call, "CPU Stats", usage["ResourceUsage"]["CpuStats"], "{:.2f}".format)
 
 
-def _volumes(call: Call, alloc: Json, task: str) -> None:
-    group = next(one for one in alloc["Job"]["TaskGroups"] if one["Name"] == alloc["TaskGroup"])
-    mounts = next((one["VolumeMounts"] for one in group["Tasks"] if one["Name"] == task), None) or ()
-    volumes = group["Volumes"] or {}
+def _measured(
+    call: Call, title: str, stats: objects.MemoryStats | objects.CpuStats, form: Callable[[float], str]
+) -> None:
+    numbers = {name: value for name, value in (stats or {}).items() if isinstance(value, int | float)}
+    if numbers and (names := [name for name in stats["Measured"] or () if name.replace(" ", "") in numbers]):
+        call.say(title)
+        call.say(table((names, [form(numbers[name.replace(" ", "")]) for name in names])) + "\n")
+
+
+def _volumes(call: Call, alloc: objects.Allocation, name: str) -> None:
+    group, task = group_of(alloc), _task(alloc, name)
+    if not group or not task:
+        return
+    mounts, volumes = task["VolumeMounts"] or (), group["Volumes"] or {}
     for kind, title, head in (("host", "Host Volumes:", ("ID", "Read Only")), ("csi", "CSI Volumes:", ("Name", "ID"))):
         rows = []
         for mount in mounts:
@@ -243,7 +251,7 @@ def _volumes(call: Call, alloc: Json, task: str) -> None:
             call.say(f"{title}\n{table((head, *rows))}\n")
 
 
-def _events(call: Call, state: Json) -> None:
+def _events(call: Call, state: objects.TaskState) -> None:
     facts = (
         ("Started At", moment(nanoseconds(state["StartedAt"])) or "N/A"),
         ("Finished At", moment(nanoseconds(state["FinishedAt"])) or "N/A"),

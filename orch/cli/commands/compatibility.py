@@ -6,6 +6,7 @@ from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, ignored, switch
 from orch.cli.failure import Failure
+from orch.client import api
 
 _NO_SETUP: Final = "orch does not configure Vault."
 
@@ -27,6 +28,6 @@ def setup_vault(call: Call) -> None:
     if not call.on("check"):
         raise Failure("orch does not support `setup vault`: docs/vault.md has the commands that configure Vault")
     with call.trying("Error: cannot check for legacy Vault tokens"):
-        found = call.client.get("/v1/operator/upgrade-check/vault-workload-identity").data
+        found = call.send(api.get_operator_upgrade_check("vault-workload-identity"))
     if not call.prints_data(found):
         call.say("No job depends on legacy Vault tokens")

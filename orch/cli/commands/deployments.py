@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import time
-from typing import Any
+from collections.abc import Callable
 from urllib.parse import quote
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, option, switch
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_deployment, path
+from orch.cli.lookup import find_deployment
 from orch.cli.monitor import follow_deployment, monitor
 from orch.cli.render import moment, short
-from orch.cli.shapes import shaped
 from orch.cli.tables import deployment_list, deployment_text
+from orch.client import api, objects
+from orch.client.request import Request
 
 DETACH = switch("detach", "Print the evaluation ID and exit, instead of following the evaluation.")
 
@@ -57,22 +58,21 @@ def list_all(call: Call) -> None:
 
 def _list(call: Call) -> None:
     with call.trying("Error: cannot list the deployments"):
-        found = call.read("Deployment", "/v1/deployments", filter=call.parsed.flags.get("filter") or None)
+        found = call.read(api.get_deployments(filter=call.parsed.flags.get("filter") or None))
     if not call.prints_data(found):
         call.say(deployment_list(found, verbose=call.on("verbose")))
 
 
-def _ask(call: Call, verb: str, action: str, body: dict[str, Any] | None = None) -> tuple[str, dict[str, Any]]:
+def _update(
+    call: Call, request: Callable[[str, object], Request[objects.DeploymentUpdateResponse]], action: str, **body: object
+) -> tuple[str, objects.DeploymentUpdateResponse]:
     """Apply an operation to a deployment. Returns the deployment's ID and the response."""
-    deployment = find_deployment(call, call.args[0])
-    request = {"DeploymentID": deployment["ID"], **(body or {})}
+    id = find_deployment(call, call.args[0])["ID"]
     with call.trying(f"Error: cannot {action} the deployment"):
-        data = call.client.put(path("deployment", verb, deployment["ID"]), request).data
-        response = shaped("DeploymentUpdateResponse", data)
-    return deployment["ID"], response
+        return id, call.read(request(id, {"DeploymentID": id, **body}))
 
 
-def _follow(call: Call, response: dict[str, Any]) -> int:
+def _follow(call: Call, response: objects.DeploymentUpdateResponse) -> int:
     if not response["EvalID"]:
         return 0
     if call.on("detach"):
@@ -88,7 +88,7 @@ def fail(call: Call) -> int:
 
     If the job sets auto_revert, it rolls back to its last stable version.
     """
-    id, response = _ask(call, "fail", "fail")
+    id, response = _update(call, api.put_deployment_fail, "fail")
     call.say(f'Deployment "{short(id, call.on("verbose"))}" failed')
     if response["RevertedJobVersion"] is not None:
         call.say(f"\nThe job is back at version {response['RevertedJobVersion']}")
@@ -98,14 +98,14 @@ def fail(call: Call) -> int:
 @command("[options] <deployment id>", VERBOSE, takes=(1, 1))
 def pause(call: Call) -> None:
     """Suspend a deployment's placements."""
-    id, _ = _ask(call, "pause", "pause", {"Pause": True})
+    id, _ = _update(call, api.put_deployment_pause, "pause", Pause=True)
     call.say(f'Deployment "{short(id, call.on("verbose"))}" paused')
 
 
 @command("[options] <deployment id>", DETACH, VERBOSE, takes=(1, 1))
 def resume(call: Call) -> int:
     """Continue a paused deployment."""
-    id, response = _ask(call, "pause", "resume", {"Pause": False})
+    id, response = _update(call, api.put_deployment_pause, "resume", Pause=False)
     call.say(f'Deployment "{short(id, call.on("verbose"))}" resumed')
     return _follow(call, response)
 
@@ -120,7 +120,7 @@ def resume(call: Call) -> int:
 def promote(call: Call) -> int:
     """Accept a deployment's canaries and continue the rollout."""
     groups = call.texts("group")
-    _, response = _ask(call, "promote", "promote", {"All": not groups, "Groups": list(groups) or None})
+    _, response = _update(call, api.put_deployment_promote, "promote", All=not groups, Groups=list(groups) or None)
     return _follow(call, response)
 
 
@@ -133,7 +133,7 @@ def unblock(call: Call) -> None:
     A deployment is blocked while it waits for other regions. Use this command when another region has failed or is
     lost. It affects one region: select that region with -region.
     """
-    id, response = _ask(call, "unblock", "unblock")
+    id, response = _update(call, api.put_deployment_unblock, "unblock")
     name = short(id, call.on("verbose"))
     if not response["DeploymentModifyIndex"]:
         raise Failure(f'Deployment "{name}" is not blocked; see `{call.program} deployment status {name}`')

@@ -125,7 +125,7 @@ def raft_logs(call: Call) -> None:
     from orch.model.codec import to_json
 
     for entry in _recovered(Path(call.args[0])).entries:
-        shown: dict[str, Any] = {"Index": entry.index, "Term": entry.term, "Type": entry.kind.name}
+        shown: dict[str, object] = {"Index": entry.index, "Term": entry.term, "Type": entry.kind.name}
         command = _command_of(entry)
         if command is not None:
             shown |= {"MsgType": type(command).__name__, "Body": to_json(command)}

@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 from orch.agent.settings import DEFAULT_DATA_DIR
 from orch.cli.command import Call, command, option, switch
 from orch.cli.problems import cluster_problems
+from orch.client import api
 from orch.model.errors import OrchError
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT
 from orch.platform import WINDOWS, sockets
@@ -249,7 +250,7 @@ def _cluster(call: Call) -> Iterator[Finding]:
 
 def _nodes(call: Call) -> Iterator[Finding]:
     try:
-        nodes = call.read("NodeListStub", "/v1/nodes")
+        nodes = call.read(api.get_nodes())
     except OrchError as error:
         yield Finding(DOUBTFUL, f"the nodes cannot be listed: {error}")
         return
@@ -264,7 +265,7 @@ def _nodes(call: Call) -> Iterator[Finding]:
 def _hardening(call: Call) -> Iterator[Finding]:
     """The servers' security checklist. An open cluster may be intended, so failed items are notes."""
     try:
-        items = call.client.get("/v1/operator/hardening").data
+        items = call.send(api.get_operator_hardening())
     except OrchError as error:
         yield Finding(DOUBTFUL, f"the hardening checklist cannot be read: {error}", "it needs operator:read")
         return

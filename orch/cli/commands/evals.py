@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
 from orch.cli.commands.queue import show_entry
 from orch.cli.explanation import explanation
 from orch.cli.failure import Failure
-from orch.cli.lookup import HEX, ID_LENGTH, check_id, even, find_job, find_node, path, read_or_none
+from orch.cli.lookup import HEX, ID_LENGTH, check_id, even, find_job, find_node, only, read_or_none
 from orch.cli.monitor import monitor
-from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token, read_page
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
-from orch.cli.shapes import in_order, shaped
 from orch.cli.tables import (
     alloc_list,
     failure_reasons,
@@ -21,7 +20,7 @@ from orch.cli.tables import (
     placement_failures,
     waiting_for_capacity,
 )
-from orch.model.values import Json
+from orch.client import api, objects
 
 
 @command(
@@ -45,7 +44,7 @@ def status(call: Call) -> int:
     _related(call, evaluation["RelatedEvals"] or [])
     _annotations(call, evaluation)
     with call.trying("Error: cannot list the related allocations"):
-        allocs = call.read("AllocationListStub", path("evaluation", evaluation["ID"], "allocations"))
+        allocs = call.read(api.get_evaluation_allocations(evaluation["ID"]))
     if allocs:
         call.title("Placed Allocations")
         call.say(alloc_list(allocs, full_ids=verbose))
@@ -56,24 +55,19 @@ def status(call: Call) -> int:
     return 0
 
 
-def find_eval(call: Call, prefix: str) -> Json:
+def find_eval(call: Call, prefix: str) -> objects.Evaluation:
     """The evaluation with this ID prefix."""
     check_id(call, prefix, "evaluation", "eval list")
     begin = even(prefix)
     with call.trying("Error: cannot get the evaluation"):
         if len(prefix) < ID_LENGTH:
-            found = call.read("Evaluation", "/v1/evaluations", prefix=begin)
-        else:
-            found = [{"ID": prefix}]
-        if not found:
-            raise Failure(f'No evaluation starts with "{begin}": see `{call.program} eval list`')
-        if len(found) > 1:
-            raise Failure(f"Several evaluations have this prefix; type more of the ID\n\n{_table(found, verbose=True)}")
-        evaluation: Json = call.read("Evaluation", path("evaluation", found[0]["ID"]), related=True)
-    return evaluation
+            found = call.read(api.get_evaluations(prefix=begin))
+            missing = f'No evaluation starts with "{begin}": see `{call.program} eval list`'
+            prefix = only(found, missing, "evaluations", lambda: _table(found, verbose=True))["ID"]
+        return call.read(api.get_evaluation(prefix, related="true"))
 
 
-def _head(one: Json, *, verbose: bool) -> list[tuple[str, object]]:
+def _head(one: objects.Evaluation, *, verbose: bool) -> list[tuple[str, object]]:
     when = moment if verbose else age
     facts: list[tuple[str, object]] = [
         ("ID", short(one["ID"], verbose)),
@@ -91,12 +85,11 @@ def _head(one: Json, *, verbose: bool) -> list[tuple[str, object]]:
     due = moment(nanoseconds(one["WaitUntil"]))
     facts += [("Wait Until", due)] if due else []
     facts += [("Quota Limit Reached", one["QuotaLimitReached"])] if one["QuotaLimitReached"] else []
-    for title, name in (("Previous Eval", "PreviousEval"), ("Next Eval", "NextEval"), ("Blocked Eval", "BlockedEval")):
-        facts.append((title, short(one[name], verbose)))
-    return facts
+    links = {"Previous Eval": one["PreviousEval"], "Next Eval": one["NextEval"], "Blocked Eval": one["BlockedEval"]}
+    return facts + [(title, short(id, verbose)) for title, id in links.items()]
 
 
-def _failures(call: Call, evaluation: Json) -> None:
+def _failures(call: Call, evaluation: objects.Evaluation) -> None:
     if not evaluation["FailedTGAllocs"]:
         return
     call.title("Failed Placements")
@@ -107,7 +100,7 @@ def _failures(call: Call, evaluation: Json) -> None:
         call.say(waiting_for_capacity(blocked))
 
 
-def _related(call: Call, evals: list[Json]) -> None:
+def _related(call: Call, evals: list[objects.EvaluationStub]) -> None:
     """Print the previous, next and blocked evaluations."""
     if not evals:
         return
@@ -121,14 +114,18 @@ def _related(call: Call, evals: list[Json]) -> None:
     call.say(table(rows))
 
 
-_ALWAYS: Final = {
+_Count = Literal[
+    "Ignore", "Place", "Stop", "InPlaceUpdate", "DestructiveUpdate", "Migrate", "Canary", "Preemptions",
+    "RescheduleNow", "RescheduleLater", "Disconnect", "Reconnect",
+]  # fmt: skip
+_ALWAYS: Final[dict[str, _Count]] = {
     "Ignore": "Ignore",
     "Place": "Place",
     "Stop": "Stop",
     "InPlace": "InPlaceUpdate",
     "Destructive": "DestructiveUpdate",
 }
-_RARELY: Final = {
+_RARELY: Final[dict[str, _Count]] = {
     "Migrate": "Migrate",
     "Canary": "Canary",
     "Preemptions": "Preemptions",
@@ -140,18 +137,18 @@ _RARELY: Final = {
 """Column titles and fields of the plan annotations that are shown only when non-zero."""
 
 
-def _annotations(call: Call, evaluation: Json) -> None:
+def _annotations(call: Call, evaluation: objects.Evaluation) -> None:
     """Print the planned changes by task group, and the preempted allocations."""
-    notes = evaluation["PlanAnnotations"] or {}
-    updates = notes.get("DesiredTGUpdates")
-    if updates:
+    if not (notes := evaluation["PlanAnnotations"]):
+        return
+    if updates := notes["DesiredTGUpdates"]:
         all_shown = call.on("verbose")
         rare = {k: v for k, v in _RARELY.items() if all_shown or any(one[v] for one in updates.values())}
         columns = {**_ALWAYS, **rare}
         rows = [(group, *(one[name] for name in columns.values())) for group, one in sorted(updates.items())]
         call.title("Plan Annotations")
         call.say(table((("Task Group", *columns), *rows)))
-    if notes.get("PreemptedAllocs"):
+    if notes["PreemptedAllocs"]:
         call.title("Preempted Allocations")
         call.say(alloc_list(notes["PreemptedAllocs"], verbose=call.on("verbose")))
 
@@ -168,21 +165,20 @@ def _annotations(call: Call, evaluation: Json) -> None:
 )
 def list_all(call: Call) -> None:
     """List evaluations, newest first."""
-    asked = {"job": call.text("job") or None, "status": call.text("status") or None}
+    request = api.get_evaluations(job=call.text("job") or None, status=call.text("status") or None, **asked_page(call))
     with call.trying("Error: cannot list the evaluations"):
-        data, meta = call.client.get("/v1/evaluations", **asked, **asked_page(call))
-    found = in_order("Evaluation", shaped("Evaluation", data))
+        found, token = read_page(call, request)
     if call.prints_data(found):
         return
     if not found:
         call.say("There are no evaluations")
         return
     call.say(_table(found, verbose=call.on("verbose")))
-    print_next_token(call, meta.next_token)
+    print_next_token(call, token)
     call.hint("View evaluations", "evaluations")
 
 
-def _table(evals: list[Json], *, verbose: bool) -> str:
+def _table(evals: list[objects.Evaluation], *, verbose: bool) -> str:
     rows: list[tuple[object, ...]] = [
         ("ID", "Priority", "Triggered By", "Job ID", "Namespace", "Node ID", "Status", "Placement Failures")
     ]
@@ -205,17 +201,17 @@ def delete(call: Call) -> None:
         raise Failure("Pass either an evaluation ID or -filter")
     if call.args:
         with call.trying("Error: cannot delete the evaluation"):
-            call.client.delete("/v1/evaluations", {"EvalIDs": [find_eval(call, call.args[0])["ID"]]})
+            call.send(api.delete_evaluations({"EvalIDs": [find_eval(call, call.args[0])["ID"]]}))
         call.say("Deleted 1 evaluation")
         return
     with call.trying("Error: cannot delete the evaluations"):
-        count = call.client.get("/v1/evaluations/count", filter=call.text("filter")).data["Count"]
+        count = call.send(api.get_evaluations_count(filter=call.text("filter")))["Count"]
         if not count:
             call.say("No evaluations matched the filter")
             return
         if not call.on("yes"):
             confirm(call, f"Delete {count} evaluations? [y/N]")
-        deleted = call.client.delete("/v1/evaluations", {"Filter": call.text("filter")}).data["Count"]
+        deleted = call.send(api.delete_evaluations({"Filter": call.text("filter")}))["Count"]
     call.say(f"Deleted {deleted} evaluation{'s' if deleted != 1 else ''}")
 
 
@@ -233,8 +229,8 @@ def explain(call: Call) -> None:
     one = _eval_or_job(call, call.args[0])
     about = f"job {one['JobID']!r}" if one["JobID"] else f"node {one['NodeID']!r}"
     call.say(f"Evaluation {short(one['ID'])} of {about} was triggered by {one['TriggeredBy']} and is {one['Status']}.")
-    updates = (one.get("PlanAnnotations") or {}).get("DesiredTGUpdates") or {}
-    words = (
+    updates = (one["PlanAnnotations"]["DesiredTGUpdates"] if one["PlanAnnotations"] else None) or {}
+    words: tuple[tuple[_Count, str], ...] = (
         ("Ignore", "unchanged"),
         ("Place", "placed"),
         ("Stop", "stopped"),
@@ -267,12 +263,12 @@ def explain(call: Call) -> None:
         show_entry(call, one["JobID"], one["Namespace"])
 
 
-def _eval_or_job(call: Call, wanted: str) -> Json:
+def _eval_or_job(call: Call, wanted: str) -> objects.Evaluation:
     """The evaluation with this ID prefix, or the latest finished evaluation of a job. An exact job ID comes first."""
     with call.trying("Error: cannot get the evaluation"):
-        is_job = read_or_none(call, "Job", "job", wanted) is not None if call.namespace != "*" else False
+        is_job = read_or_none(call, api.get_job(wanted)) is not None if call.namespace != "*" else False
         is_id = len(wanted) > 1 and HEX.issuperset(wanted)
-        if is_id and not is_job and call.read("Evaluation", "/v1/evaluations", prefix=even(wanted)):
+        if is_id and not is_job and call.read(api.get_evaluations(prefix=even(wanted))):
             return find_eval(call, wanted)
         try:
             job_id, call.client.namespace = find_job(call, wanted)
@@ -280,13 +276,13 @@ def _eval_or_job(call: Call, wanted: str) -> Json:
             if is_id:
                 return find_eval(call, wanted)
             raise
-        evals = call.read("Evaluation", path("job", job_id, "evaluations"))
+        evals = call.read(api.get_job_evaluations(job_id))
     if not evals:
         raise Failure(f'Job "{job_id}" has no evaluations; a periodic or parameterized job has them on its children')
     return find_eval(call, next((one for one in evals if one["Status"] == "complete"), evals[0])["ID"])
 
 
-def _explain_allocs(call: Call, reasons: list[Json]) -> None:
+def _explain_allocs(call: Call, reasons: list[objects.Reason]) -> None:
     """Print the reconciler rule that applies to each allocation, and its decision."""
     if not reasons:
         return
@@ -298,15 +294,13 @@ def _explain_allocs(call: Call, reasons: list[Json]) -> None:
     call.say(table([["ID", "Task Group", "Rule", "Decision"], *rows]))
 
 
-def _account(call: Call, evaluation: Json, node_id: str = "") -> Json:
+def _account(call: Call, evaluation: objects.Evaluation, node_id: str = "") -> objects.PlacementReport:
     """The scheduler's explanation for the evaluation's job, and for one node if given."""
-    asked = {"node": node_id} if node_id else {}
     with call.trying("Error: cannot get the evaluation"):
-        account: Json = call.client.get(path("evaluation", evaluation["ID"], "explain"), **asked).data
-    return account
+        return call.send(api.get_evaluation_explain(evaluation["ID"], node=node_id or None))
 
 
-def _explain_groups(call: Call, groups: list[Json] | None) -> None:
+def _explain_groups(call: Call, groups: list[objects.Explanation] | None) -> None:
     """Print each task group's candidate nodes, filter reasons and suggestions."""
     if groups:
         call.title("Current placement")

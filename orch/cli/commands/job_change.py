@@ -5,9 +5,9 @@ from __future__ import annotations
 from orch.cli.command import VERBOSE, Call, command, option
 from orch.cli.commands.job_stop import DETACH
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_job, path
+from orch.cli.lookup import find_job
 from orch.cli.monitor import monitor
-from orch.cli.shapes import shaped
+from orch.client import api
 
 
 @command(
@@ -27,7 +27,7 @@ def scale(call: Call) -> int:
         raise Failure(f"Invalid count {count!r}: expected an integer")
     job_id, namespace = find_job(call, prefix)
     with call.trying("Error: cannot get the job"):
-        groups = [group["Name"] for group in call.read("Job", path("job", job_id), namespace=namespace)["TaskGroups"]]
+        groups = [group["Name"] for group in call.read(api.get_job(job_id, namespace=namespace))["TaskGroups"]]
     if not named and len(groups) != 1:
         raise Failure(f"Name one of the job's groups: {', '.join(groups)}")
     group = named[0] if named else groups[0]
@@ -40,8 +40,7 @@ def scale(call: Call) -> int:
         "JobModifyIndex": call.number("check-index"),
     }
     with call.trying("Error: cannot scale the job"):
-        data = call.client.put(path("job", job_id, "scale"), request, namespace=namespace).data
-    response = shaped("JobRegisterResponse", data)
+        response = call.read(api.put_job_scale(job_id, request, namespace=namespace))
     if response["Warnings"]:
         call.say(call.colour(f"Job Warnings:\n{response['Warnings']}", "1;33") + "\n")
     if call.on("detach") or not response["EvalID"]:
@@ -71,8 +70,7 @@ def revert(call: Call) -> int:
     with call.trying("Error: cannot list the job versions"):
         version = _version(call, job_id, namespace, call.args[1])
         request = {"JobID": job_id, "JobVersion": version}
-        data = call.client.put(path("job", job_id, "revert"), request, namespace=namespace).data
-    response = shaped("JobRegisterResponse", data)
+        response = call.read(api.put_job_revert(job_id, request, namespace=namespace))
     if call.on("detach") or not response["EvalID"]:
         return _print_eval_id(call, response["EvalID"])
     return monitor(call, response["EvalID"], verbose=call.on("verbose"))
@@ -81,10 +79,10 @@ def revert(call: Call) -> int:
 def _version(call: Call, job_id: str, namespace: str, wanted: str) -> int:
     if wanted.isdecimal():
         return int(wanted)
-    versions = call.client.get(path("job", job_id, "versions"), namespace=namespace).data["Versions"]
+    versions = call.send(api.get_job_versions(job_id, namespace=namespace))["Versions"]
     for one in versions:
-        if (one.get("VersionTag") or {}).get("Name") == wanted:
-            return int(one["Version"])
+        if (tag := one.get("VersionTag")) and tag["Name"] == wanted:
+            return one["Version"]
     raise Failure(f'No version of job "{job_id}" has the tag "{wanted}"')
 
 
@@ -99,13 +97,13 @@ def promote(call: Call) -> int:
     """Accept a job's canaries and continue the rollout."""
     job_id, namespace = find_job(call, call.args[0])
     with call.trying("Error: cannot get the latest deployment"):
-        deployment = call.read("Deployment", path("job", job_id, "deployment"), namespace=namespace)
+        deployment = call.read(api.get_job_deployment(job_id, namespace=namespace))
     if not deployment:
         raise Failure(f'Job "{job_id}" has no deployment to promote')
     groups = call.texts("group")
     request = {"DeploymentID": deployment["ID"], "All": not groups, "Groups": list(groups) or None}
     with call.trying(f'Error: cannot promote deployment "{deployment["ID"]}" of job "{job_id}"'):
-        response = call.client.put(path("deployment", "promote", deployment["ID"]), request).data
+        response = call.send(api.put_deployment_promote(deployment["ID"], request))
     if call.on("detach") or not response["EvalID"]:
         return _print_eval_id(call, response["EvalID"])
     return monitor(call, response["EvalID"], verbose=call.on("verbose"))

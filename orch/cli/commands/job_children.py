@@ -10,9 +10,10 @@ from urllib.parse import quote
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import DETACH
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_job, path
+from orch.cli.lookup import find_job
 from orch.cli.monitor import monitor
 from orch.cli.render import pairs, short
+from orch.client import api
 
 
 @command(
@@ -40,9 +41,8 @@ def dispatch(call: Call) -> int:
         "Priority": call.number("priority"),
     }
     with call.trying("Error: cannot dispatch the job"):
-        where = path("job", job_id, "dispatch")
         token = call.text("idempotency-token") or None
-        response = call.client.put(where, request, namespace=namespace, idempotency_token=token).data
+        response = call.send(api.put_job_dispatch(job_id, request, namespace=namespace, idempotency_token=token))
     call.client.namespace = namespace
     child, eval_id = response["DispatchedJobID"], response["EvalID"]
     facts = [("Dispatched Job ID", child)]
@@ -83,7 +83,7 @@ def force(call: Call) -> int:
         call, call.args[0], kind="periodic", block="periodic", fits=lambda job: job["Periodic"]
     )
     with call.trying(f'Error: cannot launch the periodic job "{job_id}"'):
-        eval_id = call.client.put(path("job", job_id, "periodic", "force"), namespace=namespace).data["EvalID"]
+        eval_id = call.send(api.put_job_periodic_force(job_id, namespace=namespace))["EvalID"]
     if not eval_id or call.on("detach"):
         call.say("Launched the periodic job")
         if eval_id:
@@ -104,7 +104,7 @@ def evaluate(call: Call) -> int:
     job_id, namespace = find_job(call, call.args[0])
     request = {"JobID": job_id, "EvalOptions": {"ForceReschedule": call.on("force-reschedule")}}
     with call.trying("Error: cannot evaluate the job"):
-        eval_id = call.client.put(path("job", job_id, "evaluate"), request, namespace=namespace).data["EvalID"]
+        eval_id = call.send(api.put_job_evaluate(job_id, request, namespace=namespace))["EvalID"]
     if call.on("detach"):
         call.say(f"Created eval ID: {short(eval_id, call.on('verbose'))}")
         return 0

@@ -7,10 +7,9 @@ from shlex import quote
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.job_diff import job_diff
-from orch.cli.lookup import find_job, path
+from orch.cli.lookup import find_job
 from orch.cli.render import as_json, moment, pairs
-from orch.cli.shapes import shaped
-from orch.model.values import Json
+from orch.client import api, objects
 
 
 @command(
@@ -31,12 +30,16 @@ def history(call: Call) -> None:
     if (call.text("diff-tag") or call.text("diff-version")) and not call.on("p"):
         raise Failure("-diff-tag and -diff-version need -p")
     job_id, namespace = find_job(call, call.args[0])
-    against = {"diff_tag": call.text("diff-tag") or None, "diff_version": call.text("diff-version") or None}
+    request = api.get_job_versions(
+        job_id,
+        namespace=namespace,
+        diffs=call.on("p") or None,
+        diff_tag=call.text("diff-tag") or None,
+        diff_version=call.text("diff-version") or None,
+    )
     with call.trying("Error: cannot list the job versions"):
-        where = path("job", job_id, "versions")
-        response = call.client.get(where, namespace=namespace, diffs=call.on("p") or None, **against).data
-    versions = shaped("Job", response["Versions"] or [])
-    diffs = shaped("JobDiff", response.get("Diffs") or [])
+        response = call.read(request)
+    versions, diffs = response["Versions"], response["Diffs"] or []
     if call.text("version"):
         wanted = _number(call.text("version"))
         at = next((at for at, one in enumerate(versions) if one["Version"] == wanted), None)
@@ -53,7 +56,7 @@ def _number(text: str) -> int:
     return int(text)
 
 
-def _version(call: Call, job: Json, diff: list[Json]) -> str:
+def _version(call: Call, job: objects.Job, diff: list[objects.JobDiff]) -> str:
     facts: list[tuple[str, object]] = [
         ("Version", job["Version"]),
         ("Stable", job["Stable"]),
@@ -86,14 +89,14 @@ def inspect(call: Call) -> None:
         raise Failure("cannot use -hcl with -json or -t")
     if not call.args:
         with call.trying("Error: cannot list the jobs"):
-            if call.prints_data(lambda: call.read("JobListStub", "/v1/jobs")):
+            if call.prints_data(lambda: call.read(api.get_jobs())):
                 return
         raise call.usage_error("Name a job, or list all jobs with -json or -t")
     job_id, namespace = find_job(call, call.args[0])
     with call.trying("Error: cannot get the job"):
-        versions: list[Json] = []
+        versions: list[objects.Job] = []
         if call.text("version") or call.on("hcl"):
-            versions = call.client.get(path("job", job_id, "versions"), namespace=namespace).data["Versions"]
+            versions = call.read(api.get_job_versions(job_id, namespace=namespace))["Versions"]
         if call.text("version"):
             wanted = _number(call.text("version"))
             versions = [one for one in versions if one["Version"] == wanted]
@@ -102,7 +105,7 @@ def inspect(call: Call) -> None:
         if call.on("hcl"):
             _source(call, job_id, namespace, versions[0]["Version"])
             return
-        job = shaped("Job", versions[0]) if versions else call.read("Job", path("job", job_id), namespace=namespace)
+        job = versions[0] if versions else call.read(api.get_job(job_id, namespace=namespace))
     if call.text("t"):
         call.prints_data(job)
     else:
@@ -111,8 +114,7 @@ def inspect(call: Call) -> None:
 
 def _source(call: Call, job_id: str, namespace: str, version: int) -> None:
     """Print the submitted job file."""
-    where = path("job", job_id, "submission")
-    found = call.client.get(where, namespace=namespace, version=version).data
+    found = call.send(api.get_job_submission(job_id, namespace=namespace, version=version))
     call.stdout.write_exact(found["Source"] + "\n")
     if call.on("with-vars"):
         given = [f"{name}={value}" for name, value in sorted((found["VariableFlags"] or {}).items())]
@@ -141,9 +143,9 @@ def tag(call: Call) -> None:
     with call.trying("Error: cannot tag the version"):
         version = _number(call.text("version")) if call.text("version") else None
         if version is None:
-            version = call.read("Job", path("job", job_id), namespace=namespace)["Version"]
+            version = call.read(api.get_job(job_id, namespace=namespace))["Version"]
         request = {"Version": version, "Description": call.text("description")}
-        call.client.put(path("job", job_id, "versions", name, "tag"), request, namespace=namespace)
+        call.send(api.put_job_versions_tag(job_id, name, request, namespace=namespace))
     call.say(f'Tagged version {version} as "{name}"')
 
 
@@ -157,7 +159,7 @@ def untag(call: Call) -> None:
     name = _name(call)
     job_id, namespace = find_job(call, call.args[0])
     with call.trying("Error: cannot remove the tag"):
-        call.client.delete(path("job", job_id, "versions", name, "tag"), namespace=namespace)
+        call.send(api.delete_job_versions_tag(job_id, name, None, namespace=namespace))
     call.say(f'Removed the tag "{name}" from job "{job_id}"')
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.namespaces import write_example
 from orch.cli.failure import Failure
+from orch.client import api
 
 TEMPLATES: Final = "nomad/job-templates/"
 SHORT: Final = """job "example" {
@@ -168,7 +169,7 @@ def init(call: Call) -> None:
 
 def _list_templates(call: Call) -> None:
     with call.trying("Error: cannot list the variables under nomad/job-templates/"):
-        found = call.client.get("/v1/vars", prefix=TEMPLATES).data
+        found = call.send(api.get_vars(prefix=TEMPLATES))
     if not found:
         raise Failure("No job template is stored under nomad/job-templates")
     call.say("\n".join(one["Path"].removeprefix(TEMPLATES) for one in found))
@@ -177,7 +178,7 @@ def _list_templates(call: Call) -> None:
 def _template(call: Call, name: str) -> str:
     """The text of a template. Raises: Failure."""
     with call.trying(f"Error: cannot read the template {name!r}"):
-        items = call.client.get(f"/v1/var/{TEMPLATES}{name}").data["Items"]
+        items = call.send(api.get_var(TEMPLATES + name))["Items"]
     if "template" not in items:
         raise Failure(f"The variable {TEMPLATES}{name} has no `template` item")
     return str(items["template"])

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
-from orch.cli.lookup import find_job, path
+from orch.cli.lookup import find_job
 from orch.cli.render import moment, short, table
 from orch.cli.tables import alloc_list, deployment_list, deployment_text
+from orch.client import api
 
 ALL = switch("all", "Include objects from earlier jobs that had the same ID.")
 
@@ -15,8 +16,7 @@ def allocs(call: Call) -> None:
     """List a job's allocations."""
     job_id, namespace = find_job(call, call.args[0])
     with call.trying("Error: cannot list the allocations"):
-        where = path("job", job_id, "allocations")
-        found = call.read("AllocationListStub", where, namespace=namespace, all=call.on("all"))
+        found = call.read(api.get_job_allocations(job_id, namespace=namespace, all=call.on("all")))
     if not call.prints_data(found):
         call.say(alloc_list(found, verbose=call.on("verbose")))
 
@@ -36,12 +36,11 @@ def deployments(call: Call) -> None:
     verbose = call.on("verbose")
     with call.trying("Error: cannot list the deployments"):
         if call.on("latest"):
-            latest = call.read("Deployment", path("job", job_id, "deployment"), namespace=namespace)
+            latest = call.read(api.get_job_deployment(job_id, namespace=namespace))
             if not call.prints_data(latest):
                 call.say(deployment_text(latest, call.bold, verbose=verbose) if latest else "The job has no deployment")
             return
-        where = path("job", job_id, "deployments")
-        found = call.read("Deployment", where, namespace=namespace, all=call.on("all"))
+        found = call.read(api.get_job_deployments(job_id, namespace=namespace, all=call.on("all")))
     if not call.prints_data(found):
         call.say(deployment_list(found, verbose=verbose))
 
@@ -51,8 +50,8 @@ def scaling_events(call: Call) -> None:
     """List the count changes of a job's task groups."""
     job_id, namespace = find_job(call, call.args[0])
     with call.trying("Error: cannot list the scaling events"):
-        scale = call.client.get(path("job", job_id, "scale"), namespace=namespace).data
-    events = [(group, one) for group, state in scale["TaskGroups"].items() for one in state["Events"] or ()]
+        scale = call.send(api.get_job_scale(job_id, namespace=namespace))
+    events = [(group, one) for group, state in (scale["TaskGroups"] or {}).items() for one in state["Events"] or ()]
     if not events:
         call.say("There are no scaling events")
         return

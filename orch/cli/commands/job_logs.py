@@ -10,14 +10,14 @@ from typing import Final
 
 from orch.cli import outcome
 from orch.cli.command import Call, command, option, switch
-from orch.cli.commands.alloc_logs import log_parts
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_job, path
+from orch.cli.lookup import find_job
 from orch.cli.render import nanoseconds
+from orch.client import api, objects
 from orch.client.base import BUSY_SECONDS
-from orch.client.logs import ARCHIVE_UNREADABLE, follow_all
+from orch.client.logs import IN_ARCHIVE, follow_all, is_archive_marker, lines_of, log_chunks
+from orch.client.request import Request
 from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
-from orch.model.values import Json
 
 COLOURS: Final = ("36", "32", "33", "35", "34", "96", "92", "93", "95", "94")
 TERMINAL: Final = ("complete", "failed", "lost")
@@ -58,27 +58,26 @@ def logs(call: Call) -> None:
 def until_end(call: Call, job_id: str, *, with_logs: bool) -> int:
     """Wait until the job has finished. Report its failures and return the exit code."""
     with call.trying(f'Error: cannot wait for job "{job_id}"'):
-        job = call.read("Job", path("job", job_id))
+        job = call.read(api.get_job(job_id))
         if with_logs:
             streams = _Streams(call, job_id, ("stdout", "stderr"), version=job["Version"])
             streams.run(follows=True)
-            if streams.problem and not call.read("Job", path("job", job_id))["StatusDescription"]:
+            if streams.problem and not call.read(api.get_job(job_id))["StatusDescription"]:
                 call.warn(streams.problem)
-        watched = path("job", job_id) if job["Type"] in BATCH else path("job", job_id, "allocations")
+        watched = api.get_job(job_id) if job["Type"] in BATCH else api.get_job_allocations(job_id)
         ended = _await_outcome(call, job_id, watched)
     outcome.report(call, job_id, ended)
     return 0
 
 
-def _await_outcome(call: Call, job_id: str, watched: str) -> Json:
+def _await_outcome(call: Call, job_id: str, watched: Request[object]) -> objects.Outcome:
     """A busy server or an election says nothing about the job, so the wait continues, with one warning."""
     index, has_warned = 0, False
     while True:
         try:
             if _has_finished(call, job_id):
-                ended: Json = call.client.get(path("outcome", "job", job_id)).data
-                return ended
-            index = call.client.get(watched, index=index or None, wait=POLL).meta.index
+                return call.send(api.get_outcome_job(job_id))
+            index = watched.exchange(call.client, index=index, wait=POLL)[1].index
         except (Unavailable, NoLeader) as error:
             if not has_warned:
                 call.warn(f'Still waiting for job "{job_id}": {error}')
@@ -88,14 +87,14 @@ def _await_outcome(call: Call, job_id: str, watched: str) -> Json:
 
 def _has_finished(call: Call, job_id: str) -> bool:
     """A batch job has finished when it is dead, after its reschedules; other jobs when no allocation is left."""
-    job = call.client.get(path("job", job_id)).data
+    job = call.send(api.get_job(job_id))
     if job["Status"] == "dead" or job["Type"] in BATCH:
-        return bool(job["Status"] == "dead")
-    allocs = call.client.get(path("job", job_id, "allocations")).data
+        return job["Status"] == "dead"
+    allocs = call.send(api.get_job_allocations(job_id))
     return bool(allocs) and all(one["ClientStatus"] in TERMINAL for one in allocs)
 
 
-def _attempts(allocs: Sequence[Json]) -> list[tuple[Json, str]]:
+def _attempts(allocs: Sequence[objects.AllocationListStub]) -> list[tuple[objects.AllocationListStub, str]]:
     """The allocations, oldest attempt first, each with its label. Labels are empty unless batch work ran again."""
     runs: Counter[tuple[str, int]] = Counter()
     numbered = []
@@ -152,11 +151,11 @@ class _Streams:
         """The new streams, and whether more tasks may start."""
         with self._call.trying("Error: cannot list the job allocations"):
             is_over = not follows or _has_finished(self._call, self._job_id)
-            found = self._call.read("AllocationListStub", path("job", self._job_id, "allocations"))
+            found = self._call.read(api.get_job_allocations(self._job_id))
         found = [one for one in found if one["JobVersion"] >= self._version]
         return self._new_streams(found, follows), not is_over
 
-    def _new_streams(self, allocs: Sequence[Json], follows: bool) -> Iterator[Key]:
+    def _new_streams(self, allocs: Sequence[objects.AllocationListStub], follows: bool) -> Iterator[Key]:
         """Yield each stream when its read may start."""
         flags, shown = self._call.parsed.flags, ""
         for alloc, attempt in _attempts(allocs):
@@ -171,7 +170,7 @@ class _Streams:
                 if nanoseconds(state["StartedAt"]) and flags.get("task") in (None, "", task):
                     yield from self._add(alloc, task, attempt, follows and alloc["ClientStatus"] not in TERMINAL)
 
-    def _add(self, alloc: Json, task: str, attempt: str, follows: bool) -> Iterator[Key]:
+    def _add(self, alloc: objects.AllocationListStub, task: str, attempt: str, follows: bool) -> Iterator[Key]:
         colour = COLOURS[len(self._streams) // len(self._kinds) % len(COLOURS)]
         name = alloc["Name"].removeprefix(f"{self._job_id}.")
         attempt = attempt if self._call.is_terminal else ""  # scripts match on the prefix
@@ -184,16 +183,12 @@ class _Streams:
 
     def _lines(self, key: Key) -> Iterator[tuple[str, bytes]]:
         prefix, follows = self._streams[key]
-        rest = b""
         try:
-            for part in log_parts(self._call, *key, follow=follows):
-                if part.startswith(ARCHIVE_UNREADABLE):
-                    self._errors[key[0]] = OrchError("their start is in the archive, which cannot be read now")
-                *lines, rest = (rest + part).split(b"\n")
-                yield from ((prefix, line) for line in lines)
+            for number, line in enumerate(lines_of(log_chunks(self._call.client, *key, follow=follows))):
+                if number == 0 and is_archive_marker(line):
+                    self._errors[key[0]] = OrchError(IN_ARCHIVE)
+                yield prefix, line
         except OrchError as error:
             self._errors[key[0]] = error
-        if rest:
-            yield prefix, rest
         if not follows:
             self._slots.release()

@@ -11,12 +11,11 @@ from orch.cli.explanation import explanation
 from orch.cli.failure import Failure
 from orch.cli.job_diff import job_diff
 from orch.cli.jobfile import FLAGS, place_of, read_job, reject_unsafe
-from orch.cli.lookup import path
 from orch.cli.render import as_json, nanoseconds, table
-from orch.cli.shapes import shaped
+from orch.cli.shapes import shown
 from orch.cli.tables import placement_failures
-from orch.cli.wrong_file import show_warnings, showing_places
-from orch.model.values import Json
+from orch.cli.wrong_file import JobFile, show_warnings, showing_places
+from orch.client import api, objects
 
 BROKEN: Final = 255
 """The exit code for an error, because 1 means that allocations would start or stop."""
@@ -50,12 +49,12 @@ def plan(call: Call) -> int:
             raise Failure("-json-output and -t cannot be combined")
         found = read_job(call, call.args[0])
         reject_unsafe(call, found)
-        request = {"Job": found.job, "Diff": call.on("diff"), "PolicyOverride": call.on("policy-override")}
+        body = {"Job": found.job, "Diff": call.on("diff"), "PolicyOverride": call.on("policy-override")}
         with call.trying("Error: cannot plan the job"), showing_places(call, found):
-            where = path("job", found.job.get("ID") or "", "plan")
-            asked = request | {"Explain": True} if call.on("explain") else request
-            data = call.client.put(where, asked, **place_of(found.job)).data
-            response = shaped("JobPlanResponse", data)
+            asked = body | {"Explain": True} if call.on("explain") else body
+            request = api.put_job_plan(found.job.get("ID") or "", asked, **place_of(found.job))
+            data = call.send(request)
+            response = shown(request, data)
         if call.on("json-output") or call.text("t"):
             call.stdout.write_exact((filled(call.text("t"), response) if call.text("t") else as_json(response)) + "\n")
             return int(_changes(response))
@@ -64,12 +63,11 @@ def plan(call: Call) -> int:
     if response["Diff"]:
         call.say(job_diff(response["Diff"], call.colour, verbose=call.on("verbose")) + "\n")
     call.say(call.bold("Scheduler dry-run:"))
-    call.say(_outcome(call, response, found.job) + "\n")
+    call.say(_outcome(call, response, found) + "\n")
     for group in data.get("Explanations") or ():
         call.say(explanation(group) + "\n")
     show_warnings(call, response["Warnings"], found)
-    preempted = (response["Annotations"] or {}).get("PreemptedAllocs")
-    if preempted:
+    if response["Annotations"] and (preempted := response["Annotations"]["PreemptedAllocs"]):
         call.say(call.colour("Preemptions:\n", "1;33"))
         call.say(_preemptions(preempted))
     given = "".join(f'-{flag}="{value}" ' for flag in ("var", "var-file") for value in call.texts(flag))
@@ -78,9 +76,9 @@ def plan(call: Call) -> int:
     return int(_changes(response))
 
 
-def _outcome(call: Call, response: Json, job: Json) -> str:
+def _outcome(call: Call, response: objects.JobPlanResponse, found: JobFile) -> str:
     """The summary of placement failures and the next periodic launch."""
-    failed = response["FailedTGAllocs"]
+    failed, job = response["FailedTGAllocs"], found.job
     if not failed:
         text = call.colour("- All tasks successfully allocated.", "1;32")
     else:
@@ -94,7 +92,7 @@ def _outcome(call: Call, response: Json, job: Json) -> str:
     return text
 
 
-def _preemptions(allocs: list[Json]) -> str:
+def _preemptions(allocs: list[objects.AllocationListStub]) -> str:
     """A table of the allocations that would be preempted; counts if there are many."""
     if len(allocs) < MOST_LISTED:
         return table((("Alloc ID", "Job ID", "Task Group"), *((a["ID"], a["JobID"], a["TaskGroup"]) for a in allocs)))
@@ -105,8 +103,8 @@ def _preemptions(allocs: list[Json]) -> str:
     return table((("Job Type", "Preemptions"), *sorted(Counter(one["JobType"] for one in allocs).items())))
 
 
-def _changes(response: Json) -> bool:
+def _changes(response: objects.JobPlanResponse) -> bool:
     """Whether any allocation would start or stop."""
-    wanted = ((response["Annotations"] or {}).get("DesiredTGUpdates") or {}).values()
-    names = ("Stop", "Place", "Migrate", "DestructiveUpdate", "Canary")
+    wanted = (response["Annotations"]["DesiredTGUpdates"] or {}).values() if response["Annotations"] else ()
+    names: Final = ("Stop", "Place", "Migrate", "DestructiveUpdate", "Canary")
     return any(updates[name] for updates in wanted for name in names)

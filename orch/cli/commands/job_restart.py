@@ -6,19 +6,22 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
 from orch.cli.commands.node_drain import duration_of
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import find_job, path, read_or_none
+from orch.cli.lookup import find_job, read_or_none
 from orch.cli.monitor import POLL
 from orch.cli.render import moment, short
 from orch.cli.restart_progress import OVER, has_restarted, has_started, starts
 from orch.cli.terminal import is_terminal
+from orch.client import api, objects
+from orch.client.request import Request
 from orch.model.errors import OrchError, UserError
-from orch.model.values import Json
+
+T = TypeVar("T")
 
 OUTAGE: Final = 60.0
 """Seconds for which the servers may be unavailable, as during an election, while the command waits."""
@@ -61,7 +64,7 @@ def restart(call: Call) -> None:
         confirm(call, f'Restart job "{job_id}"? [y/N]')
     problems: list[str] = []
     with call.trying("Error: cannot get the job"):
-        deployment = read_or_none(call, "Deployment", "job", job_id, "deployment", namespace=namespace)
+        deployment = read_or_none(call, api.get_job_deployment(job_id, namespace=namespace))
         if deployment and deployment["Status"] == "running":
             problems.append(f'Deployment "{short(deployment["ID"], call.on("verbose"))}" is "running"')
         else:
@@ -83,9 +86,9 @@ def _note(call: Call, text: str) -> None:
 
 def _restart_all(call: Call, job_id: str, namespace: str) -> list[str]:
     """Restart the allocations in batches, and return the errors."""
-    job = call.read("Job", path("job", job_id), namespace=namespace)
+    job = call.read(api.get_job(job_id, namespace=namespace))
     groups = _groups(call, job)
-    found = call.read("AllocationListStub", path("job", job_id, "allocations"), namespace=namespace)
+    found = call.read(api.get_job_allocations(job_id, namespace=namespace))
     allocs = [a for a in found if (a["ClientStatus"], a["DesiredStatus"]) == ("running", "run")]
     if not (allocs := [alloc for alloc in allocs if alloc["TaskGroup"] in groups]):
         raise Failure(f"No allocations to restart: job {job_id!r} has no running allocations")
@@ -110,11 +113,11 @@ def _restart_all(call: Call, job_id: str, namespace: str) -> list[str]:
     return problems
 
 
-def _is_gang(job: Json) -> bool:
+def _is_gang(job: objects.Job) -> bool:
     return bool((job.get("Orch") or {}).get("Gang"))
 
 
-def _groups(call: Call, job: Json) -> dict[str, list[str]]:
+def _groups(call: Call, job: objects.Job) -> dict[str, list[str]]:
     """The task groups to restart, each with those of its tasks that -task names. Raises: Failure."""
     known = {group["Name"]: [task["Name"] for task in group["Tasks"]] for group in job["TaskGroups"]}
     for name in call.texts("group"):
@@ -128,7 +131,9 @@ def _groups(call: Call, job: Json) -> dict[str, list[str]]:
     return {name: tasks for name, tasks in chosen.items() if tasks or not wanted}
 
 
-def _restart_batch(call: Call, batch: Sequence[Json], job: Json, tasks: Mapping[str, list[str]]) -> Iterator[str]:
+def _restart_batch(
+    call: Call, batch: Sequence[objects.AllocationListStub], job: objects.Job, tasks: Mapping[str, list[str]]
+) -> Iterator[str]:
     """Begin all restarts, then wait for each. Yields the errors."""
     waits: dict[str, Callable[[], None]] = {}
     for alloc in batch:
@@ -161,12 +166,12 @@ def _pause(call: Call) -> None:
     time.sleep(duration_of(call, "batch-wait") / 10**9)
 
 
-def _read(call: Call, where: str, namespace: str, index: int = 0) -> tuple[Any, int]:
+def _read(call: Call, request: Request[T], index: int = 0) -> tuple[T, int]:
     """A blocking query that outlasts the loss of a leader; returns the data and its index."""
     deadline = time.monotonic() + OUTAGE
     while True:
         try:
-            found, meta = call.client.get(where, namespace=namespace, index=index or None, wait=POLL)
+            found, meta = request.exchange(call.client, index=index, wait=POLL)
             return found, meta.index
         except OrchError as error:
             if isinstance(error, UserError) or time.monotonic() > deadline:
@@ -174,21 +179,21 @@ def _read(call: Call, where: str, namespace: str, index: int = 0) -> tuple[Any, 
         time.sleep(PAUSE)
 
 
-def _watch(call: Call, alloc_id: str, namespace: str) -> Iterator[Json]:
+def _watch(call: Call, alloc_id: str, namespace: str) -> Iterator[objects.Allocation]:
     """An allocation at each change, and at least once for each poll."""
     index = 0
     while True:
-        found, index = _read(call, path("allocation", alloc_id), namespace, index)
+        found, index = _read(call, api.get_allocation(alloc_id, namespace=namespace), index)
         yield found
 
 
-def _restart(call: Call, alloc: Json, tasks: Sequence[str]) -> Callable[[], None]:
+def _restart(call: Call, alloc: objects.AllocationListStub, tasks: Sequence[str]) -> Callable[[], None]:
     """Restart tasks in place. The result waits until they run again."""
     states = _watch(call, alloc["ID"], alloc["Namespace"])
     before = starts(next(states), tasks)
-    where = path("client", "allocation", alloc["ID"], "restart")
     for task in tasks or ("",):
-        call.client.put(where, {"TaskName": task, "AllTasks": call.on("all-tasks")}, namespace=alloc["Namespace"])
+        body = {"TaskName": task, "AllTasks": call.on("all-tasks")}
+        call.send(api.put_client_allocation_restart(alloc["ID"], body, namespace=alloc["Namespace"]))
 
     def wait() -> None:
         while not has_restarted(next(states), before):
@@ -197,14 +202,14 @@ def _restart(call: Call, alloc: Json, tasks: Sequence[str]) -> Callable[[], None
     return wait
 
 
-def _replace(call: Call, alloc: Json, job: Json) -> Callable[[], None]:
+def _replace(call: Call, alloc: objects.AllocationListStub, job: objects.Job) -> Callable[[], None]:
     """Stop an allocation. The result waits until its replacement is running."""
     skip = call.on("no-shutdown-delay")
-    call.client.put(path("allocation", alloc["ID"], "stop"), no_shutdown_delay=skip, namespace=alloc["Namespace"])
+    call.send(api.put_allocation_stop(alloc["ID"], no_shutdown_delay=skip, namespace=alloc["Namespace"]))
     return partial(_await_replacement, call, alloc["ID"], job)
 
 
-def _await_replacement(call: Call, stopped: str, job: Json) -> None:
+def _await_replacement(call: Call, stopped: str, job: objects.Job) -> None:
     current = _successor(call, stopped, job)
     old, new = short(stopped, call.on("verbose")), short(current, call.on("verbose"))
     _note(call, f'Allocation "{old}" replaced by "{new}"; waiting until it runs')
@@ -216,7 +221,7 @@ def _await_replacement(call: Call, stopped: str, job: Json) -> None:
     return _note(call, f'Allocation "{new}" is "running"')
 
 
-def _successor(call: Call, stopped: str, job: Json) -> str:
+def _successor(call: Call, stopped: str, job: objects.Job) -> str:
     """The ID of the allocation that replaces a stopped allocation. Raises: Failure if the scheduler places none."""
     namespace, is_evaluated, is_settled = job["Namespace"], job["Type"] != "system", False
     states = _watch(call, stopped, namespace)
@@ -226,8 +231,8 @@ def _successor(call: Call, stopped: str, job: Json) -> str:
         if found["ClientStatus"] not in OVER or _is_gang(job):  # a gang is placed when its last member has stopped
             continue
         if not is_evaluated:  # only an evaluation replaces the stopped allocation of a system job
-            call.client.put(path("job", job["ID"], "evaluate"), {"JobID": job["ID"]}, namespace=namespace)
+            call.send(api.put_job_evaluate(job["ID"], {"JobID": job["ID"]}, namespace=namespace))
             is_evaluated = True
-        evaluations, _ = _read(call, path("job", job["ID"], "evaluations"), namespace)
+        evaluations, _ = _read(call, api.get_job_evaluations(job["ID"], namespace=namespace))
         is_settled = all(evaluation["Status"] != "pending" for evaluation in evaluations)
-    return str(found["NextAllocation"])
+    return found["NextAllocation"]

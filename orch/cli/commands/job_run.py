@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import shlex
 import time
-from typing import Any
 from urllib.parse import quote
 
 from orch.cli import regions
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure, said
 from orch.cli.jobfile import FLAGS, place_of, read_job, reject_unsafe
-from orch.cli.lookup import path
 from orch.cli.monitor import monitor
 from orch.cli.render import as_json, go_duration, moment
-from orch.cli.shapes import shaped
-from orch.cli.wrong_file import show_warnings, showing_places
+from orch.cli.wrong_file import JobFile, show_warnings, showing_places
+from orch.client import api, objects
+from orch.client.request import Options
 from orch.model.errors import OrchError
 
 
@@ -52,7 +51,7 @@ def run(call: Call) -> int:
     place = place_of(found.job)
     job_id = str(found.job.get("ID") or "")
     with showing_places(call, found):
-        response = _register(call, _request(call, found.job, found.submission), place)
+        response = _register(call, _request(call, found), place)
     show_warnings(call, response["Warnings"], found)
     is_template = found.job.get("Periodic") or found.job.get("ParameterizedJob")
     has_no_eval = is_template if regions.spans(found.job) else not response["EvalID"]
@@ -68,8 +67,7 @@ def run(call: Call) -> int:
         call.hint("This job in the web UI", page)
         return 0
     call.hint("This job in the web UI", page, end="\n")
-    if "namespace" in place:
-        call.client.namespace = place["namespace"]
+    call.client.namespace = place.get("namespace") or call.client.namespace
     if regions.spans(found.job):
         code = regions.follow(call, job_id, call.client.namespace, waits=waits)
     else:
@@ -88,7 +86,7 @@ def run(call: Call) -> int:
 def _warn_of_finished_work(call: Call, job_id: str) -> None:
     """An unchanged batch job that has ended runs nothing, and its old outcome stands."""
     with call.trying("Error: cannot get the job"):
-        job = call.read("Job", path("job", job_id))
+        job = call.read(api.get_job(job_id))
     if job["Status"] == "dead" and call.program != "nomad":
         call.warn(
             f'Warning: job "{job_id}" is unchanged and has finished, so nothing runs again. For a new run, change the '
@@ -99,7 +97,7 @@ def _warn_of_finished_work(call: Call, job_id: str) -> None:
 def _report_hold(call: Call, job_id: str, waits: bool) -> int:
     """Print why the job is held. Returns 1 if a dependency has failed already and -wait will not report that."""
     with call.trying("Error: cannot get the job"):
-        job = call.read("Job", path("job", job_id))
+        job = call.read(api.get_job(job_id))
     if job["StatusDescription"] and job["Status"] != "dead":
         call.say(f'Job "{job_id}": {job["StatusDescription"]}')
     elif job["StatusDescription"] and not waits:
@@ -108,10 +106,10 @@ def _report_hold(call: Call, job_id: str, waits: bool) -> int:
     return 0
 
 
-def _request(call: Call, job: dict[str, Any], submission: dict[str, object]) -> dict[str, Any]:
-    request: dict[str, Any] = {
-        "Job": job,
-        "Submission": submission,
+def _request(call: Call, found: JobFile) -> dict[str, object]:
+    request = {
+        "Job": found.job,
+        "Submission": found.submission,
         "PolicyOverride": call.on("policy-override"),
         "PreserveCounts": call.on("preserve-counts"),
         "PreserveResources": call.on("preserve-resources"),
@@ -125,23 +123,22 @@ def _request(call: Call, job: dict[str, Any], submission: dict[str, object]) -> 
         raise Failure(f'Invalid -check-index "{call.text("check-index")}": expected an integer') from None
 
 
-def _register(call: Call, request: dict[str, Any], place: dict[str, str]) -> dict[str, Any]:
+def _register(call: Call, request: dict[str, object], place: Options) -> objects.JobRegisterResponse:
     try:
-        response: dict[str, Any] = shaped("JobRegisterResponse", call.client.put("/v1/jobs", request, **place).data)
-        return response
+        return call.read(api.put_jobs(request, **place))
     except OrchError as error:
         if "Enforcing job modify index" in str(error):
             raise Failure(f"{error}\nThe job is unchanged.") from error
         raise Failure(f"Error: cannot submit the job: {said(error)}") from error
 
 
-def _say_next_launch(call: Call, periodic: dict[str, Any]) -> None:
+def _say_next_launch(call: Call, periodic: objects.PeriodicConfig) -> None:
     due = next_launch_of(periodic)
     if due:
         call.say(f"The next launch is due at {from_now(due)}")
 
 
-def next_launch_of(periodic: dict[str, Any]) -> int:
+def next_launch_of(periodic: objects.PeriodicConfig) -> int:
     """A periodic job's next launch time, in nanoseconds; 0 for never."""
     from orch.model.job import PeriodicConfig
     from orch.model.schedule import next_launch

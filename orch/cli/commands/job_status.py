@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Final
 
 from orch.cli import attention, regions
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.commands.queue import show_entry
-from orch.cli.lookup import locate_job, path, read_or_none
+from orch.cli.lookup import locate_job, read_or_none
 from orch.cli.outcome import finished_outcome, list_jobs
 from orch.cli.render import age, moment, pairs, short, table
 from orch.cli.tables import (
@@ -19,7 +19,7 @@ from orch.cli.tables import (
     job_list,
     job_status,
 )
-from orch.model.values import Json
+from orch.client import api, objects
 
 MOST_FAILED_GROUPS = 5
 
@@ -43,29 +43,25 @@ def status(call: Call) -> None:
 
 
 def show_list(call: Call, *, with_cluster: bool = False) -> None:
-    """List the jobs. Only a terminal is told which jobs are degraded: scripts match the status column."""
+    """List the jobs. Only a terminal is shown which jobs are degraded: scripts match the status column."""
     with call.trying("Error: cannot list the jobs"):
         jobs = list_jobs(call)
         if call.prints_data(lambda: [_facts(call, job["ID"], job["Namespace"]) for job in jobs]):
             return
-    if call.is_terminal and call.program != "nomad":
-        degraded = attention.degraded_jobs(call)
-        marked = {(one["Namespace"], one["JobID"]): one["Status"] for one in degraded}
-        jobs = [{**job, "Health": marked.get((job["Namespace"], job["ID"]))} for job in jobs]
-        if with_cluster:
-            attention.show_cluster(call, jobs, degraded)
-    call.say(job_list(jobs, with_namespace=call.namespace == "*") if jobs else "No running jobs")
+    degraded = attention.degraded_jobs(call) if call.is_terminal else ()
+    if with_cluster and call.is_terminal and call.program != "nomad":
+        attention.show_cluster(call, jobs, degraded)
+    call.say(job_list(jobs, with_namespace=call.namespace == "*", health=degraded) if jobs else "No running jobs")
     call.hint("All jobs in the web UI", "jobs")
 
 
-def _facts(call: Call, job_id: str, namespace: str) -> dict[str, Any]:
+def _facts(call: Call, job_id: str, namespace: str) -> dict[str, object]:
     """A job's summary, allocations, latest deployment and evaluations, for -json and -t."""
-    space = {"namespace": namespace}
     return {
-        "Summary": read_or_none(call, "JobSummary", "job", job_id, "summary", **space),
-        "Allocations": call.read("AllocationListStub", path("job", job_id, "allocations"), **space),
-        "LatestDeployment": read_or_none(call, "Deployment", "job", job_id, "deployment", **space),
-        "Evaluations": call.read("Evaluation", path("job", job_id, "evaluations"), **space),
+        "Summary": read_or_none(call, api.get_job_summary(job_id, namespace=namespace)),
+        "Allocations": call.read(api.get_job_allocations(job_id, namespace=namespace)),
+        "LatestDeployment": read_or_none(call, api.get_job_deployment(job_id, namespace=namespace)),
+        "Evaluations": call.read(api.get_job_evaluations(job_id, namespace=namespace)),
     }
 
 
@@ -78,8 +74,8 @@ def _one(call: Call, prefix: str) -> None:
     with call.trying("Error: cannot get the job"):
         if call.prints_data(lambda: [_facts(call, job_id, namespace)]):
             return
-        job: Json = call.read("Job", path("job", job_id), namespace=namespace)
-        summary = read_or_none(call, "JobSummary", "job", job_id, "summary", namespace=namespace)
+        job = call.read(api.get_job(job_id, namespace=namespace))
+        summary = read_or_none(call, api.get_job_summary(job_id, namespace=namespace))
         health = attention.job_health(call, job)
         call.say(pairs(_head(job, finished_outcome(call, job), health) + ([("Region", region)] if region else [])))
         if not call.on("short"):
@@ -93,7 +89,7 @@ def _one(call: Call, prefix: str) -> None:
     call.hint("This job in the web UI", f"jobs/{quote(job_id, safe='')}@{namespace}")
 
 
-def _head(job: Json, outcome: Json | None, health: Json | None) -> list[tuple[str, object]]:
+def _head(job: objects.Job, outcome: objects.Outcome | None, health: objects.Health | None) -> list[tuple[str, object]]:
     is_periodic, is_parameterized = job["Periodic"] is not None, job["ParameterizedJob"] is not None
     facts: list[tuple[str, object]] = [
         ("ID", job["ID"]),
@@ -104,7 +100,7 @@ def _head(job: Json, outcome: Json | None, health: Json | None) -> list[tuple[st
         ("Datacenters", ",".join(job["Datacenters"] or ())),
         ("Namespace", job["Namespace"]),
         ("Node Pool", job["NodePool"]),
-        ("Status", job_status({**job, "Outcome": outcome and outcome["Status"]})),
+        ("Status", job_status(job, outcome["Status"] if outcome else "")),
         ("Periodic", is_periodic),
         ("Parameterized", is_parameterized),
     ]
@@ -117,21 +113,19 @@ def _head(job: Json, outcome: Json | None, health: Json | None) -> list[tuple[st
     tag = job.get("VersionTag")
     if tag:
         facts.append(("Version Tag", tag["Name"]))
-    if is_periodic and not is_parameterized:
-        facts.append(("Next Periodic Launch", _next_launch(job)))
+    if job["Periodic"] is not None and not is_parameterized:
+        facts.append(("Next Periodic Launch", "none (job stopped)" if job["Stop"] else _next_launch(job["Periodic"])))
     return facts
 
 
-def _next_launch(job: Json) -> str:
-    if job["Stop"]:
-        return "none (job stopped)"
+def _next_launch(periodic: objects.PeriodicConfig) -> str:
     from orch.cli.commands.job_run import from_now, next_launch_of
 
-    due = next_launch_of(job["Periodic"])
+    due = next_launch_of(periodic)
     return from_now(due) if due else "never"
 
 
-def _details(call: Call, job: Json, summary: Json | None) -> None:
+def _details(call: Call, job: objects.Job, summary: objects.JobSummary | None) -> None:
     if job["ParameterizedJob"]:
         _parameters(call, job["ParameterizedJob"])
         _children(call, job, summary, "Parameterized Job Summary", "Dispatched Jobs", "dispatch-")
@@ -141,7 +135,7 @@ def _details(call: Call, job: Json, summary: Json | None) -> None:
         _groups(call, job, summary)
 
 
-def _parameters(call: Call, parameterized: Json) -> None:
+def _parameters(call: Call, parameterized: objects.ParameterizedJobConfig) -> None:
     call.title("Parameterized Job")
     call.say(
         pairs(
@@ -154,8 +148,10 @@ def _parameters(call: Call, parameterized: Json) -> None:
     )
 
 
-def _children(call: Call, job: Json, summary: Json | None, title: str, list_title: str, kind: str) -> None:
-    counts = (summary or {}).get("Children") or {"Pending": 0, "Running": 0, "Dead": 0}
+def _children(
+    call: Call, job: objects.Job, summary: objects.JobSummary | None, title: str, list_title: str, kind: str
+) -> None:
+    counts = (summary["Children"] if summary else None) or {"Pending": 0, "Running": 0, "Dead": 0}
     call.title(title)
     call.say(table((("Pending", "Running", "Dead"), (counts["Pending"], counts["Running"], counts["Dead"]))))
     found = list_jobs(call, prefix=f"{job['ID']}/{kind}", namespace=job["Namespace"])
@@ -164,19 +160,19 @@ def _children(call: Call, job: Json, summary: Json | None, title: str, list_titl
         call.say(f"\nThe job has no {'launched' if kind == 'periodic-' else 'dispatched'} child jobs")
         return
     call.title(list_title)
-    call.say(table((("ID", "Status"), *((one["ID"], job_status(one)) for one in children))))
+    call.say(table((("ID", "Status"), *((one["ID"], job_status(one, one.get("Outcome", ""))) for one in children))))
 
 
-def _groups(call: Call, job: Json, summary: Json | None) -> None:
+def _groups(call: Call, job: objects.Job, summary: objects.JobSummary | None) -> None:
     """Print the sections of a job that is neither periodic nor parameterized."""
-    job_id, space = job["ID"], {"namespace": job["Namespace"]}
+    job_id, namespace = job["ID"], job["Namespace"]
     verbose = call.on("verbose")
-    allocs = call.read("AllocationListStub", path("job", job_id, "allocations"), all=call.on("all-allocs"), **space)
-    evals = call.read("Evaluation", path("job", job_id, "evaluations"), **space)
-    deployment = read_or_none(call, "Deployment", "job", job_id, "deployment", **space)
+    allocs = call.read(api.get_job_allocations(job_id, all=call.on("all-allocs"), namespace=namespace))
+    evals = call.read(api.get_job_evaluations(job_id, namespace=namespace))
+    deployment = read_or_none(call, api.get_job_deployment(job_id, namespace=namespace))
     if summary:
         call.title("Summary")
-        call.say(_counts(summary["Summary"]))
+        call.say(_counts(summary))
     if verbose or call.on("evals"):
         call.title("Evaluations")
         call.say(eval_table(evals, verbose=verbose))
@@ -192,13 +188,13 @@ def _groups(call: Call, job: Json, summary: Json | None) -> None:
     call.say(alloc_list(allocs, verbose=verbose))
 
 
-def _counts(summary: Json) -> str:
-    names = ("Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown")
-    rows = [(group, *(counts[name] for name in names)) for group, counts in sorted((summary or {}).items())]
+def _counts(summary: objects.JobSummary) -> str:
+    names: Final = ("Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown")
+    rows = [(group, *(counts[name] for name in names)) for group, counts in sorted((summary["Summary"] or {}).items())]
     return table((("Task Group", *names), *rows))
 
 
-def eval_table(evals: Sequence[Json], *, verbose: bool) -> str:
+def eval_table(evals: Sequence[objects.Evaluation], *, verbose: bool) -> str:
     """A job's evaluations as a table."""
     rows: list[tuple[object, ...]] = [("ID", "Priority", "Triggered By", "Status", "Placement Failures")]
     rows += [
@@ -208,7 +204,7 @@ def eval_table(evals: Sequence[Json], *, verbose: bool) -> str:
     return table(rows)
 
 
-def _failures(call: Call, evals: Sequence[Json]) -> None:
+def _failures(call: Call, evals: Sequence[objects.Evaluation]) -> None:
     """Print the placement failures of a job that has a blocked evaluation."""
     if not any(one["Status"] == "blocked" for one in evals):
         return
@@ -217,24 +213,22 @@ def _failures(call: Call, evals: Sequence[Json]) -> None:
         return
     latest = max(failed, key=lambda one: one["CreateIndex"])
     call.title("Placement Failure")
-    groups = sorted(latest["FailedTGAllocs"].items())
+    groups = sorted((latest["FailedTGAllocs"] or {}).items())
     for name, metrics in groups[:MOST_FAILED_GROUPS]:
         call.say(f'Task Group "{name}":\n{failure_reasons(metrics, "  ")}')
     if len(groups) > MOST_FAILED_GROUPS:
         call.say(f"\nMore task groups failed to place. To list them all: {call.program} eval status {latest['ID']}")
 
 
-def _later(call: Call, allocs: Sequence[Json], *, verbose: bool) -> None:
+def _later(call: Call, allocs: Sequence[objects.AllocationListStub], *, verbose: bool) -> None:
     """Print the delayed reschedules."""
-    newest: dict[str, Json] = {}
+    newest: dict[str, objects.AllocationListStub] = {}
     for alloc in allocs:
         if alloc["TaskGroup"] not in newest or alloc["ModifyTime"] > newest[alloc["TaskGroup"]]["ModifyTime"]:
             newest[alloc["TaskGroup"]] = alloc
     rows = []
     for group, alloc in sorted(newest.items()):
-        follow_up = (
-            read_or_none(call, "Evaluation", "evaluation", alloc["FollowupEvalID"]) if alloc["FollowupEvalID"] else None
-        )
+        follow_up = read_or_none(call, api.get_evaluation(alloc["FollowupEvalID"])) if alloc["FollowupEvalID"] else None
         if follow_up and follow_up["Status"] == "pending":
             from orch.cli.render import nanoseconds
 
@@ -244,7 +238,7 @@ def _later(call: Call, allocs: Sequence[Json], *, verbose: bool) -> None:
         call.say(table((("Task Group", "Eval ID", "Eval Time"), *rows)))
 
 
-def _actions(call: Call, job: Json) -> None:
+def _actions(call: Call, job: objects.Job) -> None:
     rows = [
         (action["Name"], group["Name"], task["Name"])
         for group in job["TaskGroups"] or ()

@@ -7,10 +7,10 @@ import sys
 from orch.cli import regions
 from orch.cli.command import VERBOSE, Call, command, option, switch
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_job, locate_job, path
+from orch.cli.lookup import find_job, locate_job
 from orch.cli.monitor import monitor
-from orch.cli.shapes import shaped
 from orch.cli.terminal import is_terminal
+from orch.client import api
 
 DETACH = switch("detach", "Print the evaluation ID and exit, instead of following the evaluation.")
 
@@ -36,16 +36,17 @@ def stop(call: Call) -> int:
         job_id, namespace, _, _ = locate_job(call, prefix)  # the home region passes the stop on
         if job_id != prefix and not call.on("yes"):
             confirm(call, f'Stop job "{job_id}"? [y/N]')
-        options = {
-            "purge": call.on("purge"),
-            "global": call.on("global"),
-            "eval_priority": call.number("eval-priority"),
-            "no_shutdown_delay": call.on("no-shutdown-delay"),
-        }
+        request = api.delete_job(
+            job_id,
+            namespace=namespace,
+            purge=call.on("purge"),
+            global_=call.on("global"),
+            eval_priority=call.number("eval-priority"),
+            no_shutdown_delay=call.on("no-shutdown-delay"),
+        )
         with call.trying(f'Error: cannot stop job "{job_id}"'):
-            data = call.client.delete(path("job", job_id), namespace=namespace, **options).data
-            response = shaped("JobRegisterResponse", data)
-        if response["Warnings"]:
+            response = call.send(request)
+        if response.get("Warnings"):
             call.warn(response["Warnings"])
         if response["EvalID"]:
             code = max(code, follow(call, response["EvalID"]))
@@ -80,14 +81,12 @@ def start(call: Call) -> int:
         call.client.region = home
         job_id, namespace = find_job(call, prefix)
         with call.trying(f'Error: cannot start job "{job_id}"'):
-            job = call.client.get(path("job", job_id), namespace=namespace).data
+            job = call.send(api.get_job(job_id, namespace=namespace))
             call.client.region = home
             if not job["Stop"]:
                 raise Failure(f'Job "{job["Name"]}" is not stopped, so there is nothing to start')
             job["Stop"] = False
-            response = shaped(
-                "JobRegisterResponse", call.client.put("/v1/jobs", {"Job": job}, namespace=namespace).data
-            )
+            response = call.read(api.put_jobs({"Job": job}, namespace=namespace))
         if regions.spans(job) and not call.on("detach"):
             code = max(code, regions.follow(call, job_id, namespace))
         elif not response["EvalID"]:

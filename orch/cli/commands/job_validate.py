@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from orch.cli.command import Call, command
 from orch.cli.failure import has_responded
 from orch.cli.jobfile import FLAGS, place_of, read_job, reject_unsafe
-from orch.cli.shapes import shaped
 from orch.cli.wrong_file import JobFile, checked_here, format_problems, located
+from orch.client import api, objects
 from orch.model.errors import SystemFailure
 
 
@@ -22,7 +20,7 @@ def validate(call: Call) -> int:
     found = read_job(call, call.args[0])
     with call.trying("Error: cannot validate the job"):
         try:
-            response = _ask(call, found)
+            response = call.read(api.put_validate_job({"Job": found.job}, **place_of(found.job)))
         except SystemFailure as error:
             if has_responded(error):
                 raise
@@ -44,22 +42,21 @@ def validate(call: Call) -> int:
     return 0
 
 
-def _ask(call: Call, found: JobFile) -> dict[str, Any]:
-    data = call.client.put("/v1/validate/job", {"Job": found.job}, **place_of(found.job)).data
-    response: dict[str, Any] = shaped("JobValidateResponse", data)
-    return response
-
-
-def _validate_locally(found: JobFile) -> dict[str, Any]:
+def _validate_locally(found: JobFile) -> objects.JobValidateResponse:
     """Validate locally, assuming that every namespace and node pool that the job names exists."""
     from orch.spec.prepare import prepare
     from orch.spec.settings import ANY_CLUSTER
 
     checked = prepare(found.job, ANY_CLUSTER)
-    return {"Error": checked.error, "ValidationErrors": None, "Warnings": checked.warnings}
+    return {
+        "DriverConfigValidated": False,
+        "Error": checked.error,
+        "ValidationErrors": None,
+        "Warnings": checked.warnings,
+    }
 
 
-def _print_for_scripts(call: Call, response: dict[str, Any]) -> int:
+def _print_for_scripts(call: Call, response: objects.JobValidateResponse) -> int:
     """Print the result in the format that scripts for Nomad expect."""
     text = response["Error"] or "\n".join(response["ValidationErrors"] or ())
     if text:

@@ -16,6 +16,7 @@ from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.commands.acl_tokens import token_text
 from orch.cli.failure import Failure
 from orch.cli.hcl_file import read_source
+from orch.client import api, objects
 
 CALLBACK: Final = "/oidc/callback"
 BROWSER_SECONDS: Final = 600.0
@@ -39,14 +40,14 @@ BROWSER_SECONDS: Final = 600.0
 def login(call: Call) -> None:
     """Get an ACL token from an OIDC or JWT auth method."""
     with call.trying("Error: cannot list the ACL auth methods"):
-        methods = call.client.get("/v1/acl/auth-methods").data or []
+        methods = call.send(api.get_acl_auth_methods()) or []
     method = _chosen(methods, call.text("method"), call.text("type").upper())
     token = _by_browser(call, method["Name"]) if method["Type"] == "OIDC" else _by_token(call, method["Name"])
     if not call.prints_data(token):
         call.say(f"Logged in with the {method['Type']} auth method {method['Name']}\n\n{token_text(token)}")
 
 
-def _chosen(methods: list[Mapping[str, Any]], name: str, kind: str) -> Mapping[str, Any]:
+def _chosen(methods: list[objects.ACLAuthMethodListStub], name: str, kind: str) -> objects.ACLAuthMethodListStub:
     if name:
         found = [one for one in methods if one["Name"] == name]
         if not found:
@@ -62,19 +63,19 @@ def _chosen(methods: list[Mapping[str, Any]], name: str, kind: str) -> Mapping[s
     return usual[0]
 
 
-def _by_token(call: Call, method: str) -> Any:
+def _by_token(call: Call, method: str) -> objects.ACLToken:
     secret = call.text("login-token")
     if not secret:
         raise Failure("A JWT auth method needs -login-token=<jwt>, or -login-token=- for standard input")
     secret = read_source("-").decode().strip() if secret == "-" else secret
     with call.trying("Error: cannot log in"):
-        return call.client.post("/v1/acl/login", {"AuthMethodName": method, "LoginToken": secret}).data
+        return call.send(api.put_acl_login({"AuthMethodName": method, "LoginToken": secret}))
 
 
 # --- browser login ---------------------------------------------------------------------------------------------------
 
 
-def _by_browser(call: Call, method: str) -> Any:
+def _by_browser(call: Call, method: str) -> objects.ACLToken:
     address = call.text("oidc-callback-addr")
     begun = {
         "AuthMethodName": method,
@@ -83,7 +84,7 @@ def _by_browser(call: Call, method: str) -> Any:
     }
     with _listening(address) as server:
         with call.trying("Error: cannot request the OIDC login URL"):
-            place = call.client.post("/v1/acl/oidc/auth-url", begun).data["AuthURL"]
+            place = call.send(api.put_acl_oidc_auth_url(begun))["AuthURL"]
         call.warn(f"Log in with your browser. If it does not open by itself, go to:\n\n{place}\n")
         threading.Thread(target=webbrowser.open, args=(place,), daemon=True).start()  # may block until it closes
         back = _wait(server, parse_qs(urlsplit(place).query)["state"][0])
@@ -92,7 +93,7 @@ def _by_browser(call: Call, method: str) -> Any:
         raise Failure(f"The identity provider did not log you in: {reason or 'it gave no reason'}")
     response = {"State": back["state"], "Code": back["code"], "Iss": back.get("iss", "")}
     with call.trying("Error: cannot log in"):
-        return call.client.post("/v1/acl/oidc/complete-auth", {**begun, **response}).data
+        return call.send(api.put_acl_oidc_complete_auth({**begun, **response}))
 
 
 class _CallbackServer(ThreadingTCPServer):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import JSON, Call, command, option, switch
 from orch.cli.failure import Failure
@@ -14,8 +14,12 @@ from orch.cli.migration.copying import CREATED, DIFFERS, FAILED, OUTCOMES, Outco
 from orch.cli.migration.source import Inventory, Source, signing_keys
 from orch.cli.render import table
 from orch.cli.terminal import control
+from orch.client import objects
 from orch.client.sync_client import TLS, Client
 from orch.model.errors import NotFound
+
+if TYPE_CHECKING:
+    from orch.cli.migration.source import SourceJob
 
 INCOMPLETE: Final = 2
 """The exit code when a job cannot run on orch, or an object was not copied."""
@@ -62,7 +66,7 @@ def migrate(call: Call) -> int:
     inventory = source.read(call.text("namespace") or "*", call.args, with_secrets=call.on("apply"))
     for warning in inventory.warnings:
         call.warn(f"Warning: {warning}")
-    jobs, assessments = inventory.objects["job"], {}
+    jobs, assessments = inventory.jobs, {}
     for number, job in enumerate(jobs, 1):
         assessments[name_of(job)] = assess(job)
         _progress(call, "Checking jobs", number, len(jobs))
@@ -110,15 +114,19 @@ def _progress(call: Call, what: str, done: int, total: int) -> None:
 
 def _apply(call: Call, inventory: Inventory, assessments: Mapping[str, Assessment]) -> list[Outcome]:
     target = Target(call.client, start=call.on("start"), overwrite=call.on("overwrite"))
-    objects = [(kind, one) for kind, found in inventory.objects.items() for one in found]
+
+    def copy_job(job: SourceJob) -> Outcome:
+        if assessments[name_of(job)].blockers:
+            return Outcome("job", name_of(job), FAILED, "orch cannot run the job")
+        return target.copy_job(job)
+
+    steps = [(kind, one, partial(target.copy, kind, one)) for kind, found in inventory.others.items() for one in found]
+    steps += [("job", job, partial(copy_job, job)) for job in inventory.jobs]
     outcomes = []
-    for number, (kind, one) in enumerate(objects, 1):
-        if kind == "job" and assessments[name_of(one)].blockers:
-            outcomes.append(Outcome(kind, name_of(one), FAILED, "orch cannot run the job"))
-        else:
-            with call.trying(f"Error: cannot copy {kind} {name_of(one)} (repeat the command to continue)"):
-                outcomes.append(target.copy(kind, one))
-        _progress(call, "Copying objects", number, len(objects))
+    for number, (kind, one, copy) in enumerate(steps, 1):
+        with call.trying(f"Error: cannot copy {kind} {name_of(one)} (repeat the command to continue)"):
+            outcomes.append(copy())
+        _progress(call, "Copying objects", number, len(steps))
     return outcomes
 
 
@@ -126,22 +134,22 @@ def _is_problem(outcome: Outcome) -> bool:
     return outcome.result in (DIFFERS, FAILED)
 
 
-def _as_json(inventory: Inventory, assessments: Mapping[str, Assessment], outcomes: Sequence[Outcome]) -> Any:
-    jobs = ((job, assessments[name_of(job)]) for job in inventory.objects["job"])
+def _as_json(inventory: Inventory, assessments: Mapping[str, Assessment], outcomes: Sequence[Outcome]) -> object:
+    jobs = ((job, assessments[name_of(job)]) for job in inventory.jobs)
     return {
         "Jobs": [
             {"Namespace": job["Namespace"], "ID": job["ID"], "Type": job["Type"], "Active": is_active(job),
              "CanRun": not one.blockers, "Blockers": one.blockers, "Needs": one.needs, "Warnings": one.warnings}
             for job, one in jobs
         ],
-        "Found": {kind: len(found) for kind, found in inventory.objects.items()},
+        "Found": inventory.counts,
         "NotCopied": inventory.not_copied,
         "Copied": [{name.capitalize(): value for name, value in one._asdict().items()} for one in outcomes],
         "Warnings": inventory.warnings,
     }  # fmt: skip
 
 
-def _report_jobs(call: Call, jobs: Sequence[Mapping[str, Any]], assessments: Mapping[str, Assessment]) -> None:
+def _report_jobs(call: Call, jobs: Sequence[objects.Job], assessments: Mapping[str, Assessment]) -> None:
     for job in jobs:
         found = assessments[name_of(job)]
         result = call.colour("cannot run", "31") if found.blockers else call.colour("can run", "32")
@@ -156,7 +164,7 @@ def _report_jobs(call: Call, jobs: Sequence[Mapping[str, Any]], assessments: Map
 def _report_objects(call: Call, inventory: Inventory, outcomes: Sequence[Outcome]) -> None:
     counts = Counter((one.kind, one.result) for one in outcomes)
     columns = OUTCOMES if call.on("apply") else ()
-    rows = [(kind, len(found), *(counts[kind, name] for name in columns)) for kind, found in inventory.objects.items()]
+    rows = [(kind, number, *(counts[kind, name] for name in columns)) for kind, number in inventory.counts.items()]
     call.say("\n" + table((("Kind", "In Source", *map(str.capitalize, columns)), *rows)) + "\n")
     for one in filter(_is_problem, outcomes):
         reason = one.reason or "it exists in orch with other content; -overwrite replaces it"

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
+from orch.cli.lookup import find_named
 from orch.cli.namespace_file import namespace_request
 from orch.cli.quota_usage import show_quota
 from orch.cli.render import as_json, go_duration, pairs, size, table
+from orch.cli.tables import name_list
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 _FILE_KEYS: Final = {
     "Quota": "quota",
@@ -41,59 +43,37 @@ def write_example(call: Call, where: str, text: str, what: str, *, quiet: bool =
         call.say(f"Wrote a starter {what} to {where}")
 
 
-def _read(call: Call, **params: str) -> list[Json]:
-    """The namespaces with Nomad's fields, and with `FairShareWeight` and `Policy` where they are set."""
-    from orch.cli.shapes import shaped
-
-    found = call.client.get("/v1/namespaces", **params).data
-    return [
-        shaped("Namespace", one) | {key: one[key] for key in one.keys() & {"FairShareWeight", "Policy"}}
-        for one in found
-    ]
-
-
-def _table(namespaces: list[Json]) -> str:
-    return table((("Name", "Description"), *((one["Name"], one["Description"]) for one in namespaces)))
-
-
 @command("[options]", JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the cluster's namespaces."""
     with call.trying("Error: cannot list the namespaces"):
-        found = _read(call)
+        found = call.read(api.get_namespaces())
     if not call.prints_data(found):
-        call.say(_table(found))
+        call.say(name_list(found))
 
 
-def _find(call: Call, prefix: str) -> Json:
+def _find(call: Call) -> objects.Namespace:
     with call.trying("Error: cannot list the namespaces"):
-        found = _read(call, prefix=prefix)
-    exact = [one for one in found if one["Name"] == prefix]
-    if not found:
-        raise Failure(f'No namespace starts with "{prefix}": see `{call.program} namespace list`')
-    if not exact and len(found) > 1:
-        raise Failure(f"Several namespaces have this prefix; type more of the name\n\n{_table(found)}")
-    only: Json = (exact or found)[0]
-    return only
+        return find_named(call, call.read(api.get_namespaces(prefix=call.args[0])), "namespace")
 
 
 @command("[options] <namespace>", JSON, TEMPLATE, takes=(1, 1))
 def status(call: Call) -> None:
     """Show a namespace's capabilities, node pools, policy and metadata."""
-    one = _find(call, call.args[0])
+    one = _find(call)
     if call.prints_data(one):
         return
-    may = one["Capabilities"] or {}
+    may = one["Capabilities"]
     facts = [("Name", one["Name"]), ("Description", one["Description"]), ("Quota", one["Quota"])]
     if one.get("FairShareWeight"):
         facts.append(("Fair Share Weight", f"{one['FairShareWeight']:g}"))
-    for title, field, default in (
-        ("Enabled Drivers", "EnabledTaskDrivers", "*"),
-        ("Disabled Drivers", "DisabledTaskDrivers", ""),
-        ("Enabled Network Modes", "EnabledNetworkModes", "*"),
-        ("Disabled Network Modes", "DisabledNetworkModes", ""),
+    for title, names, default in (
+        ("Enabled Drivers", may and may["EnabledTaskDrivers"], "*"),
+        ("Disabled Drivers", may and may["DisabledTaskDrivers"], ""),
+        ("Enabled Network Modes", may and may["EnabledNetworkModes"], "*"),
+        ("Disabled Network Modes", may and may["DisabledNetworkModes"], ""),
     ):
-        facts.append((title, ",".join(may.get(field) or ()) or default))
+        facts.append((title, ",".join(names or ()) or default))
     call.say(pairs(facts))
     if pools := one["NodePoolConfiguration"]:
         call.title("Node Pool Configuration")
@@ -117,15 +97,17 @@ def status(call: Call) -> None:
         show_quota(call, one["Quota"])
 
 
-def _policy_facts(policy: Json) -> list[tuple[str, object]]:
+def _policy_facts(policy: objects.NamespacePolicy) -> list[tuple[str, object]]:
     idle = policy["IdleGPU"]
+    durations = {
+        "Default Run Duration": policy["DefaultRunDuration"],
+        "Max Run Duration": policy["MaxRunDuration"],
+        "Max Min Run Duration": policy["MaxMinRunDuration"],
+        "Reservation Timeout": policy["ReservationTimeout"],
+    }
     facts = (
         ("Max Priority", policy["MaxPriority"]),
-        *(
-            (title, policy[field] and go_duration(policy[field]))
-            for title in ("Default Run Duration", "Max Run Duration", "Max Min Run Duration", "Reservation Timeout")
-            for field in (title.replace(" ", ""),)
-        ),
+        *((title, time and go_duration(time)) for title, time in durations.items()),
         ("Images", ",".join(policy["Images"] or ())),
         ("Required Meta", ",".join(policy["RequiredMeta"] or ())),
         ("Idle GPU", idle and f"{idle['Action'] or 'fail'} after {go_duration(idle['After'])} below {idle['Below']}%"),
@@ -137,7 +119,7 @@ def _policy_facts(policy: Json) -> list[tuple[str, object]]:
 @command("[options] <namespace>", TEMPLATE, takes=(1, 1))
 def inspect(call: Call) -> None:
     """Print a namespace as JSON."""
-    one = _find(call, call.args[0])
+    one = _find(call)
     if not call.prints_data(one):
         call.say(as_json(one))
 
@@ -163,8 +145,8 @@ def apply(call: Call) -> None:
         request = namespace_request(call, wanted)
     else:
         with call.trying("Error: cannot read the namespace"):
-            found = call.read("Namespace", "/v1/namespaces", prefix=wanted)
-        request = dict(next((one for one in found if one["Name"] == wanted), {"Name": wanted}))
+            found = call.read(api.get_namespaces(prefix=wanted))
+        request = next((dict(one) for one in found if one["Name"] == wanted), {"Name": wanted})
     if not request.get("Name"):
         raise Failure("Error: cannot apply the namespace: the file does not set `name`")
     for flag, field in (("description", "Description"), ("quota", "Quota")):
@@ -174,32 +156,30 @@ def apply(call: Call) -> None:
         request["FairShareWeight"] = _weight(call)
     if is_file and call.program != "nomad":
         _warn_of_removals(call, request)
-    _warn_of_stored_bytes(call, request)
+    _warn_of_stored_bytes(call, request["Name"], (request.get("Policy") or {}).get("MaxStoredBytes"))
     if call.on("dry-run"):
         _dry_run(call, request)
         return
     with call.trying("Error: cannot apply the namespace"):
-        call.client.put("/v1/namespace", request)
+        call.send(api.put_namespace(request))
     call.say(f'Applied namespace "{request["Name"]}"')
 
 
-def _warn_of_removals(call: Call, request: Json) -> None:
+def _warn_of_removals(call: Call, request: Mapping[str, object]) -> None:
     """A file replaces the whole namespace, so a file that was written for one setting would drop the others unseen."""
-    stored: Json = {}
-    with suppress(OrchError):
-        stored = call.client.get(path("namespace", request["Name"])).data
+    stored: Mapping[str, object] = call.optional(api.get_namespace(str(request["Name"]))) or {}
     for field, key in _FILE_KEYS.items():
         if (old := stored.get(field)) and old != 1 and (request.get(field) or 1) == 1:  # 1 is the default weight
             call.warn(f"Warning: the file removes the namespace's `{key}`, which was {json.dumps(old)}")
 
 
-def _warn_of_stored_bytes(call: Call, request: Json) -> None:
-    if not isinstance(limit := (request.get("Policy") or {}).get("MaxStoredBytes"), int) or limit <= 0:
+def _warn_of_stored_bytes(call: Call, name: str, limit: object) -> None:
+    if not isinstance(limit, int) or limit <= 0:
         return
     stored = 0
     with suppress(OrchError):  # the request itself reports what is wrong
         for caches in (False, True):
-            stored += call.client.get("/v1/usage/storage", caches=caches).data.get(request["Name"], 0)
+            stored += call.send(api.get_usage_storage(caches=caches)).get(name, 0)
     if stored > limit:
         call.warn(
             f"Warning: the namespace stores {size(stored)}, more than a max_stored_bytes of {size(limit)}. With that "
@@ -215,13 +195,13 @@ def _weight(call: Call) -> float:
     return float(text)
 
 
-def _dry_run(call: Call, request: Json) -> None:
+def _dry_run(call: Call, request: Mapping[str, object]) -> None:
     with call.trying("Error: cannot check the namespace"):
-        plan = call.client.put("/v1/namespaces/plan", request).data
+        plan = call.send(api.put_namespaces_plan(request))
     rejected, name = plan["Rejected"] or (), request["Name"]
     call.say(f'Dry run: namespace "{name}" would reject {len(rejected)} of its {plan["Jobs"]} stored job(s)')
     if rejected:
-        rows = ((one["JobID"], one["Status"], "; ".join(one["Problems"])) for one in rejected)
+        rows = ((one["JobID"], one["Status"], "; ".join(one["Problems"] or ())) for one in rejected)
         call.say("\n" + table((("Job ID", "Status", "Problems"), *rows)))
         call.say(
             "\nTheir allocations would keep running. Updates, scaling up, dispatches and periodic launches would fail."
@@ -232,5 +212,5 @@ def _dry_run(call: Call, request: Json) -> None:
 def delete(call: Call) -> None:
     """Remove a namespace that has no jobs."""
     with call.trying("Error: cannot delete the namespace"):
-        call.client.delete(path("namespace", call.args[0]))
+        call.send(api.delete_namespace(call.args[0]))
     call.say(f'Deleted namespace "{call.args[0]}"')

@@ -7,6 +7,7 @@ from orch.cli.commands.node_status import own_node
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_node
 from orch.cli.render import pairs
+from orch.client import api
 
 NODE = option("node-id", "ID prefix or name of the node. Default: the node of the agent that responds.", value="id")
 
@@ -34,19 +35,23 @@ def meta_apply(call: Call) -> None:
         raise Failure("At least one of -unset or a key=value pair must be given")
     node_id = _node(call)
     with call.trying("Error: cannot change the node's metadata"):
-        call.client.post("/v1/client/metadata", {"NodeID": node_id, "Meta": changes}, node_id=node_id or None)
+        call.send(api.post_client_metadata({"NodeID": node_id, "Meta": changes}, node_id=node_id or None))
 
 
 @command("[options]", NODE, JSON, TEMPLATE)
 def meta_read(call: Call) -> None:
     """Print a node's effective, dynamic and static metadata."""
     with call.trying("Error: cannot get the node's metadata"):
-        found = call.client.get("/v1/client/metadata", node_id=_node(call) or None).data
+        found = call.send(api.get_client_metadata(node_id=_node(call) or None))
     if call.prints_data(found):
         return
     sections = []
-    for title, name in (("All Meta", "Meta"), ("Dynamic Meta", "Dynamic"), ("Static Meta", "Static")):
-        rows = [(key, "<unset>" if value is None else value) for key, value in sorted((found[name] or {}).items())]
+    for title, meta in (
+        ("All Meta", found["Meta"]),
+        ("Dynamic Meta", found["Dynamic"]),
+        ("Static Meta", found["Static"]),
+    ):
+        rows = [(key, "<unset>" if value is None else value) for key, value in sorted((meta or {}).items())]
         sections.append(f"{call.bold(title)}\n{pairs(rows) or '<none>'}")
     call.say("\n\n".join(sections))
 
@@ -64,7 +69,7 @@ def config(call: Call) -> None:
     if not call.on("servers") or call.args:
         raise call.usage_error("Use -servers, without arguments, to list the servers")
     with call.trying("Error: cannot get the server list"):
-        call.say("\n".join(call.client.get("/v1/agent/servers").data))
+        call.say("\n".join(call.send(api.get_agent_servers())))
 
 
 @command(
@@ -83,7 +88,7 @@ def introduce(call: Call) -> None:
     """
     wanted = {"NodeName": call.text("node-name"), "NodePool": call.text("node-pool"), "TTL": call.text("ttl") or 0}
     with call.trying("Error: cannot create the introduction token"):
-        made = call.client.post("/v1/acl/identity/client-introduction-token", wanted).data
+        made = call.send(api.put_acl_identity_client_introduction_token(wanted))
     if not call.prints_data(made):
         call.say(f"Created the introduction token:\n\n{made['JWT']}")
 
@@ -93,6 +98,6 @@ def identity(call: Call) -> None:
     """Print the claims of a node's identity."""
     node_id = find_node(call, call.args[0]) if call.args else own_node(call)
     with call.trying("Error: cannot get the node identity"):
-        claims = call.client.get("/v1/client/identity", node_id=node_id).data["Claims"]
+        claims = call.send(api.get_client_identity(node_id=node_id))["Claims"]
     if not call.prints_data(claims):
         call.say(pairs(list(claims.items())))

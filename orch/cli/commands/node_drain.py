@@ -8,9 +8,9 @@ from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
 from orch.cli.commands.node_status import own_node
 from orch.cli.failure import Failure
-from orch.cli.lookup import ID_LENGTH, find_node, path
+from orch.cli.lookup import ID_LENGTH, find_node
 from orch.cli.render import moment
-from orch.model.values import Json
+from orch.client import api
 
 HOUR = 3600 * 10**9
 SELF = switch("self", "Use the node of the agent that responds, instead of a node argument.")
@@ -44,7 +44,7 @@ def eligibility(call: Call) -> None:
     word = "eligible" if call.on("enable") else "ineligible"
     request = {"NodeID": node_id, "Eligibility": word, "Description": call.text("description")}
     with call.trying("Error: cannot change the node's eligibility"):
-        call.client.put(path("node", node_id, "eligibility"), request)
+        call.send(api.put_node_eligibility(node_id, request))
     call.say(f'Node "{node_id}" is now {word}')
 
 
@@ -74,8 +74,7 @@ def drain(call: Call) -> None:
     if call.on("monitor") and (enable or disable):
         raise call.usage_error("-monitor only follows a drain: omit -enable and -disable")
     if enable == disable and not call.on("monitor"):
-        wrong = "Pass one of -enable, -disable and -monitor"
-        raise call.usage_error(f"{wrong}")
+        raise call.usage_error("Pass one of -enable, -disable and -monitor")
     deadline = _deadline(call)
     node_id = _node(call, "Error: cannot change the node's drain")
     if call.on("monitor"):
@@ -101,9 +100,7 @@ def _deadline(call: Call) -> int:
     given = [name for name in ("deadline", "force", "no-deadline", "ignore-system") if call.has(name)]
     if call.on("disable") and given:
         raise call.usage_error("-deadline, -force, -no-deadline and -ignore-system apply only to -enable")
-    if call.text("deadline") and (call.on("force") or call.on("no-deadline")):
-        raise call.usage_error("Pass only one of -deadline, -force and -no-deadline")
-    if call.on("force") and call.on("no-deadline"):
+    if bool(call.text("deadline")) + call.on("force") + call.on("no-deadline") > 1:
         raise call.usage_error("Pass only one of -deadline, -force and -no-deadline")
     if call.on("force"):
         return -(10**9)
@@ -127,7 +124,7 @@ def duration_of(call: Call, name: str) -> int:
         raise Failure(f'Invalid -{name} "{call.text(name)}": {error}') from None
 
 
-def _update(call: Call, node_id: str, spec: Json | None) -> None:
+def _update(call: Call, node_id: str, spec: dict[str, object] | None) -> None:
     meta = {}
     for one in call.texts("meta"):
         key, _, value = one.partition("=")
@@ -137,18 +134,17 @@ def _update(call: Call, node_id: str, spec: Json | None) -> None:
     keeps = call.on("keep-ineligible")
     request = {"NodeID": node_id, "DrainSpec": spec, "MarkEligible": not keeps, "Meta": meta}
     with call.trying("Error: cannot change the node's drain"):
-        call.client.put(path("node", node_id, "drain"), request)
+        call.send(api.put_node_drain(node_id, request))
 
 
 def _watch(call: Call, node_id: str) -> None:
     """Print allocation changes until the drain is complete."""
-    index = 0
+    states = api.get_node_allocations(node_id).watch(call.client, "1s")
     printed: dict[str, tuple[str, str]] = {}
     with call.trying("Error: cannot monitor the drain"):
         while True:
-            node = call.read("Node", path("node", node_id))
-            allocs, meta = call.client.get(path("node", node_id, "allocations"), index=index or None, wait="1s")
-            for one in allocs:
+            node = call.read(api.get_node(node_id))
+            for one in next(states):
                 state = (one["DesiredStatus"], one["ClientStatus"])
                 before = printed.get(one["ID"])
                 printed[one["ID"]] = state
@@ -156,7 +152,6 @@ def _watch(call: Call, node_id: str) -> None:
                     is_new = state[0] == "stop" and before is not None and before[0] != "stop"
                     word = "draining" if is_new else f"is {state[1]}"
                     call.say(f'{moment(time.time_ns())}: Alloc "{one["ID"]}" {word}')
-            index = meta.index
             if not node["DrainStrategy"]:
                 break
     call.say(f"{moment(time.time_ns())}: The drain of node {node_id} is complete")

@@ -9,11 +9,11 @@ from orch.cli.commands.namespaces import write_example
 from orch.cli.failure import Failure
 from orch.cli.file_schema import Schema, check_api_json, checked
 from orch.cli.hcl_file import read_block
-from orch.cli.lookup import path
-from orch.cli.paging import FILTER, PAGES, print_next_token, read_page
-from orch.cli.render import go_duration, pairs, table
-from orch.cli.tables import job_list, node_list
-from orch.model.values import Json
+from orch.cli.lookup import find_named
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token, read_page
+from orch.cli.render import go_duration, pairs
+from orch.cli.tables import job_list, name_list, node_list
+from orch.client import api, objects
 
 SCHEMA: Final[Schema] = {
     **dict.fromkeys(("name", "description", "node_identity_ttl"), str),
@@ -38,37 +38,25 @@ JSON_EXAMPLE: Final = """{
 """
 
 
-def _find(call: Call, prefix: str) -> Json:
-    """The node pool with this name, or the only node pool with this name prefix."""
+def _find(call: Call) -> objects.NodePool:
     with call.trying("Error: cannot get the node pool"):
-        found = call.read("NodePool", "/v1/node/pools", prefix=prefix)
-    exact = [pool for pool in found if pool["Name"] == prefix]
-    if not found:
-        raise Failure(f'No node pool starts with "{prefix}": see `{call.program} node pool list`')
-    if not exact and len(found) > 1:
-        raise Failure(f"Several node pools have this prefix; type more of the name\n\n{_table(found)}")
-    pool: Json = (exact or found)[0]
-    return pool
-
-
-def _table(pools: list[Json]) -> str:
-    return table((("Name", "Description"), *((pool["Name"], pool["Description"]) for pool in pools)))
+        return find_named(call, call.read(api.get_node_pools(prefix=call.args[0])), "node pool")
 
 
 @command("[options]", FILTER, *PAGES, JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the cluster's node pools."""
     with call.trying("Error: cannot list the node pools"):
-        found, token = read_page(call, "NodePool", "/v1/node/pools")
+        found, token = read_page(call, api.get_node_pools(**asked_page(call)))
     if not call.prints_data(found):
-        call.say(_table(found) if found else "There are no node pools")
+        call.say(name_list(found) if found else "There are no node pools")
         print_next_token(call, token)
 
 
 @command("[options] <node-pool>", JSON, TEMPLATE, takes=(1, 1))
 def info(call: Call) -> None:
     """Show a node pool's settings."""
-    pool = _find(call, call.args[0])
+    pool = _find(call)
     if call.prints_data(pool):
         return
     ttl = go_duration(pool["NodeIdentityTTL"])
@@ -80,7 +68,7 @@ def info(call: Call) -> None:
     if not config:
         call.say("The pool uses the cluster's scheduler settings")
         return
-    facts = [("Scheduler Algorithm", config.get("SchedulerAlgorithm"))]
+    facts: list[tuple[str, object]] = [("Scheduler Algorithm", config.get("SchedulerAlgorithm"))]
     facts += [("Memory Oversubscription Enabled", config.get("MemoryOversubscriptionEnabled"))]
     call.say(pairs((name, value) for name, value in facts if value not in (None, "")))
 
@@ -88,10 +76,9 @@ def info(call: Call) -> None:
 @command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, takes=(1, 1))
 def jobs(call: Call) -> None:
     """List the jobs that use a node pool."""
-    pool = _find(call, call.args[0])
+    pool = _find(call)
     with call.trying("Error: cannot list the node pool's jobs"):
-        where = path("node", "pool", pool["Name"], "jobs")
-        found, token = read_page(call, "JobListStub", where)
+        found, token = read_page(call, api.get_node_pool_jobs(pool["Name"], **asked_page(call)))
     if not call.prints_data(found):
         call.say(job_list(found, with_namespace=call.namespace == "*") if found else "There are no jobs")
         print_next_token(call, token)
@@ -100,10 +87,9 @@ def jobs(call: Call) -> None:
 @command("[options] <node-pool>", FILTER, *PAGES, JSON, TEMPLATE, VERBOSE, takes=(1, 1))
 def nodes(call: Call) -> None:
     """List the nodes that belong to a node pool."""
-    pool = _find(call, call.args[0])
+    pool = _find(call)
     with call.trying("Error: cannot list the node pool's nodes"):
-        where = path("node", "pool", pool["Name"], "nodes")
-        found, token = read_page(call, "NodeListStub", where)
+        found, token = read_page(call, api.get_node_pool_nodes(pool["Name"], **asked_page(call)))
     if not call.prints_data(found):
         call.say(node_list(found, verbose=call.on("verbose"), with_pool=False) if found else "There are no nodes")
         print_next_token(call, token)
@@ -124,26 +110,24 @@ def apply(call: Call) -> None:
         check_api_json(call, pool, "NodePool")
     else:
         pool = checked(call, pool, SCHEMA)
+    config = pool.get("scheduler_config")
     request = {
         "Name": pool.get("name", pool.get("Name")),
         "Description": pool.get("description", pool.get("Description", "")),
         "Meta": pool.get("meta", pool.get("Meta")),
-        "SchedulerConfiguration": _scheduler(pool),
+        "SchedulerConfiguration": _scheduler(config) if config else pool.get("SchedulerConfiguration"),
     }
     if ttl := pool.get("node_identity_ttl", pool.get("NodeIdentityTTL")):
         request["NodeIdentityTTL"] = ttl
     if not request["Name"]:
         raise Failure('Error: cannot apply the node pool: the file has no `node_pool "NAME"` block')
     with call.trying("Error: cannot apply the node pool"):
-        call.client.put("/v1/node/pools", request)
+        call.send(api.put_node_pools(request))
     call.say(f'Applied node pool "{request["Name"]}"')
 
 
-def _scheduler(pool: Json) -> Json | None:
-    config = pool.get("scheduler_config")
-    if not config:
-        found: Json | None = pool.get("SchedulerConfiguration")
-        return found
+def _scheduler(config: dict[str, object]) -> dict[str, object]:
+    """The API's form of a `scheduler_config` block."""
     return {
         "SchedulerAlgorithm": config.get("scheduler_algorithm", ""),
         "MemoryOversubscriptionEnabled": config.get("memory_oversubscription_enabled"),
@@ -154,7 +138,7 @@ def _scheduler(pool: Json) -> Json | None:
 def delete(call: Call) -> None:
     """Remove a node pool that no job or node uses."""
     with call.trying("Error: cannot delete the node pool"):
-        call.client.delete(path("node", "pool", call.args[0]))
+        call.send(api.delete_node_pool(call.args[0]))
     call.say(f'Deleted node pool "{call.args[0]}"')
 
 

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
+from orch.cli.capacity import cpu_and_memory
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.devices import HEAD, device_rows
 from orch.cli.failure import Failure
-from orch.cli.lookup import find_node, path
-from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
+from orch.cli.lookup import find_node
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token, read_page
 from orch.cli.quarantine import show_list, show_node
 from orch.cli.render import go_duration, moment, nanoseconds, pairs, size, table
-from orch.cli.shapes import in_order, shaped
 from orch.cli.tables import alloc_list, node_list
+from orch.cli.task_choice import group_of
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 MIB = 1 << 20
 
@@ -41,8 +42,7 @@ def status(call: Call) -> None:
         _one(call)
         return
     with call.trying("Error: cannot list the nodes"):
-        data, meta = call.client.get("/v1/nodes", os=call.on("os") or None, **asked_page(call))
-        found = in_order("NodeListStub", shaped("NodeListStub", data))
+        found, token = read_page(call, api.get_nodes(os=call.on("os") or None, **asked_page(call)))
         if call.prints_data(found):
             return
         if call.on("quiet"):
@@ -54,24 +54,24 @@ def status(call: Call) -> None:
     else:
         call.say("There are no nodes")
     show_list(call, found)
-    print_next_token(call, meta.next_token)
+    print_next_token(call, token)
     call.hint("All nodes in the web UI", "clients")
 
 
 def _running(call: Call, node_id: str) -> int:
-    allocs = call.read("Allocation", path("node", node_id, "allocations"))
+    allocs = call.read(api.get_node_allocations(node_id))
     return sum(one["ClientStatus"] == "running" for one in allocs)
 
 
 def _one(call: Call) -> None:
     with call.trying("Error: cannot get the node"):
         node_id = own_node(call) if call.on("self") else find_node(call, call.args[0], noun="prefix")
-        node: Json = call.read("Node", path("node", node_id))
+        node = call.read(api.get_node(node_id))
         if call.prints_data(node):
             return
-        allocs = call.read("Allocation", path("node", node_id, "allocations"))
+        allocs = call.read(api.get_node_allocations(node_id))
     is_short = call.on("short")
-    stats = {} if is_short else _stats(call, node_id)
+    stats = None if is_short else call.optional(api.get_client_stats(node_id=node_id))  # the node may be down
     call.say(pairs(_head(node, allocs, stats, short_form=is_short, verbose=call.on("verbose"))))
     show_node(call, node)
     if not is_short:
@@ -89,27 +89,24 @@ def _one(call: Call) -> None:
 
 def own_node(call: Call) -> str:
     """The ID of the responding agent's node, or of the node on this machine."""
-    about = call.client.get("/v1/agent/self").data
+    about = call.send(api.get_agent_self())
     named = ((about.get("stats") or {}).get("client") or {}).get("node_id")
     if named:
-        return str(named)
-    nodes = call.read("NodeListStub", "/v1/nodes")
+        return named
+    nodes = call.read(api.get_nodes())
     here = [node["ID"] for node in nodes if node["Name"] == socket.gethostname()] or [node["ID"] for node in nodes]
     if len(here) != 1:
         raise Failure("Cannot determine the local node: name the node by ID")
-    return str(here[0])
-
-
-def _stats(call: Call, node_id: str) -> Json:
-    try:
-        found: Json = call.client.get("/v1/client/stats", node_id=node_id).data or {}
-    except OrchError:
-        return {}  # the node may be down; the rest is still useful
-    return found
+    return here[0]
 
 
 def _head(
-    node: Json, allocs: Sequence[Json], stats: Json, *, short_form: bool, verbose: bool
+    node: objects.Node,
+    allocs: Sequence[objects.Allocation],
+    stats: objects.HostStats | None,
+    *,
+    short_form: bool,
+    verbose: bool,
 ) -> list[tuple[str, object]]:
     facts: list[tuple[str, object]] = [
         ("ID", node["ID"]),
@@ -123,7 +120,7 @@ def _head(
         ("CSI Controllers", _names(node["CSIControllerPlugins"])),
         ("CSI Drivers", _names(node["CSINodePlugins"])),
     ]
-    if stats.get("Uptime") and not short_form:
+    if stats and stats["Uptime"] and not short_form:
         facts.append(("Uptime", go_duration(int(stats["Uptime"]) * 10**9)))
     if verbose and not short_form:
         return facts  # -verbose prints the rest as sections
@@ -136,24 +133,22 @@ def _head(
     return [*facts, ("Driver Status", ",".join(states))]
 
 
-def _names(things: Json | None) -> str:
-    return ",".join(sorted(things or {}))
+def _names(names: Iterable[str] | None) -> str:
+    return ",".join(sorted(names or {}))
 
 
-def _csi_volumes(allocs: Sequence[Json]) -> list[str]:
+def _csi_volumes(allocs: Sequence[objects.Allocation]) -> list[str]:
     """The names of the CSI volumes that running allocations use."""
     return sorted(
         volume["Name"]
         for alloc in allocs
-        if alloc["ClientStatus"] == "running" and alloc["Job"]
-        for group in alloc["Job"]["TaskGroups"] or ()
-        if group["Name"] == alloc["TaskGroup"]
+        if alloc["ClientStatus"] == "running" and (group := group_of(alloc))
         for volume in (group["Volumes"] or {}).values()
         if volume["Type"] == "csi"
     )
 
 
-def _drain(node: Json) -> str:
+def _drain(node: objects.Node) -> str:
     strategy = node["DrainStrategy"]
     if not strategy:
         return "false"
@@ -163,7 +158,7 @@ def _drain(node: Json) -> str:
     return text + ("; ignoring system jobs" if strategy["IgnoreSystemJobs"] else "")
 
 
-def _sections(call: Call, node: Json) -> None:
+def _sections(call: Call, node: objects.Node) -> None:
     if call.on("verbose"):
         volumes = [(name, one["ReadOnly"], one["Path"]) for name, one in sorted((node["HostVolumes"] or {}).items())]
         _section(call, "Host Volumes", ("Name", "ReadOnly", "Source"), volumes)
@@ -194,17 +189,20 @@ def _section(call: Call, title: str, head: Sequence[str], rows: Sequence[Sequenc
         call.say(table((head, *rows)))
 
 
-def _resources(call: Call, node: Json, allocs: Sequence[Json], stats: Json) -> None:
+def _resources(
+    call: Call, node: objects.Node, allocs: Sequence[objects.Allocation], stats: objects.HostStats | None
+) -> None:
     """Print the node's allocated resources and utilization."""
-    has, kept = node["NodeResources"], node["ReservedResources"] or {}
+    has, kept = node["NodeResources"], node["ReservedResources"]
     live = [one for one in allocs if one["ClientStatus"] in ("pending", "running")]
-    asked = [one["AllocatedResources"] for one in live]
-    cpu = sum(task["Cpu"]["CpuShares"] for one in asked for task in one["Tasks"].values())
-    memory = sum(task["Memory"]["MemoryMB"] for one in asked for task in one["Tasks"].values())
+    asked = [one["AllocatedResources"] for one in live if one["AllocatedResources"]]
+    tasks = [task for one in asked for task in (one["Tasks"] or {}).values()]
+    cpu = sum(task["Cpu"]["CpuShares"] for task in tasks)
+    memory = sum(task["Memory"]["MemoryMB"] for task in tasks)
     disk = sum(one["Shared"]["DiskMB"] for one in asked)
-    all_cpu = has["Cpu"]["CpuShares"] - (kept.get("Cpu") or {}).get("CpuShares", 0)
-    all_memory = has["Memory"]["MemoryMB"] - (kept.get("Memory") or {}).get("MemoryMB", 0)
-    all_disk = has["Disk"]["DiskMB"] - (kept.get("Disk") or {}).get("DiskMB", 0)
+    all_cpu = has["Cpu"]["CpuShares"] - kept["Cpu"]["CpuShares"]
+    all_memory = has["Memory"]["MemoryMB"] - kept["Memory"]["MemoryMB"]
+    all_disk = has["Disk"]["DiskMB"] - kept["Disk"]["DiskMB"]
     call.title("Allocated Resources")
     shares = (f"{cpu}/{all_cpu} MHz", _share(memory * MIB, all_memory * MIB), _share(disk * MIB, all_disk * MIB))
     count = f"{len(live)}/{most}" if (most := node.get("NodeMaxAllocs")) else len(live)
@@ -220,26 +218,27 @@ def _resources(call: Call, node: Json, allocs: Sequence[Json], stats: Json) -> N
         call.say(table((HEAD, *devices)))
     _use(call, live, all_cpu, all_memory)
     call.title("Host Resource Utilization")
-    disks = stats.get("DiskStats") or [{"Used": 0, "Size": 0}]
+    disks = stats["DiskStats"] or []
+    disk_use = _share(disks[0]["Used"], disks[0]["Size"]) if disks else _share(0, 0)
     used = f"{stats.get('CPUTicksConsumed') or 0:.0f}/{has['Cpu']['CpuShares']} MHz"
     memory_use = _share(stats["Memory"]["Used"], stats["Memory"]["Total"])
-    call.say(table((("CPU", "Memory", "Disk"), (used, memory_use, _share(disks[0]["Used"], disks[0]["Size"])))))
+    call.say(table((("CPU", "Memory", "Disk"), (used, memory_use, disk_use))))
     if call.on("stats"):
         rows = [(one["Device"], size(one["Size"]), size(one["Used"]), f"{one['UsedPercent']:.0f}%") for one in disks]
         call.title("Disk Stats")
         call.say(table((("Device", "Capacity", "Used", "Used %"), *rows)))
 
 
-def _use(call: Call, allocs: Sequence[Json], cpu: int, memory: int) -> None:
+def _use(call: Call, allocs: Sequence[objects.Allocation], cpu: int, memory: int) -> None:
     """Print the allocations' total usage; nothing if any allocation's statistics are unavailable."""
     ticks, used = 0.0, 0
     for one in allocs:
         try:
-            stats = call.client.get(path("client", "allocation", one["ID"], "stats")).data["ResourceUsage"]
+            stats = call.send(api.get_client_allocation_stats(one["ID"]))["ResourceUsage"]
         except OrchError:
             return
-        ticks += stats["CpuStats"]["TotalTicks"]
-        used += stats["MemoryStats"]["Usage"] or stats["MemoryStats"]["RSS"]
+        more_ticks, more_bytes = cpu_and_memory(stats)
+        ticks, used = ticks + more_ticks, used + more_bytes
     call.title("Allocation Resource Utilization")
     call.say(table((("CPU", "Memory"), (f"{ticks:.0f}/{cpu} MHz", _share(used, memory * MIB)))))
 

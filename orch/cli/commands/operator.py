@@ -6,18 +6,16 @@ import base64
 import os
 import time
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, option, switch
 from orch.cli.commands.snapshots import bare_stale
 from orch.cli.failure import Failure
 from orch.cli.flags import boolean, integer
 from orch.cli.render import as_json, go_duration, moment, short, table
-from orch.model.values import Json
+from orch.client import api, objects
 from orch.options.kinds import DURATION
 
-PEER: Final = "/v1/operator/raft/peer"
-AUTOPILOT: Final = "/v1/operator/autopilot/configuration"
 _SETTINGS: Final = (
     ("cleanup-dead-servers", "CleanupDeadServers", bool, "Remove failed servers from the Raft peer set automatically."),
     ("max-trailing-logs", "MaxTrailingLogs", int, "Log entries that a server may lag behind and still be healthy."),
@@ -42,27 +40,26 @@ _IGNORED: Final = {
 def peers(call: Call) -> None:
     """List the Raft peers and their roles."""
     with call.trying("Error: cannot get the Raft configuration"):
-        found = call.client.get("/v1/operator/raft/configuration", stale=call.text("stale") or None).data
+        found = call.send(api.get_operator_raft_configuration(stale=call.text("stale") or None))
     rows: list[tuple[object, ...]] = [("Node", "ID", "Address", "State", "Voter", "RaftProtocol")]
-    for one in found["Servers"]:
+    for one in found["Servers"] or ():
         state = "leader" if one["Leader"] else "follower"
         rows.append((one["Node"], one["ID"], one["Address"], state, one["Voter"], one["RaftProtocol"]))
     call.say(table(rows))
 
 
-_WHO: Final = (
+_PEER: Final = (
     option("peer-id", "Raft ID of the server, as `operator raft list-peers` shows it.", value="id"),
     option("peer-address", "Raft address of the server, as `operator raft list-peers` shows it.", value="ip:port"),
 )
 
 
-def _who(call: Call) -> dict[str, str]:
-    """The query parameter that selects the peer, from `-peer-id` or `-peer-address`."""
-    given = {"id": call.text("peer-id"), "address": call.text("peer-address")}
-    named = {name: value for name, value in given.items() if value}
-    if len(named) != 1:
+def _peer(call: Call) -> tuple[str | None, str | None, str]:
+    """`-peer-id` and `-peer-address`, of which one is set, and the words for that peer."""
+    id, address = call.text("peer-id"), call.text("peer-address")
+    if bool(id) == bool(address):
         raise Failure("Either -peer-id or -peer-address must be given, and not both")
-    return named
+    return id or None, address or None, f'peer whose {"id" if id else "address"} is "{id or address}"'
 
 
 @command(
@@ -79,7 +76,7 @@ def add_peer(call: Call) -> None:
     if not call.text("host"):
         raise Failure("-host is required: the host to start the server on")
     with call.trying("Error: cannot add the peer"):
-        added = call.client.put(PEER, host=call.text("host"), non_voting=call.on("non-voting") or None).data
+        added = call.send(api.put_operator_raft_peer(host=call.text("host"), non_voting=call.on("non-voting") or None))
     call.say(f"Server {added['ID']} is starting on host {added['Host']}")
 
 
@@ -87,11 +84,11 @@ def add_peer(call: Call) -> None:
 def promote_peer(call: Call) -> None:
     """Make a non-voter a voter immediately."""
     with call.trying("Error: cannot promote the peer"):
-        call.client.put("/v1/operator/raft/promote", id=call.text("peer-id"))
+        call.send(api.put_operator_raft_promote(id=call.text("peer-id")))
     call.say(f"Server {call.text('peer-id')} is now a voter")
 
 
-@command("[options]", *_WHO)
+@command("[options]", *_PEER)
 def remove_peer(call: Call) -> None:
     """Permanently remove a server from the Raft peer set.
 
@@ -99,31 +96,31 @@ def remove_peer(call: Call) -> None:
     """
     if not (call.text("peer-id") or call.text("peer-address")):
         raise Failure("-peer-id or -peer-address is required")
-    ((kind, value),) = _who(call).items()
+    id, address, peer = _peer(call)
     with call.trying("Error: cannot remove the peer"):
-        call.client.delete(PEER, **{kind: value})
-    call.say(f'Removed the peer whose {kind} is "{value}"')
+        call.send(api.delete_operator_raft_peer(id=id, address=address))
+    call.say(f"Removed the {peer}")
 
 
-@command("[options]", *_WHO)
+@command("[options]", *_PEER)
 def transfer(call: Call) -> None:
     """Make another server the leader."""
-    ((kind, value),) = _who(call).items()
+    id, address, peer = _peer(call)
     with call.trying("Error: cannot transfer leadership"):
-        call.client.put("/v1/operator/raft/transfer-leadership", **{kind: value})
-    call.say(f'The peer whose {kind} is "{value}" is now the leader')
+        call.send(api.put_operator_raft_transfer_leadership(id=id, address=address))
+    call.say(f"The {peer} is now the leader")
 
 
 @command("[options]", JSON, TEMPLATE)
 def autopilot_get(call: Call) -> None:
     """Print the autopilot settings."""
     with call.trying("Error: cannot get the Autopilot configuration"):
-        config = call.client.get(AUTOPILOT).data
+        config = call.send(api.get_operator_autopilot_configuration())
     if call.prints_data(config):
         return
     fields = ("CleanupDeadServers", "LastContactThreshold", "MaxTrailingLogs", "MinQuorum", "ServerStabilizationTime")
     for field in (*fields, *_IGNORED.values()):
-        value = config.get(field)
+        value = dict(config).get(field)
         call.say(f"{field} = {str(value).lower() if isinstance(value, bool) else value}")
 
 
@@ -138,13 +135,14 @@ def autopilot_set(call: Call) -> None:
     Settings that no flag names keep their value.
     """
     with call.trying("Error: cannot get the Autopilot configuration"):
-        config = dict(call.client.get(AUTOPILOT).data)
+        stored = call.send(api.get_operator_autopilot_configuration())
+    config = dict(stored)
     for flag, field, kind, _ in _SETTINGS:
         if text := call.text(flag):
             config[field] = boolean(flag, text) if kind is bool else integer(flag, text) if kind is int else text
     config |= {field: boolean(flag, call.text(flag)) for flag, field in _IGNORED.items() if call.text(flag)}
     with call.trying("Error: cannot change the Autopilot configuration"):
-        is_set = call.client.put(AUTOPILOT, config, cas=config.get("ModifyIndex")).data
+        is_set = call.send(api.put_operator_autopilot_configuration(config, cas=stored["ModifyIndex"]))
     if is_set is False:
         raise Failure("Not updated: another client changed the autopilot configuration; run the command again")
     call.say("Updated the autopilot configuration")
@@ -154,19 +152,19 @@ def autopilot_set(call: Call) -> None:
 def autopilot_health(call: Call) -> None:
     """Show server health and failure tolerance."""
     with call.trying("Error: cannot get the Autopilot configuration"):
-        found = call.client.get("/v1/operator/autopilot/health").data
+        found = call.send(api.get_operator_autopilot_health())
     if call.on("json"):
         call.say(as_json(found))
         return
-    names = ("ID", "Name", "Address", "SerfStatus", "Version", "Leader", "Voter", "Healthy", "LastContact", "LastTerm",
-             "LastIndex", "StableSince")  # fmt: skip
+    names: Final = ("ID", "Name", "Address", "SerfStatus", "Version", "Leader", "Voter", "Healthy", "LastContact",
+                    "LastTerm", "LastIndex", "StableSince")  # fmt: skip
     rows = [names, *(tuple(_fact(one[name]) for name in names) for one in found["Servers"] or ())]
     voters = "\n\t".join(found["Voters"] or ())
     call.say(f"Healthy: {str(found['Healthy']).lower()}\nFailureTolerance: {found['FailureTolerance']}")
     call.say(f"Leader: {found['Leader']}\nVoters: \n\t{voters}\nServers: \n{table(rows)}\n")
 
 
-def _fact(value: Any) -> object:
+def _fact(value: object) -> object:
     return go_duration(value) if isinstance(value, int) and value > 10**12 else value
 
 
@@ -186,11 +184,11 @@ def root_keys(call: Call) -> None:
     Root keys encrypt variables and sign workload identities.
     """
     with call.trying("Keyring request failed"):
-        found = call.client.get("/v1/operator/keyring/keys").data
+        found = call.send(api.get_operator_keyring_keys())
     call.say(_key_table(call, found or ()))
 
 
-def _key_table(call: Call, keys: Iterable[Json]) -> str:
+def _key_table(call: Call, keys: Iterable[objects.RootKeyMeta]) -> str:
     rows = [("Key", "State", "Create Time", "Publish Time")]
     for one in keys:
         published = moment(one.get("PublishTime"))
@@ -208,10 +206,10 @@ def remove_key(call: Call) -> None:
     with call.trying("Keyring request failed"):
         key_id = call.args[0]
         if key_id == short(key_id):  # as `keyring list` prints an ID; a whole ID needs no permission to list
-            known = [one["KeyID"] for one in call.client.get("/v1/operator/keyring/keys").data or ()]
+            known = [one["KeyID"] for one in call.send(api.get_operator_keyring_keys()) or ()]
             matches = [one for one in known if short(one) == key_id]
             key_id = matches[0] if len(matches) == 1 else key_id
-        call.client.delete(f"/v1/operator/keyring/key/{key_id}", force=call.on("force") or None)
+        call.send(api.delete_operator_keyring_key(key_id, force=call.on("force") or None))
     call.say(f"Removed root key {key_id}")
 
 
@@ -234,5 +232,5 @@ def rotate_keys(call: Call) -> None:
             raise call.usage_error(f"-prepublish must be {allowed}, not {call.text('prepublish')!r}") from None
     with call.trying("Keyring request failed"):
         full = call.on("full") or None
-        found = call.client.put("/v1/operator/keyring/rotate", full=full, publish_time=publish_time).data
+        found = call.send(api.put_operator_keyring_rotate(full=full, publish_time=publish_time))
     call.say(_key_table(call, [found["Key"]]))

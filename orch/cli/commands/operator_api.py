@@ -12,6 +12,7 @@ from http.client import HTTPConnection, HTTPException
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.render import as_json
+from orch.client.api import get_metrics
 
 
 @command(
@@ -108,7 +109,7 @@ def _as_curl(call: Call, method: str, target: str, *, has_body: bool) -> str:
 def metrics(call: Call) -> None:
     """Print the agent's metrics."""
     with call.trying("Error: cannot get the metrics"):
-        found = call.client.get("/v1/metrics", format=call.text("format") or None).data
+        found: object = call.send(get_metrics(format=call.text("format") or None))
     if call.text("t") and call.prints_data(found):
         return
     if isinstance(found, str):

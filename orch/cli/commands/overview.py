@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count, pairwise
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypedDict
 
 from orch.cli.capacity import ACCELERATORS, NodeLoad, capacity_lines, node_loads, share
 from orch.cli.command import JSON, Call, command, option
@@ -23,10 +23,8 @@ from orch.cli.failure import Failure
 from orch.cli.keys import QuitKey
 from orch.cli.problems import cluster_problems
 from orch.cli.render import age, short, table, wrapped
-from orch.cli.shapes import shaped
 from orch.cli.terminal import control
-from orch.model.errors import OrchError
-from orch.model.values import Json
+from orch.client import api, objects
 
 RECENT: Final = 10 * 60 * 10**9
 MOST_FAILURES: Final = 10
@@ -48,21 +46,49 @@ QUEUES: Final = {
 _LABELS: Final = {"at work": "in progress", "plans": "queued plans"}
 
 
-def _fetch(call: Call) -> tuple[dict[str, Any], list[NodeLoad]]:
+class _Failure(TypedDict):
+    """A recent failure in `overview -json`."""
+
+    ID: str
+    Name: str
+    Node: str
+    Time: int
+    Why: str
+
+
+class _Overview(TypedDict):
+    """The output of `overview -json`."""
+
+    Address: str
+    Servers: list[str]
+    Leader: str
+    Troubles: list[str]
+    Queues: dict[str, int]
+    Nodes: dict[str, int]
+    Ineligible: int
+    Jobs: dict[str, int]
+    Allocations: dict[str, int]
+    LastMinute: dict[str, int]
+    Writes: int
+    GPUNodes: dict[str, str]
+    Failures: list[_Failure]
+    Busiest: list[tuple[str, int]]
+
+
+def _fetch(call: Call) -> tuple[_Overview, list[NodeLoad]]:
     """Query the cluster once."""
     with call.trying("Error: cannot get the cluster"):
-        jobs = call.read("JobListStub", "/v1/jobs", namespace="*")
-        nodes = call.client.get("/v1/nodes", resources=True).data
-        listed = call.client.get("/v1/allocations", namespace="*", resources=True).data
-    allocs = shaped("AllocationListStub", listed)
+        jobs = call.read(api.get_jobs(namespace="*"))
+        nodes = call.send(api.get_nodes(resources=True))
+        allocs = call.send(api.get_allocations(namespace="*", resources=True))
     minute_ago = time.time_ns() - MINUTE
-    metrics = _optional(call, "/v1/metrics", leader="true", node_id="none") or {}
-    gauges = {one["Name"].removeprefix("nomad."): int(one["Value"]) for one in metrics.get("Gauges") or ()}
-    loads = node_loads(nodes, listed)
-    seen = {
+    metrics = call.optional(api.get_metrics(leader=True, node_id="none"))
+    gauges = {one["Name"].removeprefix("nomad."): int(one["Value"]) for one in (metrics and metrics["Gauges"]) or ()}
+    loads = node_loads(nodes, allocs)
+    seen: _Overview = {
         "Address": call.client.address,
-        "Servers": _optional(call, "/v1/status/peers") or [],
-        "Leader": _optional(call, "/v1/status/leader") or "",
+        "Servers": call.optional(api.get_status_peers()) or [],
+        "Leader": call.optional(api.get_status_leader()) or "",
         "Troubles": cluster_problems(call),
         "Queues": {word: gauges.get(name, 0) for name, word in QUEUES.items()},
         "Nodes": dict(Counter(one["Status"] for one in nodes)),
@@ -75,20 +101,13 @@ def _fetch(call: Call) -> tuple[dict[str, Any], list[NodeLoad]]:
         },
         "Writes": gauges.get("raft.appliedIndex", 0),
         "GPUNodes": {one.id: one.name for one in loads if one.capacity.gpus},
-        "Failures": _failures(listed),
+        "Failures": _failures(allocs),
         "Busiest": Counter(one["NodeName"] for one in allocs if one["ClientStatus"] in LIVE).most_common(MOST_FAILURES),
     }
     return seen, loads
 
 
-def _optional(call: Call, where: str, **params: str) -> Any:
-    try:
-        return call.client.get(where, **params).data
-    except OrchError:
-        return None
-
-
-def _failures(allocs: Sequence[Json]) -> list[dict[str, Any]]:
+def _failures(allocs: Sequence[objects.AllocationListStub]) -> list[_Failure]:
     """Allocations that recently failed or are in a crash loop, newest first."""
     since = time.time_ns() - RECENT
     ended = ((one, one["Termination"]) for one in allocs if "Termination" in one and one["ModifyTime"] > since)
@@ -101,7 +120,7 @@ def _failures(allocs: Sequence[Json]) -> list[dict[str, Any]]:
     ]
 
 
-def _crash_loop(alloc: Json, since: int) -> str:
+def _crash_loop(alloc: objects.AllocationListStub, since: int) -> str:
     """Describe a task that its restart policy has restarted repeatedly and recently; empty if there is none."""
     for task, state in (alloc["TaskStates"] or {}).items():
         crashes = [
@@ -118,7 +137,7 @@ def _counts(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{number} {status}" for status, number in sorted(counts.items())) or "none"
 
 
-def _summary(call: Call, seen: Json) -> list[str]:
+def _summary(call: Call, seen: _Overview) -> list[str]:
     servers = f"{len(seen['Servers'])}, leader {seen['Leader']}" if seen["Leader"] else "no leader"
     nodes = _counts(seen["Nodes"]) + (f" ({seen['Ineligible']} ineligible)" if seen["Ineligible"] else "")
     queues = ", ".join(f"{number} {_LABELS.get(word, word)}" for word, number in seen["Queues"].items())
@@ -133,7 +152,7 @@ def _summary(call: Call, seen: Json) -> list[str]:
     ]
 
 
-def _failure_table(seen: Json) -> _Section:
+def _failure_table(seen: _Overview) -> _Section:
     rows = [
         (short(one["ID"]), one["Name"], one["Node"], age(one["Time"]), " ".join(one["Why"].split()))
         for one in seen["Failures"]
@@ -218,11 +237,11 @@ class _Section(NamedTuple):
     total: int
 
 
-def _screen(call: Call, lines: list[str], seen: Json, loads: list[NodeLoad], rate: str) -> list[str]:
+def _screen(call: Call, lines: list[str], seen: _Overview, loads: list[NodeLoad], rate: str) -> list[str]:
     with_gpus = [one for one in loads if one.capacity.gpus][:MOST_NODES]
     ids = list(dict.fromkeys(one.id for one in (*loads[:MOST_NODES], *with_gpus)))
     with ThreadPoolExecutor(MOST_NODES) as pool:
-        stats = dict(zip(ids, pool.map(lambda one: _optional(call, "/v1/client/stats", node_id=one), ids), strict=True))
+        stats = dict(zip(ids, pool.map(lambda one: call.optional(api.get_client_stats(node_id=one)), ids), strict=True))
     sections = [one for one in (_failure_table(seen), _queue(call), _nodes(loads, stats)) if one.rows]
     if gpus := _gpu_rows(call, with_gpus, stats):
         sections.append(_Section("GPUs", ("Node", *HEAD), gpus, sum(one.capacity.gpus for one in loads)))
@@ -257,17 +276,18 @@ def _lines_of(call: Call, section: _Section, shown: int) -> list[str]:
 
 
 def _queue(call: Call) -> _Section:
-    entries = _optional(call, "/v1/queue", namespace="*") or []
+    entries = call.optional(api.get_queue(namespace="*")) or []
     end = -1 if call.is_terminal and shutil.get_terminal_size().columns < 120 else None  # no room for the details
     return _Section("Queue", QUEUE_HEAD[:end], [queue_row(one)[:end] for one in entries[:MOST_NODES]], len(entries))
 
 
-def _nodes(loads: Sequence[NodeLoad], stats: Json) -> _Section:
+def _nodes(loads: Sequence[NodeLoad], stats: Mapping[str, objects.HostStats | None]) -> _Section:
     rows = []
     for node in loads[:MOST_NODES]:
         cpu = memory = "-"
         if used := stats[node.id]:
-            cpu = f"{share(sum(core['TotalPercent'] for core in used['CPU']), 100 * len(used['CPU'])):.0%}"
+            cores = used["CPU"] or ()
+            cpu = f"{share(sum(core['TotalPercent'] for core in cores), 100 * len(cores)):.0%}"
             memory = f"{1 - share(used['Memory']['Available'], used['Memory']['Total']):.0%}"
         held_cpu, held_memory, _ = (f"{part:.0%}" for part in map(share, node.held, node.capacity))
         gpus = f"{node.held.gpus}/{node.capacity.gpus}" if node.capacity.gpus else "-"
@@ -276,10 +296,13 @@ def _nodes(loads: Sequence[NodeLoad], stats: Json) -> _Section:
     return _Section("Busiest nodes", head, rows, len(loads))
 
 
-def _gpu_rows(call: Call, nodes: Sequence[NodeLoad], stats: Json) -> list[tuple[object, ...]]:
+def _gpu_rows(
+    call: Call, nodes: Sequence[NodeLoad], stats: Mapping[str, objects.HostStats | None]
+) -> list[tuple[object, ...]]:
     rows: list[tuple[object, ...]] = []
     for node in nodes:
-        groups = [one for one in (stats[node.id] or {}).get("DeviceStats") or () if one["Type"] in ACCELERATORS]
-        allocs = _optional(call, f"/v1/node/{node.id}/allocations") or ()
+        used = stats[node.id]
+        groups = [one for one in (used and used["DeviceStats"]) or () if one["Type"] in ACCELERATORS]
+        allocs = call.optional(api.get_node_allocations(node.id)) or ()
         rows += [(node.name, *row) for row in device_rows(groups, allocs)]
     return rows

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from orch.cli.command import Call, command
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
 from orch.cli.task_choice import GROUP, JOB, chosen_alloc
+from orch.client import api
 from orch.model.errors import OrchError, SystemFailure
 
 if TYPE_CHECKING:
@@ -50,15 +50,15 @@ def port_forward(call: Call) -> None:
 
 
 def _until_end(call: Call, alloc_id: str) -> str:
-    index = None
+    index = 0
     while True:
         try:
-            alloc, meta = call.client.get(path("allocation", alloc_id), index=index, wait="10s")
+            alloc, meta = api.get_allocation(alloc_id).exchange(call.client, index=index, wait="10s")
         except SystemFailure:  # new connections work again when the servers are back
             time.sleep(RETRY_SECONDS)
             continue
         if alloc["ClientStatus"] not in ("pending", "running", "unknown"):
-            return str(alloc["ClientStatus"])
+            return alloc["ClientStatus"]
         index = meta.index
 
 

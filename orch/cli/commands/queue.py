@@ -8,11 +8,10 @@ from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.lookup import read_or_none
-from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token
+from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token, read_page
 from orch.cli.render import duration, moment, pairs, size, table
-from orch.cli.shapes import shaped
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 SECOND: Final = 1_000_000_000
 HEAD: Final = ("Position", "Job ID", "Namespace", "Priority", "Waiting", "Requested", "Reason", "Details")
@@ -40,8 +39,7 @@ def list_queue(call: Call) -> None:
         show_forecast(call)
         return
     with call.trying("Error: cannot get the queue"):
-        data, meta = call.client.get("/v1/queue", job=call.text("job") or None, **asked_page(call))
-    entries = shaped("QueuedJob", data)
+        entries, token = read_page(call, api.get_queue(job=call.text("job") or None, **asked_page(call)))
     if call.prints_data(entries):
         return
     rows = [HEAD, *map(queue_row, entries)]
@@ -49,7 +47,7 @@ def list_queue(call: Call) -> None:
         call.say("No waiting jobs")
     else:
         call.say(table(rows))
-        print_next_token(call, meta.next_token)
+        print_next_token(call, token)
     if call.is_terminal and call.namespace != "*" and not call.text("job"):
         _print_other_namespaces(call)
 
@@ -57,12 +55,12 @@ def list_queue(call: Call) -> None:
 def _print_other_namespaces(call: Call) -> None:
     """Count the waiting jobs that the token may read in other namespaces."""
     with suppress(OrchError):
-        entries = call.client.get("/v1/queue", namespace="*").data
+        entries = call.send(api.get_queue(namespace="*"))
         if others := sum(one["Namespace"] != (call.namespace or "default") for one in entries):
             call.say(f"\n{_counted(others, 'waiting job')} in other namespaces: add -namespace '*'")
 
 
-def queue_row(entry: Json) -> tuple[object, ...]:
+def queue_row(entry: objects.QueuedJob) -> tuple[object, ...]:
     """A waiting job as a row under `HEAD`."""
     job = (entry["Position"], entry["JobID"], entry["Namespace"], entry["Priority"])
     return (*job, _waited(entry), _requested(entry), entry["Reason"], entry["Message"])
@@ -70,7 +68,7 @@ def queue_row(entry: Json) -> tuple[object, ...]:
 
 def show_entry(call: Call, job_id: str, namespace: str) -> None:
     """Print why a job waits, if the job is in the queue."""
-    for entry in read_or_none(call, "QueuedJob", "queue", job=job_id, namespace=namespace) or ():
+    for entry in read_or_none(call, api.get_queue(job=job_id, namespace=namespace)) or ():
         facts = [
             ("Position", entry["Position"]),
             ("Waiting", _waited(entry)),
@@ -84,18 +82,18 @@ def show_entry(call: Call, job_id: str, namespace: str) -> None:
         call.say(pairs(facts))
 
 
-def _waited(entry: Json) -> str:
+def _waited(entry: objects.QueuedJob) -> str:
     return duration(max(time.time_ns() - entry["WaitingSince"], 0) // SECOND)
 
 
-def _requested(entry: Json) -> str:
+def _requested(entry: objects.QueuedJob) -> str:
     parts = (
         entry["CPU"] and f"{entry['CPU']} MHz",
         entry["Cores"] and _counted(entry["Cores"], "core"),
         entry["MemoryMB"] and size(entry["MemoryMB"] << 20),
         entry["GPUs"] and _counted(entry["GPUs"], "GPU"),
     )
-    return ", ".join(filter(None, parts))
+    return ", ".join(part for part in parts if isinstance(part, str))
 
 
 def _counted(number: float, unit: str) -> str:

@@ -3,16 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option, switch
 from orch.cli.commands.namespaces import write_example
 from orch.cli.failure import Failure
 from orch.cli.hcl_file import read_block
-from orch.cli.lookup import path
+from orch.cli.lookup import find_named
 from orch.cli.quota_usage import read_usages, show_limits
 from orch.cli.render import as_json, pairs, size, table
-from orch.model.values import Json
+from orch.cli.tables import name_list
+from orch.client import api, objects
+
+if TYPE_CHECKING:
+
+    class _Account(objects.NamespaceUsage):
+        """A namespace's usage, with its run data and the nodes' caches."""
+
+        StoredBytes: int
+        CachedBytes: int
+
 
 EXAMPLE: Final = """name        = "team"
 description = "Combined limit for one team's jobs"
@@ -64,11 +74,11 @@ def apply(call: Call) -> None:
     """
     request = quota_request(call, call.args[0], is_json=call.on("json"))
     with call.trying("Error: cannot apply the quota"):
-        call.client.put("/v1/quota", request)
+        call.send(api.put_quota(request))
     call.say(f'Applied quota "{request["Name"]}"')
 
 
-def quota_request(call: Call, where: str, *, is_json: bool = False) -> dict[str, Any]:
+def quota_request(call: Call, where: str, *, is_json: bool = False) -> dict[str, object]:
     """The API's form of the quota in a file. Raises: Failure."""
     from orch.model.codec import to_json
     from orch.requests.quota_spec import read_quota
@@ -85,30 +95,18 @@ def quota_request(call: Call, where: str, *, is_json: bool = False) -> dict[str,
     return request
 
 
-def _table(quotas: list[Json]) -> str:
-    return table((("Name", "Description"), *((one["Name"], one["Description"]) for one in quotas)))
-
-
 @command("[options]", JSON, TEMPLATE)
 def list_all(call: Call) -> None:
     """List the quotas."""
     with call.trying("Error: cannot list the quotas"):
-        found = call.client.get("/v1/quotas").data
+        found = call.send(api.get_quotas())
     if not call.prints_data(found):
-        call.say(_table(found) if found else "There are no quotas")
+        call.say(name_list(found) if found else "There are no quotas")
 
 
-def _find(call: Call) -> Json:
-    prefix = call.args[0]
+def _find(call: Call) -> objects.QuotaSpec:
     with call.trying("Error: cannot get the quota"):
-        found = call.client.get("/v1/quotas", prefix=prefix).data
-    exact = [one for one in found if one["Name"] == prefix]
-    if not found:
-        raise Failure(f'No quota starts with "{prefix}": see `{call.program} quota list`')
-    if not exact and len(found) > 1:
-        raise Failure(f"Several quotas have this prefix; type more of the name\n\n{_table(found)}")
-    only: Json = (exact or found)[0]
-    return only
+        return find_named(call, call.send(api.get_quotas(prefix=call.args[0])), "quota")
 
 
 @command("[options] <quota>", JSON, TEMPLATE, takes=(1, 1))
@@ -142,7 +140,7 @@ def inspect(call: Call) -> None:
 def delete(call: Call) -> None:
     """Delete a quota that no namespace uses."""
     with call.trying("Error: cannot delete the quota"):
-        call.client.delete(path("quota", call.args[0]))
+        call.send(api.delete_quota(call.args[0]))
     call.say(f'Deleted quota "{call.args[0]}"')
 
 
@@ -161,27 +159,27 @@ def usage(call: Call) -> None:
     """
     namespace = call.text("namespace") if call.has("namespace") else "*"
     with call.trying("Error: cannot get the usage"):
-        report = call.client.get("/v1/usage", since=call.text("since"), namespace=namespace).data
-        stored = call.client.get("/v1/usage/storage").data
-        cached = call.client.get("/v1/usage/storage", caches=True).data
-    report["Namespaces"] = [
+        report = call.send(api.get_usage(since=call.text("since"), namespace=namespace))
+        stored = call.send(api.get_usage_storage())
+        cached = call.send(api.get_usage_storage(caches=True))
+    accounts: list[_Account] = [
         {**one, "StoredBytes": stored.get(one["Namespace"], 0), "CachedBytes": cached.get(one["Namespace"], 0)}
         for one in report["Namespaces"]
     ]
-    if not report["Namespaces"] and namespace != "*":
+    if not accounts and namespace != "*":
         raise Failure(
             f'Error: cannot get the usage: namespace "{namespace}" does not exist, or the token may not read it'
         )
-    if not call.prints_data(report):
+    if not call.prints_data({**report, "Namespaces": accounts}):
         call.say(f"Usage since {report['Since']} 00:00 UTC\n")
-        call.say(table((_daily_rows if call.on("daily") else _total_rows)(report["Namespaces"])))
+        call.say(table((_daily_rows if call.on("daily") else _total_rows)(accounts)))
 
 
-def _hours(used: Json) -> tuple[str, ...]:
+def _hours(used: objects.ResourceHours) -> tuple[str, ...]:
     return tuple(f"{used[field]:.2f}" for field in ("CPUHours", "GPUHours", "MemoryGiBHours"))
 
 
-def _total_rows(accounts: list[Json]) -> Iterator[tuple[str, ...]]:
+def _total_rows(accounts: list[_Account]) -> Iterator[tuple[str, ...]]:
     now = ("CPUs Now", "GPUs Now", "Weight", "Quota", "Run Data", "Caches")
     yield "Namespace", "CPU Hours", "GPU Hours", "Memory GiB Hours", *now
     for one in accounts:
@@ -196,6 +194,6 @@ def _total_rows(accounts: list[Json]) -> Iterator[tuple[str, ...]]:
         )
 
 
-def _daily_rows(accounts: list[Json]) -> Iterator[tuple[str, ...]]:
+def _daily_rows(accounts: list[_Account]) -> Iterator[tuple[str, ...]]:
     yield "Date", "Namespace", "CPU Hours", "GPU Hours", "Memory GiB Hours"
     yield from sorted((day["Date"], one["Namespace"], *_hours(day)) for one in accounts for day in one["Days"])

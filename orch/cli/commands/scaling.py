@@ -5,21 +5,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option
-from orch.cli.failure import Failure
-from orch.cli.lookup import even, path
+from orch.cli.lookup import even, only
 from orch.cli.render import as_json, pairs, short, table
-from orch.model.values import Json
+from orch.client import api, objects
 
 
-def _target(policy: Json) -> str:
+def _target(policy: objects.ScalingPolicy | objects.ScalingPolicyListStub) -> str:
     order = ("Namespace", "Job", "Group", "Task")
     target = policy["Target"] or {}
     names = [name for name in order if name in target] + sorted(set(target) - set(order))
     return ",".join(f"{name}:{target[name]}" for name in names)
 
 
-def _table(policies: Sequence[Json], *, verbose: bool) -> str:
-    rows = [("ID", "Enabled", "Type", "Target")]
+def _table(policies: Sequence[objects.ScalingPolicyListStub], *, verbose: bool) -> str:
+    rows: list[tuple[object, ...]] = [("ID", "Enabled", "Type", "Target")]
     rows += [(short(one["ID"], verbose), one["Enabled"], one["Type"], _target(one)) for one in policies]
     return table(rows)
 
@@ -35,8 +34,7 @@ def _table(policies: Sequence[Json], *, verbose: bool) -> str:
 def list_all(call: Call) -> None:
     """List the scaling policies of jobs."""
     with call.trying("Error: cannot list the scaling policies"):
-        asked = {"job": call.text("job") or None, "type": call.text("type") or None}
-        found = call.client.get("/v1/scaling/policies", **asked).data
+        found = call.send(api.get_scaling_policies(job=call.text("job") or None, type=call.text("type") or None))
     if call.prints_data(found):
         return
     call.say(_table(found, verbose=call.on("verbose")) if found else "There are no policies")
@@ -47,14 +45,10 @@ def info(call: Call) -> None:
     """Show one scaling policy."""
     verbose, begin = call.on("verbose"), even(call.args[0])
     with call.trying("Error: cannot get the scaling policy"):
-        found = call.client.get("/v1/scaling/policies", prefix=begin).data
-        if not found:
-            raise Failure(f'Error: no scaling policy has an ID that starts with "{begin}"')
-        if len(found) > 1:
-            raise Failure(
-                f"Several scaling policies have this prefix; type more of the ID\n\n{_table(found, verbose=verbose)}"
-            )
-        policy = call.client.get(path("scaling", "policy", found[0]["ID"])).data
+        found = call.send(api.get_scaling_policies(prefix=begin))
+        missing = f'Error: no scaling policy has an ID that starts with "{begin}"'
+        stub = only(found, missing, "scaling policies", lambda: _table(found, verbose=verbose))
+        policy = call.send(api.get_scaling_policy(stub["ID"]))
     if call.prints_data(policy):
         return
     facts = [("ID", short(policy["ID"], verbose)), ("Enabled", policy["Enabled"]), ("Target", _target(policy))]

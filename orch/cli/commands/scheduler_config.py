@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.failure import Failure
 from orch.cli.flags import boolean, integer
 from orch.cli.render import pairs
-from orch.cli.shapes import shaped
+from orch.client import api, objects
 
-WHERE: Final = "/v1/operator/scheduler/configuration"
 NODE_LIMIT: Final = "node-limit-for-feasibility-checks"
 SWITCHES: Final = {
     "memory-oversubscription": (
@@ -50,9 +49,8 @@ def show(call: Call) -> None:
     call.say(pairs(facts))
 
 
-def _read(call: Call) -> dict[str, Any]:
-    config: dict[str, Any] = shaped("SchedulerConfiguration", call.client.get(WHERE).data["SchedulerConfig"])
-    return config
+def _read(call: Call) -> objects.SchedulerConfiguration:
+    return call.read(api.get_operator_scheduler_configuration())["SchedulerConfig"]
 
 
 @command(
@@ -76,17 +74,19 @@ def change(call: Call) -> None:
     if integer(NODE_LIMIT, call.text(NODE_LIMIT) or "0"):
         raise Failure(f"orch does not support -{NODE_LIMIT}: the scheduler considers every node")
     with call.trying("Error: cannot get the scheduler configuration"):
-        config = _read(call)
+        stored = _read(call)
+    preemption = dict(stored["PreemptionConfig"])
+    config = dict(stored, PreemptionConfig=preemption)
     if call.text("scheduler-algorithm"):
         config["SchedulerAlgorithm"] = call.text("scheduler-algorithm")
     if call.text(NODE_LIMIT):
         config["NodeLimitForFeasibilityChecks"] = 0
     for flag, (field, _) in SWITCHES.items():
         if call.text(flag):
-            place = config["PreemptionConfig"] if field in config["PreemptionConfig"] else config
+            place = preemption if field in preemption else config
             place[field] = boolean(flag, call.text(flag))
     with call.trying("Error: cannot change the scheduler configuration"):
-        response = call.client.put(WHERE, config, cas=call.text("check-index") or None).data
+        response = call.send(api.put_operator_scheduler_configuration(config, cas=call.text("check-index") or None))
     if call.text("check-index") and not response["Updated"]:
         raise Failure("Not updated: the modify index of the scheduler configuration differs from -check-index")
     call.say("Updated the scheduler configuration")

@@ -7,9 +7,9 @@ import os
 import re
 import sys
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from threading import Thread
+from threading import Event, Thread
 from typing import TYPE_CHECKING, Any, Final
 
 from orch.cli.command import COMMON, Call, command, option, switch
@@ -18,6 +18,7 @@ from orch.cli.commands.port_forward import forward_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, normalize
 from orch.cli.terminal import Output
+from orch.client import api, objects
 from orch.client.interruptible import join
 from orch.model.errors import OrchError
 from orch.model.termination import Reason
@@ -80,6 +81,7 @@ _BOTH: Final = ("detach", "wait", "logs")
 """Flags of `job run` that also fit a script, which is always followed unless it is detached."""
 _JOB_FILES: Final = (".hcl", ".nomad", ".json")
 STOPPED: Final = 130
+REQUEUE_POLL_SECONDS: Final = 0.5
 
 
 def _rewrite(words: Sequence[str]) -> list[str]:
@@ -177,7 +179,7 @@ def _run_script(call: Call) -> int:
     from orch.sdk.cluster import Cluster
     from orch.sdk.runs import run_command, run_script
 
-    call.client.get("/v1/status/leader")  # fail before packing if no cluster runs
+    call.send(api.get_status_leader())  # fail before packing if no cluster runs
     start = run_command if call.on("command") else run_script
     try:
         job = start(*call.args, cluster=Cluster(call.client), **settings_of(call))
@@ -220,6 +222,8 @@ def _follow(call: Call, job: JobHandle) -> str:
         except (OrchError, BrokenPipeError) as error:
             call.warn(f"No more output: {error}")
 
+    over = Event()
+    Thread(target=_announce_requeues, args=(call, job, over), daemon=True).start()
     copiers = [Thread(target=copy, args=(target,), daemon=True) for target in (call.stdout, call.stderr)]
     for copier in copiers:
         copier.start()
@@ -228,6 +232,31 @@ def _follow(call: Call, job: JobHandle) -> str:
         job.wait("complete", timeout=math.inf)
     except OrchError as error:
         problem = str(error).partition("\n")[0]  # the rest is the end of stderr, which is on the screen
+    finally:
+        over.set()
     for copier in copiers:
         join(copier)
     return problem
+
+
+def _announce_requeues(call: Call, job: JobHandle, over: Event) -> None:
+    """Say when the run returns to the queue, since its output only pauses and then starts again."""
+    from orch.model.exit_rules import FAIL, MAX_REQUEUES, REQUEUE
+
+    announced, seen = 0, set[str]()
+    while not over.wait(REQUEUE_POLL_SECONDS):
+        with suppress(OrchError):  # the wait for the job reports errors
+            allocs = job._allocations()
+            if any(FAIL in _restart_reasons(one) for one in allocs):
+                return
+            for stub in (one for one in reversed(allocs) if one["ID"] not in seen and REQUEUE in _restart_reasons(one)):
+                number = api.get_allocation(stub["ID"], namespace=job.namespace).send(job.client).get("Requeues", 0) + 1
+                seen.add(stub["ID"])
+                if announced < number <= MAX_REQUEUES:  # the members of a gang share a number
+                    call.warn(f"Requeue {number}: the run has exited with a code that queues it again")
+                    announced = number
+
+
+def _restart_reasons(alloc: objects.AllocationListStub) -> set[str]:
+    failed = (state for state in (alloc["TaskStates"] or {}).values() if state["Failed"])
+    return {event["RestartReason"] for state in failed for event in state["Events"] or ()}

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import codecs
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, option, switch
 from orch.cli.failure import Failure, said
 from orch.cli.lookup import find_node
 from orch.cli.render import pairs, table
+from orch.client import api, objects
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 JOIN_SECONDS: Final = 120.0
 
@@ -22,7 +22,7 @@ JOIN_SECONDS: Final = 120.0
 def members(call: Call) -> None:
     """List the servers of all regions and show the leaders."""
     with call.trying("Error: cannot list the servers"):
-        found = call.client.get("/v1/agent/members").data
+        found = call.send(api.get_agent_members())
     servers = sorted(found["Members"] or (), key=lambda one: (one["Tags"].get("region", ""), one["Name"]))
     leader = _leader(call, found["ServerRegion"])
     for one in servers:
@@ -42,16 +42,16 @@ def members(call: Call) -> None:
 def _leader(call: Call, region: str) -> str:
     """The address of the region's leader; empty while the region has no leader."""
     try:
-        return str(call.client.get("/v1/status/leader", region=region).data or "")
+        return call.send(api.get_status_leader(region=region)) or ""
     except OrchError as error:
         call.warn(f"Error: cannot find the leaders: {said(error)}")
         return ""
 
 
-def _table(servers: list[Json], *, with_details: bool) -> str:
+def _table(servers: list[objects.AgentMember], *, with_details: bool) -> str:
     head = ["Name", "Address", "Port", "Status", "Leader"] + (["Protocol"] if with_details else [])
     head += ["Raft Version", "Build", "Datacenter", "Region"] + (["Tags"] if with_details else [])
-    rows = [head]
+    rows: list[Sequence[object]] = [head]
     for one in servers:
         tags = one["Tags"]
         row = [one["Name"], one["Addr"], one["Port"], one["Status"], tags["Leader"]]
@@ -77,7 +77,7 @@ def join(call: Call) -> None:
     for address in call.args:
         with call.trying("Error: cannot join"):
             body = {"PeerToken": call.text("peer-token")} if call.has("peer-token") else None
-            result = call.client.put("/v1/agent/join", body, address=address).data
+            result = call.send(api.put_agent_join(body, address=address))
         for warning in (result.get("warning") or "").splitlines():
             call.warn(f"Warning: {warning}")
         problems += [result["error"]] if result["error"] else []
@@ -100,7 +100,7 @@ def force_leave(call: Call) -> None:
     """
     name = call.args[0]
     with call.trying(f"Error: cannot remove server {name}"):
-        listed = call.client.get("/v1/agent/members").data
+        listed = call.send(api.get_agent_members())
         known, own = listed["Members"] or (), listed["ServerRegion"]
         found = [one for one in known if one["Name"] in (name, f"{name}.{own}")]
         is_region = name != own and any(one["Tags"].get("region") == name for one in known)
@@ -110,7 +110,7 @@ def force_leave(call: Call) -> None:
             raise Failure(f'No server is named "{name}": `{call.program} server members` lists the servers')
         if not is_region and all(one["Status"] == "alive" for one in found):
             raise Failure(f'Server "{name}" is alive: remove it with `{call.program} operator raft remove-peer`')
-        call.client.put("/v1/agent/force-leave", node=name, prune=call.on("prune") or None)
+        call.send(api.put_agent_force_leave(node=name, prune=call.on("prune") or None))
     if is_region:
         call.say(f'Removed region "{name}" from the federation')
 
@@ -119,10 +119,10 @@ def force_leave(call: Call) -> None:
 def federation(call: Call) -> None:
     """Show the connections to other regions and the state of replication."""
     with call.trying("Error: cannot get the federation"):
-        found = call.client.get("/v1/operator/federation").data
+        found = call.send(api.get_operator_federation())
     if call.prints_data(found):
         return
-    copy = found["Replication"] or {}
+    copy = found["Replication"]
     facts = [("Region", found["Region"]), ("Authoritative Region", found["AuthoritativeRegion"])]
     if copy:
         state = "blocked by conflicts" if copy["Conflicts"] else "following" if copy["IsFollowing"] else "starting"
@@ -134,8 +134,8 @@ def federation(call: Call) -> None:
     for title, lines in (
         ("Errors", [one["Error"] for one in found["Peers"] if one["Error"]]),
         ("Pending Joins", [f"{one['Address']}: {one['Error']}" for one in found["PendingJoins"]]),
-        ("Conflicts", copy.get("Conflicts")),
-        ("Retained Objects", copy.get("Retained")),
+        ("Conflicts", copy["Conflicts"] if copy else ()),
+        ("Retained Objects", copy["Retained"] if copy else ()),
     ):
         if lines:
             call.say("\n".join(("", title, *lines)))
@@ -148,27 +148,27 @@ def collect(call: Call) -> None:
     Removes dead jobs, terminal evaluations, allocations and deployments, and down nodes.
     """
     with call.trying("Error: cannot start garbage collection"):
-        call.client.put("/v1/system/gc")
+        call.send(api.put_system_gc())
 
 
 @command("[options]")
 def summaries(call: Call) -> None:
     """Recompute the allocation counts of every job."""
     with call.trying("Error: cannot rebuild the job summaries"):
-        call.client.put("/v1/system/reconcile/summaries")
+        call.send(api.put_system_reconcile_summaries())
 
 
 @command("[options]", JSON, TEMPLATE)
 def agent_info(call: Call) -> None:
     """Print the agent's internal statistics."""
     with call.trying("Error: cannot get the agent's status"):
-        found = call.client.get("/v1/agent/self").data
+        found = call.send(api.get_agent_self())
     fields = {name.capitalize(): value for name, value in found.items()} if call.text("t") else {}
     if call.prints_data({**found, **fields}):  # Nomad's templates see `.Config`, and its JSON has `config`
         return
     for section, facts in sorted((found["stats"] or {}).items()):
         call.say(section)
-        for name, value in sorted(facts.items()):
+        for name, value in sorted((facts or {}).items()):
             call.say(f"  {name} = {value}")
 
 
@@ -207,7 +207,7 @@ def export(call: Call) -> None:
     _print_log(call, "/v1/agent/monitor/export", asked)
 
 
-def _print_log(call: Call, where: str, asked: Mapping[str, Any]) -> None:
+def _print_log(call: Call, where: str, asked: Mapping[str, object]) -> None:
     node_id = find_node(call, call.text("node-id")) if call.has("node-id") else None
     whose = {"node_id": node_id, "server_id": call.text("server-id") or None}
     try:

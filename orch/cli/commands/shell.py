@@ -13,8 +13,8 @@ from orch.cli.commands.alloc_exec import has_terminal, run_in
 from orch.cli.commands.port_forward import forward_run
 from orch.cli.commands.script_run import FLAGS, STOPPED, settings_of
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
 from orch.cli.render import go_duration
+from orch.client import api
 from orch.lang.durations import parse_duration
 from orch.model.errors import OrchError
 from orch.model.termination import TIMED_OUT, Reason
@@ -58,7 +58,7 @@ def shell(call: Call) -> int:
     from orch.sdk.cluster import Cluster
     from orch.sdk.runs import RunOptions
 
-    call.client.get("/v1/status/leader")  # fail before packing if no cluster runs
+    call.send(api.get_status_leader())  # fail before packing if no cluster runs
     call.parsed.flags.update(dict.fromkeys(_EXIT_RULES, ()))
     settings = {"time_limit": _default_limit(call), **settings_of(call), "cluster": Cluster(call.client)}
     try:
@@ -87,7 +87,7 @@ def shell(call: Call) -> int:
 def _default_limit(call: Call) -> str:
     """Four hours, unless the namespace's policy has a shorter default or maximum."""
     with suppress(OrchError):
-        policy = call.client.get(path("namespace", call.client.namespace or "default")).data.get("Policy") or {}
+        policy = call.send(api.get_namespace(call.client.namespace or "default")).get("Policy") or {}
         limit = policy.get("DefaultRunDuration") or policy.get("MaxRunDuration") or 0
         if 0 < limit < parse_duration(TIME_LIMIT):
             return go_duration(limit)

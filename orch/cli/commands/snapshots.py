@@ -13,6 +13,7 @@ from orch.cli.command import JSON, Call, command, option, switch
 from orch.cli.commands.disk_state import tables_text
 from orch.cli.failure import Failure
 from orch.cli.render import as_json, pairs
+from orch.client import api
 from orch.model.errors import BadRequest, OrchError
 from orch.options.kinds import is_false, is_true
 from orch.platform import disk
@@ -145,13 +146,13 @@ def restore(call: Call) -> None:
     """
     _, tables = _read(call.args[0])
     with call.trying("Error: cannot restore the snapshot"):
-        running = call.client.get("/v1/allocations", namespace="*").data or ()
+        running = call.send(api.get_allocations(namespace="*")) or ()
         known = {alloc.id for alloc in tables.get("allocs", ())}
         for one in running:
             if one["ClientStatus"] == "running" and one["ID"] not in known:
                 call.warn(f"{one['Name']} ({one['ID'][:8]}) is not in the snapshot and will stop")
         if not call.on("dry-run"):
-            call.client.put("/v1/operator/snapshot", Path(call.args[0]).read_bytes())
+            call.send(api.put_operator_snapshot(Path(call.args[0]).read_bytes()))
             call.say("Restored the snapshot")
 
 

@@ -9,6 +9,7 @@ from orch.cli.failure import Failure
 from orch.cli.flags import parse
 from orch.cli.lookup import collected_job, is_name
 from orch.cli.problems import cluster_problems
+from orch.client import api
 
 KINDS: Final = {
     "jobs": "job status",
@@ -49,7 +50,7 @@ def status(call: Call) -> int | None:
     if is_name(wanted):
         return _show(call, "alloc status", (wanted,))
     with call.trying("Error: cannot search for " + repr(wanted)):
-        found = call.client.post("/v1/search", {"Prefix": wanted, "Context": "all"}).data
+        found = call.send(api.put_search({"Prefix": wanted, "Context": "all"}))
     matches = {kind: ids for kind, ids in (found["Matches"] or {}).items() if ids and kind in KINDS}
     exact = [kind for kind, ids in matches.items() if wanted in ids]
     if not exact and collected_job(call, wanted, takes_prefix=not matches):

@@ -7,6 +7,7 @@ from urllib.parse import quote
 from orch.cli.command import Call, command, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_alloc, is_name
+from orch.client import api
 
 
 @command(
@@ -25,7 +26,7 @@ def ui(call: Call) -> None:
         address += f"/ui/{_page(call, call.args[0])}"
     if call.on("authenticate"):
         with call.trying("Error: cannot create a one-time token"):
-            secret = call.client.post("/v1/acl/token/onetime").data["OneTimeToken"]["OneTimeSecretID"]
+            secret = call.send(api.put_acl_token_onetime())["OneTimeToken"]["OneTimeSecretID"]
         address += f"?ott={secret}"
     if call.on("show-url"):
         call.say(f"URL for web UI: {address}")
@@ -42,7 +43,7 @@ def _page(call: Call, wanted: str) -> str:
     if is_name(wanted):
         return f"allocations/{find_alloc(call, wanted)['ID']}"
     with call.trying(f"Error: cannot search for {wanted!r}"):
-        found = call.client.post("/v1/search", {"Prefix": wanted, "Context": "all"}).data["Matches"] or {}
+        found = call.send(api.put_search({"Prefix": wanted, "Context": "all"}))["Matches"] or {}
     pages = {"jobs": "jobs", "nodes": "clients", "allocs": "allocations", "evals": "evaluations?currentEval="}
     hits = [(kind, id) for kind, ids in found.items() if kind in pages for id in ids or ()]
     exact = [hit for hit in hits if hit[1] == wanted] or hits

@@ -10,8 +10,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import count
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Final
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.commands.node_drain import duration_of
@@ -19,6 +18,7 @@ from orch.cli.commands.variables import variable_of
 from orch.cli.failure import Failure, said
 from orch.cli.locked_program import Lease, Program
 from orch.cli.terminal import is_terminal
+from orch.client import api, objects
 from orch.model.errors import Conflict, Forbidden, NotFound, OrchError, UserError
 from orch.spec.durations import parse_duration
 
@@ -55,7 +55,7 @@ def lock(call: Call) -> int:
     if not words:
         raise call.usage_error("The command to run is missing")
     call.client.namespace = call.text("namespace") or variable.get("Namespace") or call.namespace
-    where = "/v1/var/" + quote(variable["Path"], safe="/")
+    where = variable["Path"]
     held, lease = _acquire(call, where, variable.get("Items"))
     over = threading.Event()
     try:
@@ -105,7 +105,7 @@ def _supervise(call: Call, program: Program, lease: Lease, signals: list[int]) -
     return code or int(is_lost)
 
 
-def _acquire(call: Call, where: str, items: Any) -> tuple[dict[str, Any], Lease]:
+def _acquire(call: Call, where: str, items: object) -> tuple[objects.VariableLock, Lease]:
     """Wait for the lock. The ID is chosen here, so that a repeated request finds its own lock. Raises: Failure."""
     pause = duration_of(call, "backoff") / SECOND
     wanted = {"ID": str(uuid.uuid4()), "TTL": call.text("ttl"), "LockDelay": call.text("delay")}
@@ -114,7 +114,8 @@ def _acquire(call: Call, where: str, items: Any) -> tuple[dict[str, Any], Lease]
     for attempt in count(1):
         sent = time.monotonic()
         try:
-            held = call.client.put(where + "?lock-acquire", {"Lock": wanted, "Items": items}).data["Lock"]
+            held = call.send(api.put_var(where, {"Lock": wanted, "Items": items}, lock_acquire=True))["Lock"]
+            assert held is not None, "the response to an acquisition has the lock"
             _log(call, f"holding the lock {held['ID']}")
             return held, Lease(parse_duration(held["TTL"]) / SECOND, sent)
         except Conflict:
@@ -129,14 +130,14 @@ def _acquire(call: Call, where: str, items: Any) -> tuple[dict[str, Any], Lease]
     raise Failure("The lock is held by another client: try again later, or raise -max-retry")
 
 
-def _renew(call: Call, where: str, held: dict[str, Any], lease: Lease, over: threading.Event) -> None:
+def _renew(call: Call, where: str, held: objects.VariableLock, lease: Lease, over: threading.Event) -> None:
     """Renew the lock after a third of its TTL, and retry quickly while the servers are unavailable."""
     pause = lease.ttl / 3
     call.client.timeout = min(call.client.timeout, lease.ttl / 5)
     while not over.wait(pause):
         sent = time.monotonic()
         try:
-            call.client.put(where + "?lock-renew", {"Lock": held})
+            call.send(api.put_var(where, {"Lock": held}, lock_renew=True))
             lease.renewed(sent, time.monotonic())
             pause = lease.ttl / 3
         except OrchError as error:
@@ -147,9 +148,9 @@ def _renew(call: Call, where: str, held: dict[str, Any], lease: Lease, over: thr
     return None
 
 
-def _release(call: Call, where: str, held: dict[str, Any]) -> None:
+def _release(call: Call, where: str, held: objects.VariableLock) -> None:
     try:
-        call.client.put(where + "?lock-release", {"Lock": held})
+        call.send(api.put_var(where, {"Lock": held}, lock_release=True))
         _log(call, "released the lock")
     except OrchError as error:
         call.warn(f"The lock could not be released and will expire after its TTL: {said(error)}")

@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Any, Final, Literal
 
 from orch.cli.command import Call, command, filled, option, switch
 from orch.cli.commands.namespaces import write_example
@@ -15,8 +14,8 @@ from orch.cli.file_schema import Schema, checked
 from orch.cli.hcl_file import read_block, read_source
 from orch.cli.paging import FILTER, PAGES, asked_page
 from orch.cli.render import as_json, moment, pairs, table
+from orch.client import api, objects
 from orch.model.errors import Conflict, NotFound, OrchError
-from orch.model.values import Json
 
 OUT = option(
     "out",
@@ -24,7 +23,7 @@ OUT = option(
     value="format",
 )
 TEMPLATE = option("template", "Go template for the output. Implies -out=go-template.", value="template")
-_INDEXES: Final = {
+_INDEXES: Final[dict[str, Literal["CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime"]]] = {
     "create_index": "CreateIndex",
     "modify_index": "ModifyIndex",
     "create_time": "CreateTime",
@@ -49,10 +48,6 @@ JSON_EXAMPLE: Final = """{
 """
 
 
-def _where(name: str) -> str:
-    return "/v1/var/" + quote(name, safe="/")
-
-
 def _format(call: Call, allowed: tuple[str, ...] = ("table", "json", "hcl", "go-template", "none")) -> str:
     """The requested output format. Raises: Failure."""
     form = call.text("out") or ("go-template" if call.text("template") else "table" if call.is_terminal else "json")
@@ -68,7 +63,7 @@ def _quoted(text: str) -> str:
     return re.sub(r"[$%](?=\{)", lambda found: f"\\u{ord(found[0]):04x}", json.dumps(text, ensure_ascii=False))
 
 
-def _as_hcl(variable: Json) -> str:
+def _as_hcl(variable: objects.Variable) -> str:
     """A file for `var put`. Its modify_index makes the write fail if the variable has changed since."""
     lines = [
         f"namespace    = {_quoted(variable['Namespace'])}",
@@ -83,7 +78,7 @@ def _as_hcl(variable: Json) -> str:
     return "\n".join(lines) + "\n}\n"
 
 
-def _print(call: Call, variable: Json) -> None:
+def _print(call: Call, variable: objects.Variable) -> None:
     form = _format(call)
     if form == "json":
         call.say(as_json(variable))
@@ -100,7 +95,7 @@ def _print(call: Call, variable: Json) -> None:
         call.say(pairs(sorted(variable["Items"].items())))
 
 
-def _hint(call: Call, variable: Json) -> None:
+def _hint(call: Call, variable: objects.Variable) -> None:
     call.hint("This variable in the web UI", f"variables/var/{variable['Path']}@{variable['Namespace']}")
 
 
@@ -114,7 +109,7 @@ def _hint(call: Call, variable: Json) -> None:
 def get(call: Call) -> None:
     """Print a variable's items."""
     try:
-        variable = call.client.get(_where(call.args[0])).data
+        variable = call.send(api.get_var(call.args[0]))
     except NotFound:
         raise Failure("There is no variable at this path") from None
     except OrchError as error:
@@ -166,11 +161,11 @@ def put(call: Call) -> None:
     request = {field: value for field, value in variable.items() if field not in _INDEXES.values()}
     if call.on("verbose"):
         call.warn(f"Writing {len(items)} item(s) to {variable['Path']}, " + (f"check index {cas}" if cas else "forced"))
-    place = {"namespace": variable["Namespace"]} if variable.get("Namespace") and not call.has("namespace") else {}
     if call.has("namespace"):
         request["Namespace"] = call.namespace
+    namespace = request.get("Namespace") or call.namespace or None
     try:
-        stored = call.client.put(_where(variable["Path"]), request, cas=cas, **place).data
+        stored = call.send(api.put_var(variable["Path"], request, cas=cas, namespace=namespace))
     except Conflict as error:
         raise Failure(_conflict(call, error, cas)) from error
     except OrchError as error:
@@ -242,7 +237,7 @@ def _conflict(call: Call, error: OrchError, index: str | None) -> str:
 def purge(call: Call) -> None:
     """Delete a variable permanently."""
     try:
-        call.client.delete(_where(call.args[0]), cas=call.text("check-index") or None)
+        call.send(api.delete_var(call.args[0], cas=call.text("check-index") or None))
     except Conflict as error:
         raise Failure(_conflict(call, error, call.text("check-index"))) from error
     except OrchError as error:
@@ -265,7 +260,8 @@ def purge(call: Call) -> None:
 def list_all(call: Call) -> None:
     """List variable paths, optionally under a prefix."""
     with call.trying("Error: cannot list the variables"):
-        found, meta = call.client.get("/v1/vars", prefix=call.args[0] if call.args else None, **asked_page(call))
+        options = asked_page(call) | {"prefix": call.args[0] if call.args else None}
+        found, meta = api.get_vars(**options).exchange(call.client)
     form = _format(call, ("table", "json", "terse", "go-template"))
     if form == "json":
         call.say(as_json(found or []))

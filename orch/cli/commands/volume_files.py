@@ -10,7 +10,6 @@ from typing import Any, Final
 from orch.cli.command import Call
 from orch.cli.failure import Failure
 from orch.cli.file_schema import Schema
-from orch.model.values import Json
 
 _SIZE: Final = re.compile(r"(\d+\.?\d*|\.\d+)\s*(?:([kmgtpe])(i)?)?b?", re.IGNORECASE)
 _COMMON: Final[Schema] = {
@@ -117,7 +116,7 @@ def pairs_of(call: Call, name: str) -> dict[str, str]:
     return dict(one.split("=", 1) for one in call.texts(name))
 
 
-def _bytes(data: Json, key: str) -> int:
+def _bytes(data: Mapping[str, object], key: str) -> int:
     """A size in bytes. `K`, `KB`, `M` and so on are powers of 1000; `Ki`, `KiB` and so on are powers of 1024."""
     text = str(data.get(key) or 0).strip()
     found = _SIZE.fullmatch(re.sub(r"(?<=\d),(?=\d{3}(?!\d))", "", text))
@@ -128,19 +127,19 @@ def _bytes(data: Json, key: str) -> int:
     return int(Decimal(number) * (1024 if is_binary else 1000) ** power)
 
 
-def _many(value: Any) -> list[Any]:
+def _many(value: object) -> list[Any]:
     return value if isinstance(value, list) else [] if value is None else [value]
 
 
-def _capabilities(data: Json) -> list[Json] | None:
-    modes: list[Json] = [
+def _capabilities(data: Mapping[str, Any]) -> list[dict[str, object]] | None:
+    modes: list[dict[str, object]] = [
         {"AccessMode": one.get("access_mode", ""), "AttachmentMode": one.get("attachment_mode", "")}
         for one in _many(data.get("capability"))
     ]
     return modes or None
 
 
-def host_volume(data: Json, namespace: str) -> dict[str, Any]:
+def host_volume(data: Mapping[str, Any], namespace: str) -> dict[str, object]:
     """The API request for a host volume file."""
     if "Name" in data:
         return dict(data)
@@ -165,7 +164,7 @@ def host_volume(data: Json, namespace: str) -> dict[str, Any]:
     }
 
 
-def csi_volume(data: Json, namespace: str) -> dict[str, Any]:
+def csi_volume(data: Mapping[str, Any], namespace: str) -> dict[str, Any]:
     """The API request for a CSI volume file."""
     if "ID" in data or "PluginID" in data:
         return dict(data)
@@ -190,6 +189,6 @@ def csi_volume(data: Json, namespace: str) -> dict[str, Any]:
     }
 
 
-def _places(block: Json | None) -> list[Json] | None:
+def _places(block: Mapping[str, Any] | None) -> list[dict[str, object]] | None:
     """The `topology { segments { ... } }` blocks of a request."""
     return [{"Segments": one.get("segments")} for one in _many((block or {}).get("topology"))] or None

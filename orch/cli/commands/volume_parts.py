@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.commands.job_stop import confirm
 from orch.cli.commands.volume_files import pairs_of
 from orch.cli.commands.volume_status import find_volume
 from orch.cli.commands.volumes import SECRET
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
 from orch.cli.paging import print_next_token
 from orch.cli.render import moment, short, size, table
-from orch.model.values import Json
-
-SNAPSHOTS: Final = "/v1/volumes/snapshot"
+from orch.client import api, objects
+from orch.client.request import Options
 
 
 @command(
@@ -29,9 +25,9 @@ SNAPSHOTS: Final = "/v1/volumes/snapshot"
 )
 def claims(call: Call) -> None:
     """List the claims on sticky host volumes."""
-    asked = {"job_id": call.text("job"), "task_group": call.text("group"), "volume_name": call.text("volume-name")}
+    job, group, name = (call.text(flag) or None for flag in ("job", "group", "volume-name"))
     with call.trying("Error: cannot list the volume claims"):
-        found = call.client.get("/v1/volumes/claims", **{name: value or None for name, value in asked.items()}).data
+        found = call.send(api.get_volumes_claims(job_id=job, task_group=group, volume_name=name))
     if call.prints_data(found):
         return
     if not found:
@@ -52,7 +48,7 @@ def delete_claim(call: Call) -> None:
     The group's next allocation may then use another volume.
     """
     with call.trying("Error: cannot list the volume claims"):
-        found = call.client.get("/v1/volumes/claims", namespace=call.namespace or "*").data or ()
+        found = call.send(api.get_volumes_claims(namespace=call.namespace or "*")) or ()
     begun = [one["ID"] for one in found if one["ID"].startswith(call.args[0])]
     if len(begun) > 1:
         raise Failure(f"Several claims have this prefix: {', '.join(begun)}")
@@ -60,16 +56,16 @@ def delete_claim(call: Call) -> None:
     if not call.on("y"):
         confirm(call, f'Delete claim "{claim}"? [y/N]', "-y")
     with call.trying("Error: cannot delete the claim"):
-        call.client.delete(path("volumes", "claim", claim))
+        call.send(api.delete_volumes_claim(claim))
     call.say(f'Deleted volume claim "{claim}"')
 
 
 # --- snapshots -------------------------------------------------------------------------------------------------------
 
 
-def _show(call: Call, found: list[Json]) -> None:
+def _show(call: Call, found: list[objects.CSISnapshot] | None) -> None:
     rows: list[tuple[object, ...]] = [("Snapshot ID", "Volume ID", "Size", "Create Time", "Ready?")]
-    for one in found:
+    for one in found or ():
         volume = one["ExternalSourceVolumeID"] if call.on("verbose") else short(one["ExternalSourceVolumeID"])
         made = moment(one["CreateTime"] * 1_000_000_000)
         rows.append((one["ID"], volume, size(one["SizeBytes"]), made, one["IsReady"]))
@@ -92,7 +88,7 @@ def create_snapshot(call: Call) -> None:
     wanted = {"ID": "", "Name": call.args[1], "SourceVolumeID": volume["ID"], "PluginID": volume["PluginID"],
               "Parameters": pairs_of(call, "parameter"), "Secrets": pairs_of(call, "secret")}  # fmt: skip
     with call.trying("Error: cannot snapshot the volume"):
-        made = call.client.put(SNAPSHOTS, {"Snapshots": [wanted]}, namespace=volume["Namespace"]).data
+        made = call.send(api.put_volumes_snapshot({"Snapshots": [wanted]}, namespace=volume["Namespace"]))
     _show(call, made["Snapshots"])
 
 
@@ -106,7 +102,7 @@ def delete_snapshot(call: Call) -> None:
     plugin, snapshot = call.args
     call.client.plugin_secrets = pairs_of(call, "secret")
     with call.trying("Error: cannot delete the snapshot"):
-        call.client.delete(SNAPSHOTS, plugin_id=plugin, snapshot_id=snapshot)
+        call.send(api.delete_volumes_snapshot(plugin_id=plugin, snapshot_id=snapshot))
     call.say(f'Deleted snapshot "{snapshot}"')
 
 
@@ -122,7 +118,7 @@ def list_snapshots(call: Call) -> None:
     """List the snapshots that a CSI plugin holds."""
     wanted = call.text("plugin")
     with call.trying("Error: cannot list the CSI plugins"):
-        known = [one["ID"] for one in call.client.get("/v1/plugins", type="csi").data or ()]
+        known = [one["ID"] for one in call.send(api.get_plugins(type="csi")) or ()]
     begun = [one for one in known if one.startswith(wanted)]
     if not begun:
         raise Failure(f'No CSI plugin matches "{wanted}"')
@@ -131,7 +127,7 @@ def list_snapshots(call: Call) -> None:
     plugin = wanted if wanted in begun else begun[0]
     call.client.plugin_secrets = pairs_of(call, "secret")
     with call.trying("Error: cannot list the CSI snapshots"):
-        pages = {"per_page": call.number("per-page"), "next_token": call.text("page-token") or None}
-        found = call.client.get(SNAPSHOTS, plugin_id=plugin, **pages).data
+        pages: Options = {"per_page": call.number("per-page"), "next_token": call.text("page-token") or None}
+        found = call.send(api.get_volumes_snapshot(plugin_id=plugin, **pages))
     _show(call, found["Snapshots"])
     print_next_token(call, found.get("NextToken") or "")

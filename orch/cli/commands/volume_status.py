@@ -6,11 +6,12 @@ from collections.abc import Sequence
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, option, switch
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import path
+from orch.cli.lookup import only
 from orch.cli.render import pairs, short, size, table
 from orch.cli.tables import alloc_list
+from orch.client import api, objects
+from orch.client.request import Request
 from orch.model.errors import OrchError
-from orch.model.values import Json
 
 SHORT = switch("short", "Omit the list of allocations.")
 TYPE = option("type", "Restrict the command to this type of storage: host or csi.", value="type")
@@ -42,21 +43,21 @@ def status(call: Call) -> None:
         _list(call, kind)
 
 
-def find_volume(call: Call, prefix: str, kind: str) -> Json:
+def find_volume(call: Call, prefix: str, kind: str) -> objects.HostVolumeStub | objects.CSIVolumeListStub:
     """The volume with this ID prefix or name. Raises: Failure with only the reason."""
     try:
-        found = call.client.get("/v1/volumes", type=kind, prefix=prefix).data or []
+        found = _volumes(call, type=kind, prefix=prefix)
         if not found and kind == "host":
-            found = [one for one in call.client.get("/v1/volumes", type=kind).data or [] if one["Name"] == prefix]
+            found = [one for one in _volumes(call, type=kind) if one["Name"] == prefix]
     except OrchError as error:
         raise Failure(said(error)) from error
     exact = [one for one in found if prefix in (one["ID"], one["Name"])]
-    if not found:
-        raise Failure(f'No volume starts with "{prefix}"')
-    if len(found) > 1 and len(exact) != 1:
-        raise Failure(f"Several volumes have this prefix; type more of the ID\n\n{_table(found, kind, verbose=True)}")
-    only: Json = (exact or found)[0]
-    return only
+    return only(found, f'No volume starts with "{prefix}"', "volumes", lambda: _table(found, verbose=True), exact)
+
+
+def _volumes(call: Call, **params: str | None) -> list[objects.HostVolumeStub | objects.CSIVolumeListStub]:
+    """The route's response depends on the parameter `type`, which its declaration cannot express."""
+    return call.send(Request("GET", "/v1/volumes", params)) or []
 
 
 def _one(call: Call, prefix: str, kinds: tuple[str, ...]) -> None:
@@ -67,31 +68,43 @@ def _one(call: Call, prefix: str, kinds: tuple[str, ...]) -> None:
         except Failure as error:
             problems.append(f"Error: cannot list {'host' if kind == 'host' else 'CSI'} volumes: {error}")
             continue
-        where = path("volume", kind, volume["ID"])
         with call.trying("Error: cannot get the volume"):
-            found = call.client.get(where, namespace=volume["Namespace"]).data
-        if not call.prints_data(found):
-            _show(call, found, kind)
-        return
+            if kind == "host":
+                host = call.send(api.get_volume_host(volume["ID"], namespace=volume["Namespace"]))
+                return _show(call, host, _host_facts(call, host))
+            csi = call.send(api.get_volume_csi(volume["ID"], namespace=volume["Namespace"]))
+            return _show(call, csi, _csi_facts(csi))
     raise Failure("\n".join(problems))
 
 
-def _show(call: Call, one: Json, kind: str) -> None:
-    facts = [("ID", one["ID"]), ("Name", one["Name"]), ("Namespace", one["Namespace"]), ("Plugin ID", one["PluginID"])]
-    if kind == "host":
-        node = short(one["NodeID"], call.on("verbose"))
-        facts += [("Node ID", node), ("Node Pool", one["NodePool"]), ("Capacity", size(one["CapacityBytes"]))]
-        facts += [("State", one["State"]), ("Host Path", one["HostPath"])]
-    else:
-        facts[3:3] = [("External ID", one["ExternalID"])]
-        facts += [*_health(one), ("Capacity", size(one["Capacity"])), ("Schedulable", one["Schedulable"])]
-        facts += [
-            ("Access Mode", one["AccessMode"] or "<none>"),
-            ("Attachment Mode", one["AttachmentMode"] or "<none>"),
-        ]
-    call.say(pairs(facts))
-    asked = one.get("RequestedCapabilities") or ()
-    if asked:
+def _host_facts(call: Call, one: objects.HostVolume) -> list[tuple[str, object]]:
+    return [
+        ("Plugin ID", one["PluginID"]),
+        ("Node ID", short(one["NodeID"], call.on("verbose"))),
+        ("Node Pool", one["NodePool"]),
+        ("Capacity", size(one["CapacityBytes"])),
+        ("State", one["State"]),
+        ("Host Path", one["HostPath"]),
+    ]
+
+
+def _csi_facts(one: objects.CSIVolume) -> list[tuple[str, object]]:
+    return [
+        ("External ID", one["ExternalID"]),
+        ("Plugin ID", one["PluginID"]),
+        *_health(one, one["ProviderVersion"]),
+        ("Capacity", size(one["Capacity"])),
+        ("Schedulable", one["Schedulable"]),
+        ("Access Mode", one["AccessMode"]),
+        ("Attachment Mode", one["AttachmentMode"]),
+    ]
+
+
+def _show(call: Call, one: objects.HostVolume | objects.CSIVolume, facts: list[tuple[str, object]]) -> None:
+    if call.prints_data(one):
+        return
+    call.say(pairs([("ID", one["ID"]), ("Name", one["Name"]), ("Namespace", one["Namespace"]), *facts]))
+    if asked := one.get("RequestedCapabilities"):
         call.title("Capabilities")
         modes = [(each["AccessMode"], each["AttachmentMode"]) for each in asked]
         call.say(table((("Access Mode", "Attachment Mode"), *modes)))
@@ -101,38 +114,44 @@ def _show(call: Call, one: Json, kind: str) -> None:
     call.say(alloc_list(one.get("Allocations") or (), verbose=call.on("verbose")))
 
 
-def _health(one: Json) -> list[tuple[str, object]]:
+def _health(one: objects.CSIPlugin | objects.CSIVolume, version: str) -> list[tuple[str, object]]:
     """The health fields of a CSI plugin, from the plugin or one of its volumes."""
-    version = one.get("ProviderVersion", one.get("Version", ""))
-    parts = ("Controllers Healthy", "Controllers Expected", "Nodes Healthy", "Nodes Expected")
-    numbers = [(part, one[part.replace(" ", "")]) for part in parts]
-    return [("Provider", one["Provider"]), ("Version", version), *numbers]
+    return [
+        ("Provider", one["Provider"]),
+        ("Version", version),
+        ("Controllers Healthy", one["ControllersHealthy"]),
+        ("Controllers Expected", one["ControllersExpected"]),
+        ("Nodes Healthy", one["NodesHealthy"]),
+        ("Nodes Expected", one["NodesExpected"]),
+    ]
 
 
 def _list(call: Call, kind: str) -> None:
     asked = {"plugin_id": call.text("plugin_id"), "node_id": call.text("node"), "node_pool": call.text("node-pool")}
     with call.trying("Error: cannot list the volumes"):
-        found = call.client.get("/v1/volumes", type=kind, **{k: v for k, v in asked.items() if v}).data
-    if call.prints_data(found or []):
+        found = _volumes(call, type=kind, **{name: value or None for name, value in asked.items()})
+    if call.prints_data(found):
         return
     call.say(call.bold("Dynamic Host Volumes" if kind == "host" else "Container Storage Interface"))
     if found:
-        call.say(_table(found, kind, verbose=call.on("verbose")))
+        call.say(_table(found, verbose=call.on("verbose")))
     else:
         call.warn("There are no dynamic host volumes" if kind == "host" else "There are no CSI volumes")
 
 
-def _table(volumes: Sequence[Json], kind: str, *, verbose: bool) -> str:
-    rows: list[tuple[object, ...]]
-    if kind == "host":
-        rows = [("ID", "Name", "Namespace", "Plugin ID", "Node ID", "Node Pool", "State")]
-        for one in volumes:
-            ids = (short(one["ID"], verbose), one["Name"], one["Namespace"], one["PluginID"])
-            rows.append((*ids, short(one["NodeID"], verbose), one["NodePool"], one["State"]))
-        return table(rows)
-    rows = [("ID", "Name", "Namespace", "Plugin ID", "Schedulable", "Access Mode")]
-    names = ("ID", "Name", "Namespace", "PluginID", "Schedulable", "AccessMode")
-    return table([*rows, *(tuple(one[name] for name in names) for one in volumes)])
+def _table(volumes: Sequence[objects.HostVolumeStub | objects.CSIVolumeListStub], *, verbose: bool) -> str:
+    """Volumes of one type; at least one."""
+    rows: list[tuple[object, ...]] = []
+    for one in volumes:
+        common = one["Name"], one["Namespace"], one["PluginID"]
+        if "NodeID" not in one:
+            head: tuple[str, ...] = ("Schedulable", "Access Mode")
+            rows.append((one["ID"], *common, one["Schedulable"], one["AccessMode"]))
+        elif "Schedulable" not in one:
+            head = ("Node ID", "Node Pool", "State")
+            node = short(one["NodeID"], verbose)
+            rows.append((short(one["ID"], verbose), *common, node, one["NodePool"], one["State"]))
+    return table((("ID", "Name", "Namespace", "Plugin ID", *head), *rows))
 
 
 @command(
@@ -150,7 +169,7 @@ def plugins(call: Call) -> None:
         raise Failure(f'-type takes csi, not "{call.text("type")}"')
     prefix = call.args[0] if call.args else None
     with call.trying("Error: cannot get the plugins"):
-        found = call.client.get("/v1/plugins", type="csi", prefix=prefix).data or []
+        found = call.send(api.get_plugins(type="csi", prefix=prefix)) or []
     if prefix and not found:
         raise Failure(f'No plugin starts with "{prefix}": see `{call.program} plugin status`')
     exact = [one for one in found if one["ID"] == prefix] or found
@@ -172,10 +191,10 @@ def plugins(call: Call) -> None:
 
 def _plugin(call: Call, plugin_id: str) -> None:
     with call.trying("Error: cannot get the plugin"):
-        one = call.client.get(path("plugin", "csi", plugin_id)).data
+        one = call.send(api.get_plugin_csi(plugin_id))
     if call.prints_data(one):
         return
-    call.say(pairs([("ID", one["ID"]), *_health(one)]))
+    call.say(pairs([("ID", one["ID"]), *_health(one, one["Version"])]))
     sick = [
         (part, short(node, call.on("verbose")), info["HealthDescription"])
         for part, infos in (("controller", one["Controllers"]), ("node", one["Nodes"]))

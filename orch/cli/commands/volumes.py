@@ -12,9 +12,8 @@ from orch.cli.commands.volume_status import TYPE, find_volume
 from orch.cli.failure import Failure
 from orch.cli.file_schema import check_api_json, checked
 from orch.cli.hcl_file import read_block
-from orch.cli.lookup import path
 from orch.cli.render import moment, short
-from orch.model.values import Json
+from orch.client import api, objects
 
 KNOWN = option("id", "Update the existing host volume with this ID prefix.", value="id")
 DETACH = switch("detach", "Exit without waiting for a host volume to become ready.")
@@ -39,19 +38,19 @@ def _put(call: Call, verb: str, done: str) -> None:
 def _put_csi(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
     if call.text("id"):
         raise Failure("-id applies only to host volumes: set `id` in the file of a CSI volume")
-    where = path("volume", "csi", volume.get("ID") or "-", *(("create",) if verb == "create" else ()))
+    put = api.put_volume_csi_create if verb == "create" else api.put_volume_csi
     with call.trying(f"Error: cannot {verb} the volume"):
-        response = call.client.put(where, {"Volumes": [volume]}, namespace=volume.get("Namespace")).data
-    for made in response["Volumes"]:
+        response = call.send(put(volume.get("ID") or "-", {"Volumes": [volume]}, namespace=volume.get("Namespace")))
+    for made in response["Volumes"] or ():
         call.say(f"{done} external volume {made['ExternalID']} with ID {made['ID']}")
 
 
-def _put_host(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
+def _put_host(call: Call, wanted: dict[str, object], verb: str, done: str) -> None:
     if call.text("id"):
-        volume["ID"] = find_volume(call, call.text("id"), "host")["ID"]
-    request = {"Volume": volume, "PolicyOverride": call.on("policy-override")}
+        wanted["ID"] = find_volume(call, call.text("id"), "host")["ID"]
+    put = api.put_volume_host_create if verb == "create" else api.put_volume_host_register
     with call.trying(f"Error: cannot {verb} the volume"):
-        response = call.client.put(f"/v1/volume/host/{verb}", request).data
+        response = call.send(put({"Volume": wanted, "PolicyOverride": call.on("policy-override")}))
     volume = response["Volume"]
     if response.get("Warnings"):
         call.say(call.colour(f"Volume Warnings:\n{response['Warnings']}", "1;33") + "\n")
@@ -60,17 +59,13 @@ def _put_host(call: Call, volume: dict[str, Any], verb: str, done: str) -> None:
         _until_ready(call, volume)
 
 
-def _until_ready(call: Call, volume: Json) -> None:
+def _until_ready(call: Call, volume: objects.HostVolume) -> None:
     call.say(f'==> {moment(time.time_ns())}: Monitoring volume "{short(volume["ID"], call.on("verbose"))}"...')
-    index = 0
     with call.trying("Error: cannot get the volume"):
-        while True:
-            where = path("volume", "host", volume["ID"])
-            found, meta = call.client.get(where, index=index or None, wait="2s", namespace=volume["Namespace"])
+        for found in api.get_volume_host(volume["ID"], namespace=volume["Namespace"]).watch(call.client, "2s"):
             if found["State"] == "ready":
                 call.say(f'==> {moment(time.time_ns())}: Volume "{volume["Name"]}" ready')
                 return
-            index = meta.index
 
 
 @command("[options] <input>", DETACH, POLICY_OVERRIDE, KNOWN, VERBOSE, takes=(1, 1))
@@ -104,12 +99,15 @@ def delete(call: Call) -> None:
     kind, volume = _one_of_both(call)
     call.client.plugin_secrets = pairs_of(call, "secret")
     with call.trying("Error: cannot delete the volume"):
-        where = path("volume", kind, volume["ID"], "delete")
-        call.client.delete(where, namespace=volume["Namespace"], force=call.on("force") or None)
+        id, namespace = volume["ID"], volume["Namespace"]
+        if kind == "host":
+            call.send(api.delete_volume_host_delete(id, namespace=namespace, force=call.on("force") or None))
+        else:
+            call.send(api.delete_volume_csi_delete(id, namespace=namespace))
     call.say(f'Deleted volume "{volume["ID"]}"')
 
 
-def _one_of_both(call: Call) -> tuple[str, Json]:
+def _one_of_both(call: Call) -> tuple[str, objects.HostVolumeStub | objects.CSIVolumeListStub]:
     """The type and the volume that the argument names. Raises: Failure, also if both types match."""
     kinds = (call.text("type"),) if call.text("type") else ("host", "csi")
     found, problem = [], ""
@@ -133,7 +131,7 @@ def _one_of_both(call: Call) -> tuple[str, Json]:
 def deregister(call: Call) -> None:
     """Unregister a CSI volume and keep its data."""
     with call.trying("Error: cannot deregister the volume"):
-        call.client.delete(path("volume", "csi", call.args[0]), force=call.on("force") or None)
+        call.send(api.delete_volume_csi(call.args[0], force=call.on("force") or None))
     call.say(f'Deregistered volume "{call.args[0]}"')
 
 
@@ -142,7 +140,7 @@ def detach(call: Call) -> None:
     """Unpublish a CSI volume from a node."""
     volume, node = call.args
     with call.trying("Error: cannot detach the volume"):
-        call.client.delete(path("volume", "csi", volume, "detach"), node=node)
+        call.send(api.delete_volume_csi_detach(volume, node=node))
 
 
 @command(

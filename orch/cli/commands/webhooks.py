@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Literal
 
 from orch.cli.command import JSON, TEMPLATE, Call, command, option
 from orch.cli.failure import Failure
-from orch.cli.lookup import path
 from orch.cli.render import table
+from orch.client import api
 
 
 @command(
@@ -31,7 +32,7 @@ def apply(call: Call) -> None:
         raise Failure(f"Error: {file} is empty")
     with call.trying("Error: cannot apply the webhook"):
         settings = {"URL": call.text("url"), "Format": call.text("format"), "Secret": secret}
-        response = call.client.put(path("webhook", name), settings).data
+        response = call.send(api.put_webhook(name, settings))
     call.say(f'Applied webhook "{name}"')
     if "Secret" in response:
         call.say(f"Signing secret, shown only now: {response['Secret']}")
@@ -41,10 +42,12 @@ def apply(call: Call) -> None:
 def list_all(call: Call) -> None:
     """List the webhooks of a namespace, with the counts of their notifications."""
     with call.trying("Error: cannot list the webhooks"):
-        found = call.client.get("/v1/webhooks").data
+        found = call.send(api.get_webhooks())
     if call.prints_data(lambda: found):
         return
-    columns = ("Name", *(("Namespace",) if call.namespace == "*" else ()), "Host", "Pending", "Delivered", "Dropped")
+    names: list[Literal["Name", "Namespace", "Host", "Pending", "Delivered", "Dropped"]]
+    names = ["Name", "Namespace", "Host", "Pending", "Delivered", "Dropped"]
+    columns = [name for name in names if name != "Namespace" or call.namespace == "*"]
     call.say(table((columns, *([one[name] for name in columns] for one in found))) if found else "No webhooks")
     for one in found:
         if one["LastError"]:
@@ -55,5 +58,5 @@ def list_all(call: Call) -> None:
 def delete(call: Call) -> None:
     """Delete a webhook, with the notifications that wait for it."""
     with call.trying("Error: cannot delete the webhook"):
-        call.client.delete(path("webhook", call.args[0]))
+        call.send(api.delete_webhook(call.args[0]))
     call.say(f'Deleted webhook "{call.args[0]}"')

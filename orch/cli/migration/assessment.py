@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from orch.client import objects
 from orch.drivers.configs import CONFIGS, config_warnings
 from orch.drivers.container_mounts import container_mounts
 from orch.drivers.container_policy import ContainerPolicy, rejections
@@ -13,7 +14,6 @@ from orch.drivers.policy import UNPRIVILEGED_CAPS, capability_names
 from orch.drivers.schema import convert, find_wrong
 from orch.interfaces import LogFiles, TaskConfig
 from orch.model.errors import DriverError
-from orch.model.values import Json
 from orch.spec.prepare import prepare
 from orch.spec.settings import ANY_CLUSTER
 
@@ -46,12 +46,12 @@ class Assessment(NamedTuple):
     warnings: tuple[str, ...]
 
 
-def portable(job: Json) -> dict[str, Any]:
+def portable(job: Mapping[str, object]) -> dict[str, object]:
     """The job without the fields that belong to the source cluster."""
     return {name: value for name, value in job.items() if name not in SET_BY_SERVERS}
 
 
-def assess(job: Json) -> Assessment:
+def assess(job: objects.Job) -> Assessment:
     """Check a job's JSON as registration and the drivers would."""
     prepared = prepare(portable(job), ANY_CLUSTER)
     blockers = [str(one) for one in prepared.problems if not one.is_warning]
@@ -69,7 +69,7 @@ def assess(job: Json) -> Assessment:
     return Assessment(*(tuple(dict.fromkeys(filter(None, found))) for found in (blockers, needs, warnings)))
 
 
-def _group_blockers(group: Json) -> Iterator[str]:
+def _group_blockers(group: objects.TaskGroup) -> Iterator[str]:
     for service in group.get("Services") or ():
         connect = service.get("Connect") or {}
         proxy = (connect.get("SidecarService") or {}).get("Proxy") or {}
@@ -80,13 +80,13 @@ def _group_blockers(group: Json) -> Iterator[str]:
             yield f'a template of task "{task["Name"]}" calls {name}, which orch does not have'
 
 
-def _template_code(task: Json) -> str:
+def _template_code(task: objects.Task) -> str:
     """The actions of a task's inline templates, without their strings and comments."""
     strings = (one.get("EmbeddedTmpl") or "" for one in task.get("Templates") or ())
     return " ".join(_STRING.sub("", action) for text in strings for action in _ACTION.findall(text))
 
 
-def _job_needs(job: Json) -> Iterator[str]:
+def _job_needs(job: objects.Job) -> Iterator[str]:
     if (pool := job.get("NodePool")) not in (None, "", "default", "all"):
         yield f'node_pool "{pool}"'
     if (datacenters := job.get("Datacenters")) and "*" not in datacenters:
@@ -94,17 +94,17 @@ def _job_needs(job: Json) -> Iterator[str]:
     yield from _constraints(job)
 
 
-def _constraints(block: Json) -> Iterator[str]:
+def _constraints(block: objects.Job | objects.TaskGroup | objects.Task) -> Iterator[str]:
     """The constraints that node configuration satisfies, as opposed to the host's fingerprint."""
     for one in block.get("Constraints") or ():
-        text = " ".join(filter(None, (one.get(key) for key in ("LTarget", "Operand", "RTarget"))))
+        text = " ".join(filter(None, (one.get("LTarget"), one.get("Operand"), one.get("RTarget"))))
         if "${node.unique.id}" in text:
             yield f"a new node ID in the constraint {text}"
         elif "${meta." in text or "${node." in text:
             yield f"constraint {text}"
 
 
-def _group_needs(group: Json) -> Iterator[str]:
+def _group_needs(group: objects.TaskGroup) -> Iterator[str]:
     yield from _constraints(group)
     yield from _services(group)
     for volume in (group.get("Volumes") or {}).values():
@@ -120,21 +120,21 @@ def _group_needs(group: Json) -> Iterator[str]:
                 yield f'host_network "{name}"'
 
 
-def _services(block: Json) -> Iterator[str]:
+def _services(block: objects.TaskGroup | objects.Task) -> Iterator[str]:
     if any((one.get("Provider") or "consul") == "consul" for one in block.get("Services") or ()):
         yield "a Consul agent"
     if any((one.get("Connect") or {}).get("SidecarService") is not None for one in block.get("Services") or ()):
         yield "the consul program, and Connect and a gRPC port in the Consul agent"
 
 
-def _task_needs(task: Json) -> Iterator[str]:
+def _task_needs(task: objects.Task) -> Iterator[str]:
     driver, resources = task.get("Driver") or "", task.get("Resources") or {}
     yield DRIVERS.get(driver, f'the driver plugin "{driver}" in plugin_dir')
     yield from _constraints(task)
     yield from _services(task)
     yield from (f'device "{one["Name"]}"' for one in resources.get("Devices") or ())
-    if task.get("Vault"):
-        yield f'the Vault cluster "{task["Vault"].get("Cluster") or "default"}", trusting orch\'s workload identities'
+    if vault := task.get("Vault"):
+        yield f'the Vault cluster "{vault.get("Cluster") or "default"}", trusting orch\'s workload identities'
     if _CONSUL_FUNCTION.search(_template_code(task)):
         yield "a Consul agent"
     if (resources.get("MemoryMaxMB") or 0) > (resources.get("MemoryMB") or 0):
@@ -143,7 +143,7 @@ def _task_needs(task: Json) -> Iterator[str]:
         yield from _options(task, driver)
 
 
-def _options(task: Json, driver: str) -> Iterator[str]:
+def _options(task: objects.Task, driver: str) -> Iterator[str]:
     """The node options without which a node with default settings would reject the task."""
     given, fields = task.get("Config") or {}, CONFIGS[driver]
     wrong = {one.key.partition(".")[0] for one in find_wrong(given, fields)}  # or known only after interpolation
@@ -168,7 +168,7 @@ def _options(task: Json, driver: str) -> Iterator[str]:
         yield "node option user.denylist without root"
 
 
-def _container_rejections(task: Json, driver: str, config: Json) -> Iterator[str]:
+def _container_rejections(task: objects.Task, driver: str, config: Mapping[str, Any]) -> Iterator[str]:
     """Runs the driver's own policy, so the report cannot drift from what nodes do."""
     has_devices = (task.get("Resources") or {}).get("Devices")
     trial = TaskConfig(

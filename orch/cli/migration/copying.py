@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from orch.cli.failure import has_responded
-from orch.cli.lookup import path
 from orch.cli.migration.assessment import portable
+from orch.client import api, objects
+from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
-from orch.model.values import Json
+
+if TYPE_CHECKING:
+    from orch.cli.migration.source import SourceJob
+
+T = TypeVar("T")
 
 CREATED: Final = "created"
 UPDATED: Final = "updated"
@@ -32,43 +37,41 @@ class Outcome(NamedTuple):
 
 
 class _Kind(NamedTuple):
-    """A kind of object: the path that reads it, the fields that are copied, and the path that writes it."""
+    """A kind of object: the requests that read and write it by name, and the fields that are copied."""
 
-    read: Callable[[Json], str]
+    read: Callable[..., Request[Mapping[str, object]]]
+    write: Callable[..., Request[object]]
     fields: tuple[str, ...]
-    write: str = ""
 
 
 _KINDS: Final = {
     "node pool": _Kind(
-        lambda one: path("node", "pool", one["Name"]),
+        api.get_node_pool, api.put_node_pool,
         ("Name", "Description", "Meta", "SchedulerConfiguration", "NodeIdentityTTL"),
     ),
-    "quota": _Kind(lambda one: path("quota", one["Name"]), ("Name", "Description", "Limits")),
+    "quota": _Kind(api.get_quota, api.put_quota_by_name, ("Name", "Description", "Limits")),
     "namespace": _Kind(
-        lambda one: path("namespace", one["Name"]),
+        api.get_namespace, api.put_namespace_by_name,
         ("Name", "Description", "Quota", "Meta", "Capabilities", "NodePoolConfiguration", "VaultConfiguration",
          "ConsulConfiguration", "FairShareWeight", "Policy"),
     ),
-    "ACL policy": _Kind(lambda one: path("acl", "policy", one["Name"]), ("Name", "Description", "Rules", "JobACL")),
-    "ACL role": _Kind(
-        lambda one: path("acl", "role", "name", one["Name"]), ("Name", "Description", "Policies"), "/v1/acl/role"
-    ),
-    "variable": _Kind(lambda one: path("var", *one["Path"].split("/")), ("Namespace", "Path", "Items")),
+    "ACL policy": _Kind(api.get_acl_policy, api.put_acl_policy, ("Name", "Description", "Rules", "JobACL")),
+    "ACL role": _Kind(api.get_acl_role_name, api.put_acl_role_by_id, ("Name", "Description", "Policies")),
+    "variable": _Kind(api.get_var, api.put_var, ("Namespace", "Path", "Items")),
 }  # fmt: skip
 
 
-def name_of(one: Json) -> str:
+def name_of(one: Mapping[str, object]) -> str:
     """An object's name for the report, with its namespace if it has one."""
     return f"{one['Namespace']}/{one.get('Path') or one['ID']}" if one.get("Namespace") else str(one["Name"])
 
 
-def is_active(job: Json) -> bool:
+def is_active(job: objects.Job) -> bool:
     """Whether a job is at work in the source. Starting a finished batch job would repeat its work."""
     return not job.get("Stop") and not (job.get("Status") == "dead" and job.get("Type") in ("batch", "sysbatch"))
 
 
-def _content(value: Any) -> Any:
+def _content(value: object) -> object:
     """An object without hashes and empty structures, which clusters write in different ways."""
     if isinstance(value, list):
         return [_content(one) for one in value]
@@ -87,10 +90,17 @@ class Target:
     start: bool
     overwrite: bool
 
-    def copy(self, kind: str, one: Json) -> Outcome:
+    def copy(self, kind: str, one: Mapping[str, object]) -> Outcome:
         """Copy one object. Raises: OrchError if the cluster is unreachable, since no other object would fare better."""
+        return self._attempt(kind, one, lambda: self._object(kind, one))
+
+    def copy_job(self, job: SourceJob) -> Outcome:
+        """As `copy`, for a job."""
+        return self._attempt("job", job, lambda: self._job(job))
+
+    def _attempt(self, kind: str, one: Mapping[str, object], copy: Callable[[], str]) -> Outcome:
         try:
-            return Outcome(kind, name_of(one), self._job(one) if kind == "job" else self._object(kind, one))
+            return Outcome(kind, name_of(one), copy())
         except OrchError as error:
             if not has_responded(error) or isinstance(error, NoLeader):
                 raise
@@ -101,19 +111,19 @@ class Target:
                 reason = "ACLs are disabled in orch; enable them with `orch up -acl`"
             return Outcome(kind, name_of(one), FAILED, reason)
 
-    def _get(self, where: str, namespace: str | None) -> Json | None:
+    def _get(self, request: Request[T]) -> T | None:
         try:
-            return dict(self.client.get(where, namespace=namespace).data)
+            return request.send(self.client)
         except NotFound:
             return None
 
-    def _object(self, kind: str, one: Json) -> str:
+    def _object(self, kind: str, one: Mapping[str, object]) -> str:
         how, namespace = _KINDS[kind], one.get("Namespace")
         wanted = {name: one[name] for name in how.fields if name in one}
         if kind == "variable" and not wanted.get("Items"):
             return UNCHANGED  # only a lock, which its holder acquires again
-        known = self._get(how.read(one), namespace)
-        where, params = how.write or how.read(one), {}
+        key = one.get("Path") or one["Name"]
+        known = self._get(how.read(key, namespace=namespace))
         if known is not None:
             if _content({name: known.get(name) for name in wanted}) == _content(wanted):
                 return UNCHANGED
@@ -121,23 +131,25 @@ class Target:
             if not self.overwrite and not (is_built_in and known["CreateIndex"] == known["ModifyIndex"]):
                 return DIFFERS
             if kind == "ACL role":
-                wanted["ID"], where = known["ID"], path("acl", "role", known["ID"])
-        if kind == "variable":
-            params = {"cas": known["ModifyIndex"] if known else 0}
-        self.client.put(where, wanted, namespace=namespace, **params)
+                key = wanted["ID"] = known["ID"]
+        if kind == "ACL role" and known is None:
+            api.put_acl_role(wanted).send(self.client)
+        else:
+            check = {"cas": known["ModifyIndex"] if known else 0} if kind == "variable" else {}
+            how.write(key, wanted, namespace=namespace, **check).send(self.client)
         return CREATED if known is None else UPDATED
 
-    def _job(self, source: Json) -> str:
+    def _job(self, source: SourceJob) -> str:
         """A job that runs in the target is never stopped."""
-        where, namespace = path("job", source["ID"]), source["Namespace"]
-        known = self._get(where, namespace)
+        id, namespace = source["ID"], source["Namespace"]
+        known = self._get(api.get_job(id, namespace=namespace))
         is_stopped = known is None or known["Stop"]
         job = {**portable(source), "Stop": is_stopped}
         starts = is_stopped and self.start and is_active(source)
         result = STARTED if starts else CREATED
         if known is not None:
-            plan = self.client.put(f"{where}/plan", {"Job": job, "Diff": True}, namespace=namespace).data
-            is_same = plan["Diff"]["Type"] == "None"
+            plan = api.put_job_plan(id, {"Job": job, "Diff": True}, namespace=namespace).send(self.client)
+            is_same = plan["Diff"] is not None and plan["Diff"]["Type"] == "None"
             if not is_same and not self.overwrite:
                 return DIFFERS
             if is_same and not starts:
@@ -149,5 +161,5 @@ class Target:
             "EnforceIndex": True,
             "JobModifyIndex": known["JobModifyIndex"] if known else 0,
         }
-        self.client.put("/v1/jobs", request, namespace=namespace)
+        api.put_jobs(request, namespace=namespace).send(self.client)
         return result

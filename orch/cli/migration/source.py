@@ -4,36 +4,51 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, TypeVar, final
 
 from orch.cli.failure import Failure, said
-from orch.cli.lookup import path
+from orch.client import api, objects
+from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.errors import Forbidden, NotFound, OrchError
-from orch.model.values import Json
 
+T = TypeVar("T")
+Listed = TypeVar("Listed", bound=Mapping[str, object])
 Progress = Callable[[str, int, int], None]
 """Receives what is being done, and how many of how many objects are done."""
 
 PAGE_SIZE: Final = 100
 BUILT_IN_POOLS: Final = ("default", "all")
-NOT_COPIED: Final = {
-    "ACL tokens": ("/v1/acl/tokens", {}),
-    "auth methods": ("/v1/acl/auth-methods", {}),
-    "binding rules": ("/v1/acl/binding-rules", {}),
-    "CSI volumes": ("/v1/volumes", {"type": "csi", "namespace": "*"}),
-    "dynamic host volumes": ("/v1/volumes", {"type": "host", "namespace": "*"}),
+NOT_COPIED: Final[Mapping[str, Request[Sequence[object]]]] = {
+    "ACL tokens": api.get_acl_tokens(),
+    "auth methods": api.get_acl_auth_methods(),
+    "binding rules": api.get_acl_binding_rules(),
+    "CSI volumes": api.get_volumes(type="csi", namespace="*"),
+    "dynamic host volumes": api.get_volumes(type="host", namespace="*"),
 }
 """Objects with secrets that the API does not return, or with data on the old nodes."""
+
+if TYPE_CHECKING:
+
+    class SourceJob(objects.Job):
+        """A job, with the file that it was submitted as, if the source has kept that."""
+
+        Submission: objects.JobSource | None
 
 
 @dataclass
 class Inventory:
-    """What the source holds. `objects` is by kind, in the order in which the kinds depend on each other."""
+    """What the source holds. `others` is by kind, in the order in which the kinds depend on each other."""
 
-    objects: dict[str, list[Json]] = field(default_factory=dict)
+    others: dict[str, Sequence[Mapping[str, object]]] = field(default_factory=dict)
+    jobs: list[SourceJob] = field(default_factory=list)
     not_copied: dict[str, int] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """The number of objects by kind."""
+        return {kind: len(found) for kind, found in self.others.items()} | {"job": len(self.jobs)}
 
 
 def signing_keys(client: Client) -> frozenset[str]:
@@ -69,20 +84,20 @@ class Source:
         """
         try:
             self._check_access()
-            objects = self._objects(namespace, job_ids, with_secrets=with_secrets)
-            counts = {name: len(self._list(where, **params)) for name, (where, params) in NOT_COPIED.items()}
+            others, jobs = self._objects(namespace, job_ids, with_secrets=with_secrets)
+            counts = {name: len(self._list(request)) for name, request in NOT_COPIED.items()}
         except OrchError as error:
             if isinstance(error, Failure):
                 raise
             raise Failure(f"Error: cannot read the source cluster: {said(error)}") from error
-        return Inventory(objects, {name: count for name, count in counts.items() if count}, self._warnings)
+        return Inventory(others, jobs, {name: count for name, count in counts.items() if count}, self._warnings)
 
     def _check_access(self) -> None:
         """Lists silently omit what a token may not read, so anything but a management token gets a warning."""
-        if not isinstance(self._client.get("/v1/regions").data, list):
+        if not isinstance(api.get_regions().send(self._client), list):
             raise Failure(f"{self._client.address} is not the HTTP API of a Nomad cluster")
         try:
-            token = self._client.get("/v1/acl/token/self").data
+            token = api.get_acl_token_self().send(self._client)
         except OrchError as error:
             if "ACL support disabled" in str(error):
                 return
@@ -94,40 +109,41 @@ class Source:
         if token["Type"] != "management" and token["AccessorID"] != "acls-disabled":
             self._warnings.append("The source token is not a management token: what it cannot read is left out.")
 
-    def _objects(self, namespace: str, job_ids: Sequence[str], *, with_secrets: bool) -> dict[str, list[Json]]:
-        namespaces = [one for one in self._list("/v1/namespaces") if namespace in ("*", one["Name"])]
+    def _objects(
+        self, namespace: str, job_ids: Sequence[str], *, with_secrets: bool
+    ) -> tuple[dict[str, Sequence[Mapping[str, object]]], list[SourceJob]]:
+        namespaces = [one for one in self._list(api.get_namespaces()) if namespace in ("*", one["Name"])]
         if not namespaces and namespace != "*":
             raise Failure(f'The source cluster has no namespace "{namespace}"')
-        jobs = [one for one in self._list("/v1/jobs", namespace=namespace) if not one.get("ParentID")]
+        jobs = [one for one in self._list(api.get_jobs(namespace=namespace)) if not one.get("ParentID")]
         if unknown := sorted(set(job_ids) - {one["ID"] for one in jobs}):
             raise Failure(f'The source cluster has no job "{unknown[0]}"; periodic and dispatched runs are not copied')
         jobs = [one for one in jobs if not job_ids or one["ID"] in job_ids]
-        variables = self._list("/v1/vars", namespace=namespace)
+        variables = self._list(api.get_vars(namespace=namespace))
         return {
-            "node pool": [one for one in self._list("/v1/node/pools") if one["Name"] not in BUILT_IN_POOLS],
-            "quota": self._list("/v1/quotas"),
+            "node pool": [one for one in self._list(api.get_node_pools()) if one["Name"] not in BUILT_IN_POOLS],
+            "quota": self._list(api.get_quotas()),
             "namespace": namespaces,
-            "ACL policy": self._each("ACL policies", self._list("/v1/acl/policies"), self._policy),
-            "ACL role": self._list("/v1/acl/roles"),
+            "ACL policy": self._each("ACL policies", self._list(api.get_acl_policies()), self._policy),
+            "ACL role": self._list(api.get_acl_roles()),
             "variable": self._each("variables", variables, self._variable) if with_secrets else variables,
-            "job": self._each("jobs", jobs, self._job),
-        }
+        }, self._each("jobs", jobs, self._job)
 
-    def _list(self, where: str, **params: str) -> list[Json]:
+    def _list(self, request: Request[Sequence[T]]) -> list[T]:
         """All pages of a list; empty if the cluster lacks the feature or the token may not list."""
         try:
-            return list(self._pages(where, params))
+            return list(self._pages(request))
         except Forbidden:
-            self._warnings.append(f"The source token may not list {where}.")
+            self._warnings.append(f"The source token may not list {request.path}.")
         except OrchError as error:
             if not is_absent_feature(error):
                 raise
         return []
 
-    def _pages(self, where: str, params: Mapping[str, str]) -> Iterator[Json]:
-        token, seen = "", set[str]()
+    def _pages(self, request: Request[Sequence[T]]) -> Iterator[T]:
+        where, token, seen = request.path, "", set[str]()
         while True:
-            found, meta = self._client.get(where, per_page=PAGE_SIZE, next_token=token or None, **params)
+            found, meta = self._client.get(where, per_page=PAGE_SIZE, next_token=token or None, **request.params)
             if not isinstance(found, list | None):
                 raise Failure(f"The source cluster's response to {where} is not a list")
             yield from found or ()
@@ -137,7 +153,7 @@ class Source:
                 raise Failure(f"The source cluster repeats a page of {where}: does a proxy drop the query string?")
             seen.add(token)
 
-    def _each(self, what: str, stubs: Sequence[Json], read: Callable[[Json], Json]) -> list[Json]:
+    def _each(self, what: str, stubs: Sequence[Listed], read: Callable[[Listed], T]) -> list[T]:
         found = []
         for number, stub in enumerate(stubs, 1):
             try:
@@ -150,18 +166,17 @@ class Source:
             self._progress(f"Reading {what}", number, len(stubs))
         return found
 
-    def _policy(self, stub: Json) -> Json:
-        return dict(self._client.get(path("acl", "policy", stub["Name"])).data)
+    def _policy(self, stub: objects.ACLPolicyListStub) -> objects.ACLPolicy:
+        return api.get_acl_policy(stub["Name"]).send(self._client)
 
-    def _variable(self, stub: Json) -> Json:
-        return dict(self._client.get(path("var", *stub["Path"].split("/")), namespace=stub["Namespace"]).data)
+    def _variable(self, stub: objects.VariableMetadata) -> objects.Variable:
+        return api.get_var(stub["Path"], namespace=stub["Namespace"]).send(self._client)
 
-    def _job(self, stub: Json) -> Json:
-        """The job, with the file that it was submitted as, if the source has kept that."""
-        where, namespace = path("job", stub["ID"]), stub["Namespace"]
-        job = self._client.get(where, namespace=namespace).data
+    def _job(self, stub: objects.JobListStub) -> SourceJob:
+        id, namespace = stub["ID"], stub["Namespace"]
+        job = api.get_job(id, namespace=namespace).send(self._client)
         try:
-            submission = self._client.get(f"{where}/submission", namespace=namespace, version=job["Version"]).data
+            submission = api.get_job_submission(id, namespace=namespace, version=job["Version"]).send(self._client)
         except NotFound:
             submission = None
         return {**job, "Submission": submission}

@@ -6,15 +6,15 @@ import importlib.util
 import os
 import sys
 from pathlib import Path
-from typing import Any
 
+from .plan import Plan
 from .standin import IN_CALL
 
 STANDIN = "lib/standin"
 """The directory with the module `orch` for a task that has no orch."""
 
 
-def run_calls(plan: dict[str, Any], local: Path) -> int:
+def run_calls(plan: Plan, local: Path) -> int:
     """Make calls until the run has none left; returns the task's exit code."""
     # Before the user's modules can shadow those of the standard library. Windows has no worker.
     from .worker import Worker  # type: ignore[attr-defined, unused-ignore]

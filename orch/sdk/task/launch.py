@@ -8,9 +8,9 @@ import shutil
 import sys
 import zipfile
 from pathlib import Path
-from typing import Any
 
 from . import environment
+from .plan import Plan
 from .runner import INPUT
 
 
@@ -23,8 +23,8 @@ def main(local: Path) -> int:
     return start(plan, local)
 
 
-def start(plan: dict[str, Any], local: Path) -> int:
-    """The plan has `script` (arguments of the interpreter), `command`, or else calls."""
+def start(plan: Plan, local: Path) -> int:
+    """Prepare the environment, and start what the plan names."""
     environment.make_home(local, is_private=bool(plan.get("ray")))
     for path in plan.get("writable", ()):
         if not os.access(path, os.W_OK):
@@ -64,7 +64,7 @@ def start(plan: dict[str, Any], local: Path) -> int:
         return cannot_start(command, error)
 
 
-def _interpreter(plan: dict[str, Any], local: Path) -> str:
+def _interpreter(plan: Plan, local: Path) -> str:
     """The interpreter that has the run's packages."""
     python = sys.executable
     environment.prefer(python)

@@ -24,7 +24,7 @@ TRACKER_POSITIONS = {"_make_skeleton_class": 4, "_make_skeleton_enum": 5}
 """cloudpickle's class constructors, and which argument identifies the class across processes."""
 
 
-def namespace(module: str) -> dict[str, Any]:
+def namespace(module: str) -> dict[str, object]:
     return vars(importlib.import_module(module))
 
 

@@ -50,7 +50,7 @@ def load(main: types.ModuleType) -> tuple[Callable[..., Any], Callable[[], Any] 
     return function, setup
 
 
-def restore(variables: dict[str, Any], name: str, literal: object, data: bytes) -> None:
+def restore(variables: dict[str, object], name: str, literal: object, data: bytes) -> None:
     """Give a module's variable the caller's value, unless the import itself has changed the variable here."""
     if not is_literal(variables.get(name), literal):
         return

@@ -12,6 +12,7 @@ from typing import Any
 
 assert sys.platform != "win32"
 
+from .plan import Plan  # noqa: E402
 from .process import RESULT, UNUSABLE, CallProcess  # noqa: E402
 from .runner import put, request, split  # noqa: E402
 
@@ -27,7 +28,7 @@ EXIT_SECONDS = 5.0
 
 
 class Worker:
-    def __init__(self, plan: dict[str, Any]) -> None:
+    def __init__(self, plan: Plan) -> None:
         self._retries, self._timeout, self._reuses = plan["retries"], plan["timeout"], plan["reuse"]
         self._process = CallProcess(self._tick, preloads=plan["calls"] > 1 and not self._reuses)
         self._claimed: deque[int] = deque()

@@ -3,53 +3,63 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from orch.cli.command import JSON, TEMPLATE, Call, Command, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag
 from orch.cli.hcl_file import read_source
-from orch.cli.lookup import path
 from orch.cli.render import pairs, table
-from orch.model.values import Json
+from orch.client import api
+from orch.client.request import Request
 
 
 class Kind(NamedTuple):
-    """One type of ACL object: its display name, API path, key field, and the fields of its list and detail views."""
+    """One type of ACL object: its name, key field, the fields of its list and detail views, and its requests."""
 
     noun: str
-    where: str
     key: str
     listed: tuple[str, ...]
     shown: tuple[str, ...]
+    list_all: Callable[[], Request[Sequence[Mapping[str, object]]]]
+    read: Callable[[str], Request[Mapping[str, object]]]
+    create: Callable[[object], Request[Mapping[str, object]]]
+    update: Callable[[str, object], Request[Mapping[str, object]]]
+    delete: Callable[[str], Request[None]]
 
 
-ROLE: Final = Kind("role", "role", "ID", ("ID", "Name", "Description", "Policies"),
-                   ("ID", "Name", "Description", "Policies", "CreateIndex", "ModifyIndex"))  # fmt: skip
-METHOD: Final = Kind("auth method", "auth-method", "Name", ("Name", "Type", "Default"),
+ROLE: Final = Kind("role", "ID", ("ID", "Name", "Description", "Policies"),
+                   ("ID", "Name", "Description", "Policies", "CreateIndex", "ModifyIndex"),
+                   api.get_acl_roles, api.get_acl_role, api.put_acl_role, api.put_acl_role_by_id,
+                   api.delete_acl_role)  # fmt: skip
+METHOD: Final = Kind("auth method", "Name", ("Name", "Type", "Default"),
                      ("Name", "Type", "TokenLocality", "TokenNameFormat", "MaxTokenTTL", "Default", "Config",
-                      "CreateIndex", "ModifyIndex"))  # fmt: skip
-RULE: Final = Kind("binding rule", "binding-rule", "ID", ("ID", "Description", "AuthMethod"),
+                      "CreateIndex", "ModifyIndex"),
+                     api.get_acl_auth_methods, api.get_acl_auth_method, api.put_acl_auth_method,
+                     api.put_acl_auth_method_by_name, api.delete_acl_auth_method)  # fmt: skip
+RULE: Final = Kind("binding rule", "ID", ("ID", "Description", "AuthMethod"),
                    ("ID", "Description", "AuthMethod", "Selector", "BindType", "BindName", "CreateIndex",
-                    "ModifyIndex"))  # fmt: skip
+                    "ModifyIndex"),
+                   api.get_acl_binding_rules, api.get_acl_binding_rule, api.put_acl_binding_rule,
+                   api.put_acl_binding_rule_by_id, api.delete_acl_binding_rule)  # fmt: skip
 
 
-def _fact(value: Any) -> object:
+def _fact(value: object) -> object:
     if isinstance(value, list):
         return ",".join(one.get("Name", "") if isinstance(one, dict) else str(one) for one in value)
     return json.dumps(value) if isinstance(value, dict) else "" if value is None else value
 
 
-def _show(call: Call, kind: Kind, thing: Json) -> None:
-    if not call.prints_data(thing):
-        call.say(pairs((name, _fact(thing.get(name))) for name in kind.shown))
+def _show(call: Call, kind: Kind, found: Mapping[str, object]) -> None:
+    if not call.prints_data(found):
+        call.say(pairs((name, _fact(found.get(name))) for name in kind.shown))
 
 
 def _lister(kind: Kind) -> Command:
     def list_all(call: Call) -> None:
         with call.trying(f"Error: cannot list the ACL {kind.noun}s"):
-            found = call.client.get(f"/v1/acl/{kind.where}s").data
+            found = call.send(kind.list_all())
         if call.prints_data(found):
             return
         rows: list[Sequence[object]] = [
@@ -66,9 +76,9 @@ def _reader(kind: Kind) -> Command:
     by_name = (switch("by-name", "Treat the argument as the role's name instead of its ID."),) if kind is ROLE else ()
 
     def info(call: Call) -> None:
-        parts = ("name", call.args[0]) if by_name and call.on("by-name") else (call.args[0],)
+        read = api.get_acl_role_name if by_name and call.on("by-name") else kind.read
         with call.trying(f"Error: cannot read the ACL {kind.noun}"):
-            found = call.client.get(path("acl", kind.where, *parts)).data
+            found = call.send(read(call.args[0]))
         _show(call, kind, found)
 
     info.__doc__ = f"Show one ACL {kind.noun}."
@@ -78,7 +88,7 @@ def _reader(kind: Kind) -> Command:
 def _deleter(kind: Kind) -> Command:
     def delete(call: Call) -> None:
         with call.trying(f"Error: cannot delete the ACL {kind.noun}"):
-            call.client.delete(path("acl", kind.where, call.args[0]))
+            call.send(kind.delete(call.args[0]))
         call.say(f'Deleted ACL {kind.noun} "{call.args[0]}"')
 
     delete.__doc__ = f"Remove an ACL {kind.noun}."
@@ -91,7 +101,7 @@ _FIELDS: Final[Mapping[str, Mapping[str, tuple[Flag, str]]]] = {
         "description": (option("description", "Free-text description of the role.", value="text"), "Description"),
         "policy": (option("policy", "ACL policy that the role grants. Repeatable.", (), "name"), "Policies"),
     },
-    "auth-method": {
+    "auth method": {
         "name": (option("name", "Name of the auth method.", value="name"), "Name"),
         "type": (option("type", "Type of the auth method: JWT or OIDC.", value="type"), "Type"),
         "max-token-ttl": (
@@ -114,7 +124,7 @@ _FIELDS: Final[Mapping[str, Mapping[str, tuple[Flag, str]]]] = {
             "Config",
         ),
     },
-    "binding-rule": {
+    "binding rule": {
         "description": (
             option("description", "Free-text description of the binding rule.", value="text"),
             "Description",
@@ -145,10 +155,10 @@ _FIELDS: Final[Mapping[str, Mapping[str, tuple[Flag, str]]]] = {
 NO_MERGE: Final = switch("no-merge", "Clear the fields that no flag names, instead of keeping their values.")
 
 
-def _given(call: Call, kind: Kind) -> dict[str, Any]:
+def _given(call: Call, kind: Kind) -> dict[str, object]:
     """The API fields that the given flags set."""
-    fields: dict[str, Any] = {}
-    for name, (_, field) in _FIELDS[kind.where].items():
+    fields: dict[str, object] = {}
+    for name, (_, field) in _FIELDS[kind.noun].items():
         if not call.has(name):
             continue
         value = call.parsed.flags[name]
@@ -164,10 +174,9 @@ def _given(call: Call, kind: Kind) -> dict[str, Any]:
     return fields
 
 
-def _before(call: Call, kind: Kind, where: str) -> Json:
+def _before(call: Call, kind: Kind) -> Mapping[str, object]:
     """The base of an update: the stored object, or only its key with -no-merge."""
-    found: Json = {kind.key: call.args[0]} if call.on(NO_MERGE.name) else call.client.get(where).data
-    return found
+    return {kind.key: call.args[0]} if call.on(NO_MERGE.name) else call.send(kind.read(call.args[0]))
 
 
 def _writer(kind: Kind, *, is_new: bool) -> Command:
@@ -178,13 +187,13 @@ def _writer(kind: Kind, *, is_new: bool) -> Command:
         if not request:
             raise Failure("Pass at least one flag with a field to set")
         with call.trying(f"Error: cannot {verb} the ACL {kind.noun}"):
-            where = path("acl", kind.where) if is_new else path("acl", kind.where, call.args[0])
-            before = _before(call, kind, where) if call.args else {}
-            stored = call.client.put(where, {**before, **request}).data
+            stored = call.send(
+                kind.create(request) if is_new else kind.update(call.args[0], {**_before(call, kind), **request})
+            )
         _show(call, kind, stored)
 
     write.__doc__ = f"{'Add' if is_new else 'Change'} an ACL {kind.noun}."
-    flags = [*(flag for flag, _ in _FIELDS[kind.where].values()), *(() if is_new else (NO_MERGE,))]
+    flags = [*(flag for flag, _ in _FIELDS[kind.noun].values()), *(() if is_new else (NO_MERGE,))]
     takes = (0, 0) if is_new else (1, 1)
     usage = "[options]" if is_new else f"[options] <{kind.key}>"
     return command(usage, *flags, JSON, TEMPLATE, takes=takes)(write)

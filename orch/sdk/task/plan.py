@@ -1,0 +1,26 @@
+"""`plan.json` of a run's input: what the submitting program asks the task to do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypedDict
+
+
+class Plan(TypedDict, total=False):
+    """A plan has `script` (arguments of the interpreter), `command`, or else `calls` of a function."""
+
+    script: list[str]
+    command: list[str]
+    calls: int
+    workers: int
+    paths: Sequence[str]
+    timeout: float | None
+    reuse: bool
+    retries: int
+    python: str
+    pip: Sequence[str]
+    requirements: Sequence[str]
+    project: str
+    writable: list[str]
+    nodes: int
+    ray: bool
