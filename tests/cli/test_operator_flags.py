@@ -15,6 +15,7 @@ from tests.cli.conftest import Ran, Run
 from tests.cli.test_disk_state import server  # noqa: F401
 from tests.support.cluster import local_cluster, until
 from tests.support.regions import local_regions
+from tests.support.wait import TIMEOUT
 
 pytestmark = pytest.mark.extended
 Command = Callable[..., Awaitable[Ran]]
@@ -44,8 +45,9 @@ async def test_peers(orch: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPa
         assert (await orch("operator", "autopilot", "set-config", "-server-stabilization-time=0s")).code == 0
         assert (await orch("operator", "raft", "add-peer", "-host=h4", "-non-voting")).code == 0
         assert (await orch("operator", "raft", "add-peer", "-host=h5")).code == 0
-        while (await peers()).get("5", ["false"])[-1] != "true":  # autopilot has had its turn
-            continue
+        async with asyncio.timeout(TIMEOUT):
+            while (await peers()).get("5", ["false"])[-1] != "true":  # autopilot has had its turn
+                await asyncio.sleep(0.2)  # the pause between two polls
         assert (await peers())["4"][2] == "false"
         assert (await orch("operator", "raft", "promote-peer", "-peer-id=4")).code == 0
         assert (await peers())["4"][2] == "true"

@@ -34,9 +34,12 @@ sed "s/$J/$J-p/; s/\"true\"/\"exit 7\"/; s/^driver.*/&\nrestart { attempts = 0 }
 sed 's/^type.*/&\nreschedule { attempts = 0 }/' | quiet run -;
 """
 _HELD: Final = """
-echo 'touch held; until [ -e end ]; do sleep 0.2; done' >hold; n var lock -shell=false $J sh hold &>/dev/null &
+echo 'touch held; until [ -e end ]; do sleep 0.2; done' >hold
+n var lock -ttl 10m -shell=false $J sh hold &>/dev/null &
 eventually test -e held; trap 'touch end; wait' EXIT;
 """
+_OTHER_NODE: Final = NODES + "X=$Nb R=r2; if is r2 client/metadata .Meta.rack; then X=$Na R=r1; fi;"
+"""The node `$X` in the rack `$R`, which is not the node of the agent that responds."""
 _LOCK_OF: Final = """echo 'curl -s -H "X-Nomad-Token: $NOMAD_TOKEN" --noproxy "*" $NOMAD_ADDR/v1/var/$J/a' >show;"""
 _FOLLOW: Final = """
 gone() { ! kill -0 $1; }; end() { kill $(pgrep -P $1) 2>/dev/null; wait; };
@@ -139,12 +142,16 @@ OPTIONS: Final = {
         "n job logs [-stdout] $J": hides("error-g", "out-g"),
         "n job logs [-stderr] $J": hides("out-g", "error-g"),
         "n job logs [-group h] $J": hides("out-g", "out-h"),
-        "code alloc port-forward -job [-group none] $J no-port": "of group none",
+        "code alloc port-forward -job [-group none] $J": "of group none",
+    }),
+    "sessions": (_GROUPS, {
         "echo typed | n job action -job $J -group g -task main [-i=false] read": hides("typed", "end-g"),
         "echo | n job action -job $J -group g -task main [-t] read": own("/dev/pts"),
         "echo | n alloc exec [-t] $Ag tty; :": own("/dev/pts"),
         "printf %%. | n job action -job $J -group g -task main -t [-e %] slow": own(hides("late", "")),
         "printf %%. | n alloc exec -t [-e %] $Ag sh -c 'sleep 3; echo late'": own(hides("late", "")),
+    }),
+    "restarts_of_groups": (_GROUPS, {
         "n job restart -yes -verbose [-group h] $J": hides("$Ag", "$Ah"),
         "code job restart [-on-error fail] -group h $J": own("(^| )0$"),
         "code job restart -on-error fail [-batch-wait ask] $J": own("next batch"),
@@ -164,9 +171,9 @@ OPTIONS: Final = {
     "passing": (CHECKED + "eventually is 1 service/$J length;", {
         "n service info -verbose [-passing] $J": hides("$A"),
     }),
-    "node_meta": (NODES, {
-        "n node meta read -t '{{.Meta.rack}}' [-node-id $Nb]; :": "^r2$",
-        "quiet node meta apply [-node-id $Nb] $J=1; api client/metadata?node_id=$Nb .Meta.$J": "^1$",
+    "node_meta": (_OTHER_NODE, {
+        "n node meta read -t '{{.Meta.rack}}' [-node-id $X]": "^$R$",
+        "quiet node meta apply [-node-id $X] $J=1; api client/metadata?node_id=$X .Meta.$J": "^1$",
     }),
     "variables": (_LOCK_OF + "quiet var put $J a=1;", {
         "n var init [-quiet] $RANDOM; echo end": "^end$",
@@ -192,7 +199,7 @@ OPTIONS: Final = {
         f"n acl auth-method create {NEW_METHOD} [-token-name-format own] -t '{{{{.TokenNameFormat}}}}'": "own",
         "code acl auth-method update [-type OIDC] -token-locality local $J": "(^| )1$",
         "code acl auth-method update [-no-merge] -token-locality local $J": own("(^| )1$"),
-        "code acl auth-method update [-name other] -token-locality local $J": own("other"),
+        "code acl auth-method update [-name other] -token-locality local $J": own("name in the body"),
         "n acl binding-rule create -auth-method $J -bind-type role -bind-name a [-description own]": "own",
         "n acl binding-rule update -description d [-selector 'own in list.a'] $B": "own in",
         "code acl binding-rule update -description d [-auth-method other] $B": own("other"),
@@ -242,9 +249,7 @@ OPTIONS: Final = {
             hides("WrappedKeys.:.[{]", "KeyID")
         ),
     }),
-    "debug_logs": (NODES + "quiet run batch.hcl; X=$(api job/$J .CreateIndex);", {
-        "rm -f a; quiet operator debug -output a -duration 2s -interval 1s -event-topic Job:$J [-event-index $X];"
-        "tar xOf a --wildcards '*/events.json'": own("JobRegistered"),
+    "debug_logs": (NODES, {
         "n operator debug -output $RANDOM [-node-id $Na]": own(hides("node-b", "node-a")),
         "n operator debug -output $RANDOM [-node-class large]": own(hides("node-a", "node-b")),
         "n operator debug -output $RANDOM [-max-nodes 1] | grep -c node-": own(Effect("^1$", "^2$")),
@@ -276,6 +281,10 @@ DISRUPTIVE_OPTIONS: Final = {
         f"{_DRAIN} [-ignore-system] $Na; api node/$Na .DrainStrategy.IgnoreSystemJobs": "true$",
         f"{_DRAIN} [-force] $Na; eventually eval 'is stop allocation/$A .DesiredStatus ||"
         " is 3600000000000 node/$Na .DrainStrategy.Deadline'; api allocation/$A .DesiredStatus": "stop$",
+    }),
+    "recent_events": ("quiet run batch.hcl; X=$(api job/$J '.CreateIndex + 1');", {  # other rows would evict them
+        "rm -f a; quiet operator debug -output a -duration 2s -interval 1s -event-topic Job:$J [-event-index $X];"
+        "tar xOf a --wildcards '*/events.json'": own(hides("JobRegistered")),
     }),
     "settings": (ACL + "quiet var put $J a=1; quiet operator snapshot save s;", {
         "quiet operator scheduler set-config -memory-oversubscription=false [-scheduler-algorithm spread];"

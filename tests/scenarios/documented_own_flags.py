@@ -10,7 +10,7 @@ from tests.scenarios.documented_effects import hides
 from tests.scenarios.documented_families import JOB, NODES
 
 _SETTINGS: Final = {
-    "-cpus 3": ".Resources.Cores == 3 or .Orch.CPUs == 3",
+    "-cpus 3": ".Resources.Cores == 3",
     "-gpus 2": ".Resources.Devices[0].Count == 2",
     "-memory 77MiB": ".Resources.MemoryMB == 77",
     "-env A=own": '.Env.A == "own"',
@@ -47,7 +47,9 @@ _ONLY_RUN: Final = {
 }
 _POOL: Final = {"-node-pool $J": ".NodePool == env.J"}
 _NAMESPACE: Final = """
-echo "node_pool \\"$J\\" {}" | quiet node pool apply -; quiet namespace apply $J; export NOMAD_NAMESPACE=$J HIDDEN=a
+echo "node_pool \\"$J\\" {}" | quiet node pool apply -
+jq -n '{Name: env.J, Policy: {MaxMinRunDuration: 3600000000000}}' | quiet namespace apply -json -
+export NOMAD_NAMESPACE=$J HIDDEN=a
 quiet webhook apply -url $NOMAD_ADDR $J; mkdir work; cd work;
 """
 """A namespace and an empty node pool, in which a run stays queued."""
@@ -92,19 +94,19 @@ OWN_OPTIONS: Final = {
         f'echo "{_IMPORT}" | n shell {_OFFLINE} [-requirements needs]; :': "imported",
         f"n shell {_OFFLINE} [-project other]; :": "other",
     }),
-    "webhooks": ("echo own-secret-of-enough-length >secret;", {
+    "webhooks": ("echo whsec_$(openssl rand -base64 24) >secret;", {
         "n webhook apply -url $NOMAD_ADDR [-secret-file secret] $J-$RANDOM": hides("Signing secret", "Applied"),
         "quiet webhook apply -url $NOMAD_ADDR [-format slack] $J;"
         "api webhooks '.[] | select(.Name == env.J).Format'": "slack",
     }),
     "reports": (JOB + NODES, {
         "n usage [-daily]": "Date",
-        "n ray-env [-short-health-checks]": hides("health_check", "export"),
+        "n ray-env [-short-health-checks]": "health_check_timeout_ms=10000",
         "n job status [-force-color] $J | cat -v": r"\^..1m",
     }),
     "simulator": ("", {
         "n sim -world raft -seconds 1 [-seed 1]": "earlier lines",
-        "n sim -seed 1 [-world raft] | head -1": "^Raft|^Options",
+        "n sim -seed 1 [-world raft] | head -1": "election_ticks",
         "n sim -world raft -seed 1 [-verbose]": hides("earlier lines"),
         "n sim -world raft -seed 1 [-svg a.svg] >/dev/null; cat a.svg; :": "<svg",
         "n sim -world raft -seconds 1 [-mutants] none": "0 of 0 injected",

@@ -46,3 +46,34 @@ def test_a_host_drains_on_the_configured_signal_and_takes_its_flags() -> None:
 
         start("third")
         wait_until(lambda: node().get("SchedulingEligibility") == "eligible", "the node to accept work again")
+
+
+def test_a_second_signal_ends_the_wait_for_the_drain() -> None:
+    with agents("a") as (cluster, _):
+        config, log = cluster.home / "a.hcl", cluster.home / "a.log"
+        cluster.running["a"].terminate()
+        assert cluster.running["a"].wait(180) == 0
+        config.write_text(config.read_text() + DRAIN.replace("5m", "1h"))
+        cluster.start("a")
+        wait_until(lambda: cluster.is_healthy("a"), "the agent with the drain block", timeout=240)
+
+        file = cluster.home / "batch"
+        task = {"Name": "t", "Driver": "raw_exec", "Resources": {"CPU": 20, "MemoryMB": 32},
+                "Config": {"command": "/bin/sh", "args": ["-c", f"echo $$ >{file}; exec sleep 3000"]}}  # fmt: skip
+        job = {"ID": "stays", "Type": "batch", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
+        wait_until(lambda: cluster.api("a", "jobs", {"Job": job}), "the batch job, which stays until the deadline")
+        pid = int(wait_until(lambda: file.exists() and file.read_text(), "the batch task"))
+
+        def node() -> dict[str, str]:
+            return (cluster.api("a", "nodes") or [{}])[0]
+
+        cluster.running["a"].terminate()
+        wait_until(lambda: node().get("Drain"), "the drain")
+        assert cluster.running["a"].poll() is None
+        cluster.running["a"].send_signal(signal.SIGINT)
+        assert cluster.running["a"].wait(180) == 0
+        assert "the drain did not finish" in log.read_text() and pid in cluster.pids("a")
+
+        cluster.start("a")
+        wait_until(lambda: node().get("SchedulingEligibility") == "eligible", "the node to accept work", timeout=150)
+        assert not node()["Drain"] and pid in cluster.pids("a")
