@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Mapping
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from orch.model.alloc import Allocation
 from orch.model.record import Record
@@ -30,7 +30,7 @@ class Registration(Record):
 
     alloc_id: str = ""
     task: str = ""
-    body: Mapping[str, object] = {}
+    body: Mapping[str, Any] = {}
     """The service definition, with its checks."""
     token: str = ""
     """The token from the service's login; "" means the node's token."""

@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from orch.model.alloc import Allocation
+from orch.model.codec import pack, unpack
 from orch.model.service import Service, ServiceCheck
-from orch.runtime.consul.records import attributes, check_body, is_current, service_body, service_id
+from orch.runtime.consul.records import Registration, attributes, check_body, is_current, service_body, service_id
 
 ALLOC = Allocation(id="a1", name="j.g[0]", job_id="j", task_group="g")
 PLACE = ("10.0.0.1", 80)
@@ -102,3 +103,8 @@ def test_envoys_port_and_its_tls_are_chosen_together(
 ) -> None:
     found = attributes({"Config": {}, "DebugConfig": debug}, "default", has_ca)
     assert (found["consul.grpc"], "consul.grpc_tls" in found) == (port, has_tls)
+
+
+def test_a_stored_registration_keeps_every_field_of_its_definition() -> None:
+    row = Registration(alloc_id="a", body={"ID": "web", "Port": 80, "Checks": [{"CheckID": "c", "Newer": [1]}]})
+    assert unpack(pack(row), Registration) == row
