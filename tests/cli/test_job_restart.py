@@ -77,14 +77,14 @@ def test_errors_and_a_lost_leader(start: Start, run: Run, tmp_path: Path, monkey
     for flags, text in (("-task x", 'no task "x"'), ("-group x", 'no group "x"'), ("-batch-wait x", "-batch-wait")):
         ran = run("job", "restart", "-yes", *flags.split(), "again")
         assert (ran.code, text in ran.err, lines(tmp_path)) == (1, True, [])
-    get, failures = Client.get, [NoLeader()] * 2
+    request, failures = Client.request, [NoLeader()] * 2
 
-    def unreliable(self: Client, path: str, **params: Any) -> Any:
+    def unreliable(self: Client, method: str, path: str, body: Any, params: Any) -> Any:
         if params.get("index") and failures:
             raise failures.pop()
-        return get(self, path, **params)
+        return request(self, method, path, body, params)
 
-    monkeypatch.setattr(Client, "get", unreliable)
+    monkeypatch.setattr(Client, "request", unreliable)
     assert (run("job", "restart", "-yes", "again").code, failures) == (0, [])
     assert run("node", "eligibility", "-disable", "-self").code == 0
     try:

@@ -118,16 +118,16 @@ def test_a_program_that_ignores_signals_is_killed(lock: Lock, signals: tuple[str
     ],
 )
 def test_renewals_fail(run: Run, monkeypatch: Any, tmp_path: Path, errors: list[Any], script: str, code: int) -> None:
-    put, left = Client.put, list(errors)
+    request, left = Client.request, list(errors)
 
-    def unreliable(self: Client, path: str, *body: Any, **params: Any) -> Any:
-        if path.endswith("lock-renew"):
+    def unreliable(self: Client, method: str, path: str, body: Any, params: Any) -> Any:
+        if params.get("lock-renew"):
             if left:
                 raise left.pop()
             Path("renewed").touch()
-        return put(self, path, *body, **params)
+        return request(self, method, path, body, params)
 
-    monkeypatch.setattr(Client, "put", unreliable)
+    monkeypatch.setattr(Client, "request", unreliable)
     monkeypatch.setattr("orch.cli.commands.var_lock.RETRY_PAUSE", 0.05)
     monkeypatch.setattr("orch.cli.commands.var_lock.Lease", lambda ttl, sent: Lease(2.0, sent))
     assert run("var", "lock", f"renewals/{code}", "@items.hcl", "sh", "-c", script).code == code

@@ -1,10 +1,13 @@
 """While the archive fails, nodes keep what the servers cannot, and every loss is reported."""
 
-from types import SimpleNamespace
+from io import StringIO
 
 import pytest
 
 from orch.cli.attention import show_cluster
+from orch.cli.command import COMMON, Call
+from orch.cli.flags import parse
+from orch.cli.terminal import Output
 from orch.model.values import DAY
 from orch.runtime.fs import gc, spool
 from orch.state.job_history import histories, saved_allocs
@@ -26,11 +29,11 @@ def spooled(world):
 
 def attention(world):
     """`orch status` has the list only on a terminal."""
-    lines = []
-    call = SimpleNamespace(client=world.client, program="orch", say=lambda text="": lines.append(text), bold=str)
-    call.title = call.say
+    printed = StringIO()
+    call = Call("status", parse(COMMON, ()), stdout=Output(printed))
+    call.client = world.client
     show_cluster(call, [], [])
-    return "\n".join(lines)
+    return printed.getvalue()
 
 
 @pytest.mark.parametrize("limit", ["max_pending_mb", "max_stored_bytes", "disk"])
