@@ -6,6 +6,7 @@ import threading
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import orch
@@ -141,7 +142,13 @@ class Workload:
 
         cluster = orch.connect(self._hosts.url(host), tls=self._hosts.tls)
         function = orch.function(cpu=20, memory=128, retries=3, cluster=cluster)(square)
-        job = function.map(range(CALLS), max_parallel=2)
+
+        def submit() -> Any:
+            with suppress(orch.SystemFailure):  # the leader may still be changing for this round
+                return function.map(range(CALLS), max_parallel=2)
+
+        if not (job := until(submit, 30)):
+            raise TimeoutError(f"host {host} accepts no map")
         self._maps.append(threading.Thread(target=collect, name=label, daemon=True))
         self._maps[-1].start()
 

@@ -196,29 +196,32 @@ class Replica:
         Raises: NoLeader when no leader confirms it in time.
         """
         deadline = asyncio.get_running_loop().time() + timeout
-        while (index := await self._confirmed_index()) is None:
-            if asyncio.get_running_loop().time() > deadline:
-                raise NoLeader
+        index = await self._confirmed_index(deadline)
         while self.core.status().applied < index:
             if asyncio.get_running_loop().time() > deadline:
                 raise NoLeader
             await self.changed(READ_RETRY_SECONDS)
 
-    async def _confirmed_index(self) -> int | None:
-        """Ask the leader once for its commit index; None without a response."""
-        self._next_read += 1
-        context = b"%d.%d" % (self.core.config.id, self._next_read)
-        waiter = self._reads[context] = asyncio.get_running_loop().create_future()
+    async def _confirmed_index(self, deadline: float) -> int:
+        """Ask the leader for its commit index until it responds. A late response to an earlier attempt counts too."""
+        loop, contexts = asyncio.get_running_loop(), []
+        waiter: asyncio.Future[int] = loop.create_future()
         try:
-            if self.core.read_index(context) is not None:
-                await self.changed(NO_LEADER_SECONDS)
-                return None
-            self._work.set()
-            return await asyncio.wait_for(waiter, READ_RETRY_SECONDS)
-        except TimeoutError:
-            return None
+            while not waiter.done():
+                if loop.time() > deadline and contexts:
+                    raise NoLeader
+                self._next_read += 1
+                contexts.append(b"%d.%d" % (self.core.config.id, self._next_read))
+                self._reads[contexts[-1]] = waiter
+                if self.core.read_index(contexts[-1]) is not None:
+                    await self.changed(NO_LEADER_SECONDS)
+                else:
+                    self._work.set()
+                    await asyncio.wait((waiter,), timeout=READ_RETRY_SECONDS)
+            return waiter.result()
         finally:
-            del self._reads[context]
+            for context in contexts:
+                del self._reads[context]
 
     # --- writes --------------------------------------------------------------------------------------------------
 
