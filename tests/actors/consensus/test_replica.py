@@ -167,3 +167,20 @@ async def test_snapshots_come_early_only_while_they_are_cheap(
             if len(seen) == 2 or (pause and seen and number > 60):
                 break
         assert len(seen) == snapshots
+
+
+async def test_a_read_is_confirmed_by_a_response_that_comes_after_the_next_attempt(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with local_cluster(tmp_path, nodes=0, schedulers=0) as cluster:
+        replica, attempts = cluster.server.replica, []
+        read_index = replica.core.read_index
+
+        def delayed(context):
+            attempts.append(context)
+            return read_index(attempts[-2]) if len(attempts) > 1 else None
+
+        with monkeypatch.context() as patch:
+            patch.setattr(type(replica.core), "read_index", lambda core, context: delayed(context))
+            await replica.read_barrier(timeout=30)
+        assert len(attempts) > 1
