@@ -264,8 +264,8 @@ VERBOSE: Final = followers("verbose", f"(Monitoring|Following) evaluation .{UUID
     }),
     "verbose_of_plugins": (SNAPSHOTS, {
         "n plugin status [-verbose] $J": "$A",
-        "n volume snapshot create [-verbose] $J a": "$X",
-        "n volume snapshot list -plugin $J [-verbose]": "$X",
+        "n volume snapshot create [-verbose] $J a": "${X:0:30}",
+        "n volume snapshot list -plugin $J [-verbose]": "${X:0:30}",
     }),
     "verbose_of_the_cluster": ("", {
         "n server members [-verbose]": "Tags",
@@ -288,7 +288,7 @@ LISTS: Final = {
         r"""n node pool nodes -verbose [-filter 'Name == "a"'] default""": hides("$Nb", "$Na"),
         r"""n node pool list [-filter "Name == \"$J\""]""": hides("default", "$J"),
         r"""n node pool jobs [-filter "ID == \"$J-c\""] $J""": hides("$J-d", "$J-c"),
-        r"""n var list -out terse [-filter "Path == \"$J/a\""] $J""": hides("$J/b", "$J/a"),
+        r"""n var list -out terse [-filter "Path == \"$J/a\""] $J""": own(hides("$J/b", "$J/a")),
         r"""n operator api [-filter "ID == \"$J-c\""] /v1/jobs""": hides("$J-d", "$J-c"),
         r"""rm -f s; quiet operator snapshot save s; n operator snapshot state [-filter "JobID == \"$J-b\""] s""": own(
             hides("$A", "$B")

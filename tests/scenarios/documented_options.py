@@ -62,7 +62,7 @@ def _job_file(command: str, result: str) -> dict[str, Effect | str]:
         f"code {command} -detach [-check-index 1] job.hcl": "(^| )1$",
         f"n {command} [-output] job.hcl": "TaskGroups",
         f"n {command} -detach [-vault-namespace own] job.hcl; stored .VaultNamespace": "own$",
-        f"n {command} -detach [-consul-namespace own] job.hcl; stored .ConsulNamespace": "own$",
+        f"n {command} -detach [-consul-namespace own] job.hcl; stored .ConsulNamespace": own("own$"),
         f"E=$(n {command} -detach [-eval-priority 70] job.hcl | grep -oE '{UUID}.*');"
         "api evaluation/$E .Priority": "70$",
         f"quiet job run -detach -var count=2 job.hcl;"
@@ -271,7 +271,7 @@ _LINGERING: Final = (
 _DRAIN: Final = "quiet node drain -enable -yes -detach"
 DISRUPTIVE_OPTIONS: Final = {
     "drains": (_LINGERING, {
-        "n node eligibility -disable [-description because] $Nb >/dev/null; api node/$Nb tojson;"
+        "n node eligibility -disable [-description because] $Nb >/dev/null; n node status $Nb;"
         "quiet node eligibility -enable $Nb": "because",
         "n node drain -enable -yes [-detach] $Nb": hides("complete"),
         "code node drain [-monitor] $Nb": "(^| )0$",

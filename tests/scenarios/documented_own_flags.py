@@ -11,7 +11,7 @@ from tests.scenarios.documented_families import JOB, NODES
 
 _SETTINGS: Final = {
     "-cpus 3": ".Resources.Cores == 3",
-    "-gpus 2": ".Resources.Devices[0].Count == 2",
+    "-gpus 2": 'any(.Resources.Devices[]; .Name == "gpu" and .Count == 2)',
     "-memory 77MiB": ".Resources.MemoryMB == 77",
     "-env A=own": '.Env.A == "own"',
     "-secret HIDDEN": '.Env.HIDDEN | contains("secret")',
