@@ -121,6 +121,8 @@ class EligibilityRequest(Record):
 
     node_id: str = ""
     eligibility: str = ""
+    description: str = ""
+    """The reason, which the node's event records."""
 
 
 @call("/v1/node/{node_id}/drain", needs=NODE_WRITE, takes=DrainRequest, params=if_match_param(NODE))
@@ -143,7 +145,10 @@ async def eligibility(server: Server, query: Query) -> NodeEligibilityUpdateResp
     """Set whether a node may receive new allocations."""
     wanted = query.read(EligibilityRequest)
     node_id = _node_id(query, wanted.node_id)
-    return await ask(server, SetNodeEligibility(node_id, wanted.eligibility, if_match=if_match(query, NODE, node_id)))
+    request = SetNodeEligibility(
+        node_id, wanted.eligibility, wanted.description, if_match=if_match(query, NODE, node_id)
+    )
+    return await ask(server, request)
 
 
 @call("/v1/node/{node_id}/evaluate", needs=NODE_WRITE)
