@@ -8,13 +8,12 @@ from typing import Final
 from orch.cli.command import Call
 from orch.cli.render import moment, short
 from orch.cli.shapes import shown
-from orch.cli.tables import alloc_list, deployment_text, placement_failures, waiting_for_capacity
+from orch.cli.tables import DEPLOYMENT_OVER, alloc_list, deployment_text, placement_failures, waiting_for_capacity
 from orch.client import api, objects
 
 POLL: Final = "1s"
 """Wait time of each blocking query."""
 UNPLACED: Final = 2
-OVER: Final = ("successful", "failed", "cancelled", "blocked")
 DONE: Final = ("complete", "failed", "canceled")
 
 
@@ -136,7 +135,7 @@ def _print_deployment(call: Call, id: str, *, verbose: bool) -> objects.Deployme
                 text += f"\n\n{call.bold('Allocations')}\n{alloc_list(allocs, verbose=True)}"
         if text != last:  # a blocking query also returns on timeout
             call.say(f"\n{moment(time.time_ns())}\n{text}")
-        if deployment["Status"] in OVER:
+        if deployment["Status"] in DEPLOYMENT_OVER:
             return deployment
         last = text
 

@@ -7,8 +7,8 @@ import time
 from typing import Final
 
 from orch.cli.command import Call
-from orch.cli.monitor import OVER
 from orch.cli.render import duration, nanoseconds, short
+from orch.cli.tables import DEPLOYMENT_OVER
 from orch.cli.terminal import control
 from orch.client import api, objects
 
@@ -22,7 +22,7 @@ def watch_deployment(call: Call, id: str) -> objects.Deployment:
     while True:
         with call.trying("Error: cannot get the deployment"):
             deployment = next(states)
-        is_over = deployment["Status"] in OVER
+        is_over = deployment["Status"] in DEPLOYMENT_OVER
         lines = draw(call, deployment, "" if is_over else SPINNER[step % len(SPINNER)])
         start = control(f"{drawn}A") if drawn else ""
         call.stdout.write(start + "".join(control("2K") + line + "\n" for line in lines))

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Final
 
 from orch.cli.render import age, moment, nanoseconds, pairs, short, table
 from orch.client import objects
+
+DEPLOYMENT_OVER: Final = ("successful", "failed", "cancelled", "blocked")
+"""The statuses at which a command stops following a deployment."""
 
 
 def name_list(

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Generic, TypedDict, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, Protocol, TypedDict, TypeVar, cast
 
 from orch.model.path_segments import segment
 
 if TYPE_CHECKING:
-    from orch.client.base import Meta
-    from orch.client.calls import Calls
+    from orch.client.base import Meta, Reply
     from orch.client.objects.shape import Keeps
 
 T = TypeVar("T", covariant=True)
@@ -29,6 +28,12 @@ class Options(TypedDict, total=False):
     reverse: bool
 
 
+class Sender(Protocol):
+    """A blocking client."""
+
+    def request(self, method: str, path: str, body: object, params: Mapping[str, object]) -> Reply: ...
+
+
 def at(*parts: str) -> str:
     """Build an API path. Each part is URL-quoted, so it may contain anything, such as the slashes of a job ID."""
     return "/v1/" + "/".join(segment(part) for part in parts)
@@ -46,16 +51,16 @@ class Request(Generic[T]):
         self.kind = kind
         self.body = body
 
-    def send(self, client: Calls) -> T:
+    def send(self, client: Sender) -> T:
         """The response as the server sent it: allocations and evaluations lack some empty fields. Raises: OrchError."""
         return self.exchange(client)[0]
 
-    def exchange(self, client: Calls, *, index: int = 0, wait: str = "") -> tuple[T, Meta]:
+    def exchange(self, client: Sender, *, index: int = 0, wait: str = "") -> tuple[T, Meta]:
         """As `send`, with the response's metadata. With `index` this is a blocking query that lasts at most `wait`."""
         blocking = {"index": index, "wait": wait} if index else {}
         return client.request(self.method, self.path, self.body, {**self.params, **blocking})
 
-    def watch(self, client: Calls, wait: str) -> Iterator[T]:
+    def watch(self, client: Sender, wait: str) -> Iterator[T]:
         """The response now, at each change, and whenever `wait` has passed without a change."""
         index = 0
         while True:

@@ -21,7 +21,7 @@ FORMS: Final = {wire.rfc3339: "str", wire.time_or_null: "str | None"}
 NAMES: Final = {view.model: name for name, view in VIEWS.items() if not view.subset} | ALIASES
 IMPORTS: Final = (
     "from typing import Any, NotRequired, TypedDict",
-    "from orch.client import objects as blocks",
+    "from orch.client.objects import blocks",
     "from orch.client.objects.shape import Extra, Sent",
 )
 
@@ -91,13 +91,13 @@ class Types:
                 self._needed((word for word in words if word != name), into=into)
                 into.append(name)
 
-    def _source(self, name: str) -> str:
+    def _source(self, name: str, *, is_lazy: bool) -> str:
         view, lines = self.views[name], []
         for field, text in self._fields(name).items():
             outer, inner = re.fullmatch(r"((?:NotRequired\[|Extra\[)*)(.*)", text).groups()
             inner, end = inner[: len(inner) - outer.count("[")], "]" * outer.count("[")
             lazy = re.sub(r"\w+", lambda word: "blocks." * self._is_block(word[0]) + word[0], inner)
-            if name in VIEWS and lazy != inner:
+            if is_lazy and lazy != inner:
                 inner = repr(lazy)
             elif name in re.findall(r"\w+", inner):
                 inner = repr(inner)
@@ -113,12 +113,16 @@ class Types:
         """The source of each module, with the released types and the types of these responses."""
         every: list[str] = []
         self._needed([*map(self._name, (*MORE, *responses)), *VIEWS], into=every)
+        of_blocks: list[str] = []
+        self._needed(filter(self._is_block, every), into=of_blocks)
+        shared = " ".join(name for name in of_blocks if name in VIEWS)  # so that no block imports a lazy module
         imports, sources, placed = list(IMPORTS), {}, set[str]()
-        for module, roots in (MODULES | BLOCK_MODULES).items():
+        for module, roots in {"shared": shared, **MODULES, **BLOCK_MODULES}.items():
             needed: list[str] = []
             self._needed(roots.split() or every, into=needed)
-            own = [name for name in needed if name not in placed and (name in VIEWS) == (module in MODULES)]
-            sources[module] = "\n".join((*imports, *map(self._source, own)))
+            own = [name for name in needed if name not in placed]
+            own = [name for name in own if module == "shared" or (name in VIEWS) == (module in MODULES)]
+            sources[module] = "\n".join((*imports, *(self._source(name, is_lazy=module in MODULES) for name in own)))
             imports += [f"from orch.client.objects.{module} import {name}" for name in own]
             placed.update(own)
         return sources

@@ -17,19 +17,17 @@ from typing import TYPE_CHECKING
 
 MODULES = (
     "orch.model.write_responses", ".jobs", ".allocations", ".evaluations", ".nodes", ".workload_responses", ".storage",
-    ".cluster", ".cluster_responses", ".usage_responses", ".service_blocks", ".job_blocks", ".other_blocks",
+    ".cluster", ".cluster_responses", ".usage_responses", ".blocks",
 )  # fmt: skip
 
 if TYPE_CHECKING:
     from orch.client.objects.allocations import *  # noqa: F403
+    from orch.client.objects.blocks import *  # noqa: F403
     from orch.client.objects.cluster import *  # noqa: F403
     from orch.client.objects.cluster_responses import *  # noqa: F403
     from orch.client.objects.evaluations import *  # noqa: F403
-    from orch.client.objects.job_blocks import *  # noqa: F403
     from orch.client.objects.jobs import *  # noqa: F403
     from orch.client.objects.nodes import *  # noqa: F403
-    from orch.client.objects.other_blocks import *  # noqa: F403
-    from orch.client.objects.service_blocks import *  # noqa: F403
     from orch.client.objects.storage import *  # noqa: F403
     from orch.client.objects.usage_responses import *  # noqa: F403
     from orch.client.objects.workload_responses import *  # noqa: F403
@@ -38,7 +36,7 @@ else:
 
     def __getattr__(name: str) -> object:
         """Import types on first use, because a command needs few of them."""
-        for module in () if name.startswith("_") else MODULES:
+        for module in MODULES if name[0].isupper() else ():  # other names are submodules
             found = getattr(import_module(module, __name__), name, None)
             if found is not None:
                 globals()[name] = found

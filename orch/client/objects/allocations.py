@@ -2,12 +2,14 @@
 
 from typing import Any, NotRequired, TypedDict
 
-from orch.client import objects as blocks
+from orch.client.objects import blocks
 from orch.client.objects.jobs import (
     Job,
-    NetworkResource,
 )
 from orch.client.objects.shape import Extra
+from orch.client.objects.shared import (
+    NetworkResource,
+)
 
 
 class AllocatedCpuResources(TypedDict):

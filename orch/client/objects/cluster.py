@@ -2,7 +2,7 @@
 
 from typing import Any, NotRequired, TypedDict
 
-from orch.client import objects as blocks
+from orch.client.objects import blocks
 from orch.client.objects.shape import Extra, Sent
 
 

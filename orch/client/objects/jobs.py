@@ -2,57 +2,13 @@
 
 from typing import Any, NotRequired, TypedDict
 
-from orch.client import objects as blocks
+from orch.client.objects import blocks
 from orch.client.objects.shape import Extra, Sent
-
-
-class Port(TypedDict):
-    """A requested port: a static `value`, or 0 for a port from the node's dynamic range."""
-
-    Label: str
-    Value: int
-    To: int
-    HostNetwork: str
-    IgnoreCollision: bool
-
-
-class NetworkResource(TypedDict):
-    """The network that a group (in old files, a task) requests. `mbits` is obsolete and kept for clients."""
-
-    Mode: str
-    Device: str
-    CIDR: str
-    IP: str
-    DNS: "blocks.DNSConfig | None"
-    ReservedPorts: list[Port] | None
-    DynamicPorts: list[Port] | None
-    Hostname: str
-    MBits: Sent[int]
-    CNI: "blocks.CNIConfig | None"
-
-
-class LogConfig(TypedDict):
-    """The number and size of the log files that are kept for a task's output."""
-
-    MaxFiles: Sent[int]
-    MaxFileSizeMB: Sent[int]
-    Enabled: bool | None
-    Disabled: Sent[bool]
-
-
-class WorkloadIdentity(TypedDict):
-    """A workload identity: a signed token that identifies a task or service."""
-
-    Name: str
-    Audience: list[str] | None
-    ChangeMode: str
-    ChangeSignal: str
-    Env: bool
-    File: bool
-    Filepath: str
-    ServiceName: str
-    TTL: int
-    ExtraClaims: list[str] | None
+from orch.client.objects.shared import (
+    LogConfig,
+    NetworkResource,
+    WorkloadIdentity,
+)
 
 
 class ScalingPolicy(TypedDict):

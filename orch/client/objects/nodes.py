@@ -2,31 +2,14 @@
 
 from typing import NotRequired, TypedDict
 
-from orch.client import objects as blocks
-from orch.client.objects.jobs import (
-    NetworkResource,
-)
+from orch.client.objects import blocks
 from orch.client.objects.shape import Extra, Sent
-
-
-class NodeCpuResources(TypedDict):
-    """CPU of a node: total MHz, number of cores, and the cores that can be reserved."""
-
-    CpuShares: int
-    TotalCpuCores: int
-    ReservableCpuCores: list[int] | None
-
-
-class NodeMemoryResources(TypedDict):
-    """Memory of a node in MiB."""
-
-    MemoryMB: int
-
-
-class NodeDiskResources(TypedDict):
-    """Disk for allocation directories in MiB."""
-
-    DiskMB: int
+from orch.client.objects.shared import (
+    NetworkResource,
+    NodeCpuResources,
+    NodeDiskResources,
+    NodeMemoryResources,
+)
 
 
 class NodeResources(TypedDict):

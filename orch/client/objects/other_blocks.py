@@ -2,7 +2,7 @@
 
 from typing import Any, TypedDict
 
-from orch.client.objects.nodes import (
+from orch.client.objects.shared import (
     NodeCpuResources,
     NodeDiskResources,
     NodeMemoryResources,

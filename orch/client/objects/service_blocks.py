@@ -2,12 +2,8 @@
 
 from typing import Any, TypedDict
 
-from orch.client.objects.jobs import (
-    LogConfig,
-    NetworkResource,
-    WorkloadIdentity,
-)
 from orch.client.objects.shape import Sent
+from orch.client.objects.shared import LogConfig, NetworkResource, WorkloadIdentity
 
 
 class CheckRestart(TypedDict, total=False):
@@ -118,20 +114,6 @@ class SidecarService(TypedDict, total=False):
     Proxy: SidecarProxy | None
     DisableDefaultTCPCheck: Sent[bool]
     Meta: dict[str, str] | None
-
-
-class DNSConfig(TypedDict, total=False):
-    """The DNS servers, search domains and resolver options of a group's network."""
-
-    Servers: list[str] | None
-    Searches: list[str] | None
-    Options: list[str] | None
-
-
-class CNIConfig(TypedDict, total=False):
-    """Arguments for the CNI plugin of a `cni/<name>` network."""
-
-    Args: dict[str, str] | None
 
 
 class Constraint(TypedDict, total=False):

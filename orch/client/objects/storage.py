@@ -2,7 +2,7 @@
 
 from typing import Any, TypedDict
 
-from orch.client import objects as blocks
+from orch.client.objects import blocks
 from orch.client.objects.allocations import (
     AllocationListStub,
 )

@@ -2,7 +2,7 @@
 
 from typing import NotRequired, TypedDict
 
-from orch.client import objects as blocks
+from orch.client.objects import blocks
 from orch.client.objects.allocations import AllocationMetric
 from orch.client.objects.evaluations import Evaluation, PlanAnnotations
 from orch.client.objects.jobs import Job, JobDiff, ScalingEvent

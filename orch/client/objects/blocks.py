@@ -1,0 +1,19 @@
+"""The types of the blocks that are passed on as the server sent them. They are imported on first use."""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+MODULES = ("shared", "service_blocks", "job_blocks", "other_blocks")
+
+if TYPE_CHECKING:
+    from orch.client.objects.job_blocks import *  # noqa: F403
+    from orch.client.objects.other_blocks import *  # noqa: F403
+    from orch.client.objects.service_blocks import *  # noqa: F403
+    from orch.client.objects.shared import *  # noqa: F403
+else:
+
+    def __getattr__(name: str) -> object:
+        for module in () if name.startswith("_") else MODULES:
+            if found := getattr(import_module(f"orch.client.objects.{module}"), name, None):
+                return found
+        raise AttributeError(f"there is no type {name} in {__name__}")
