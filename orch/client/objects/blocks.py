@@ -3,7 +3,7 @@
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-MODULES = ("shared", "service_blocks", "job_blocks", "other_blocks")
+_MODULES = ("shared", "service_blocks", "job_blocks", "other_blocks")
 
 if TYPE_CHECKING:
     from orch.client.objects.job_blocks import *  # noqa: F403
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> object:
-        for module in () if name.startswith("_") else MODULES:
+        for module in () if name.startswith("_") else _MODULES:
             if found := getattr(import_module(f"orch.client.objects.{module}"), name, None):
                 return found
         raise AttributeError(f"there is no type {name} in {__name__}")
