@@ -35,9 +35,13 @@ async def test_peers(orch: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
     async with local_cluster(tmp_path, servers=3, nodes=0, http=True) as cluster:
         monkeypatch.setenv("ORCH_ADDR", cluster.address)
+        shared = await orch("operator", "raft", "transfer-leadership", "-peer-address", (await peers())["2"][0])
+        assert shared.code == 1 and "several servers have the address" in shared.err
         for wanted in (2, 3):
+            cluster.servers[wanted].settings = {**cluster.servers[wanted].settings, "http_port": 4646 + wanted}
             address = (await peers())[str(wanted)][0]
-            await orch("operator", "raft", "transfer-leadership", "-peer-address", address)
+            done = await orch("operator", "raft", "transfer-leadership", "-peer-address", address)
+            assert done.code == 0, (done, await peers())
             await until(lambda wanted=wanted: cluster.servers[wanted].replica.is_leader)
         assert (await orch("operator", "raft", "transfer-leadership", "-peer-id", "1")).code == 0
         await until(lambda: cluster.servers[1].replica.is_leader)
@@ -45,15 +49,18 @@ async def test_peers(orch: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPa
         assert (await orch("operator", "autopilot", "set-config", "-server-stabilization-time=0s")).code == 0
         assert (await orch("operator", "raft", "add-peer", "-host=h4", "-non-voting")).code == 0
         assert (await orch("operator", "raft", "add-peer", "-host=h5")).code == 0
+        reader, voter = sorted((await peers()).keys() - {"1", "2", "3"}, key=int)
         async with asyncio.timeout(TIMEOUT):
-            while (await peers()).get("5", ["false"])[-1] != "true":  # autopilot has had its turn
+            while (await peers())[voter][-1] != "true":  # autopilot has had its turn
                 await asyncio.sleep(0.2)  # the pause between two polls
-        assert (await peers())["4"][2] == "false"
-        assert (await orch("operator", "raft", "promote-peer", "-peer-id=4")).code == 0
-        assert (await peers())["4"][2] == "true"
+        assert (await peers())[reader][2] == "false"
+        assert (await orch("operator", "raft", "promote-peer", f"-peer-id={reader}")).code == 0
+        assert (await peers())[reader][2] == "true"
 
-        assert (await orch("operator", "raft", "remove-peer", "-peer-address", (await peers())["5"][0])).code == 0
-        assert (await orch("operator", "raft", "remove-peer", "-peer-id=4")).code == 0
+        by_address = await orch("operator", "raft", "remove-peer", "-peer-address", (await peers())[voter][0])
+        assert by_address.code == 1 and "by its ID instead of its address" in by_address.err
+        assert (await orch("operator", "raft", "remove-peer", f"-peer-id={voter}")).code == 0
+        assert (await orch("operator", "raft", "remove-peer", f"-peer-id={reader}")).code == 0
         assert sorted(await peers()) == ["1", "2", "3"]
 
 

@@ -101,7 +101,9 @@ async def transfer(server: Server, query: Query) -> Any:
         raise BadRequest("pass either id or address, not both")
     target = _server_id(server, named)
     if address:
-        target = next((one.id for one in await members(server) if one.address == address), 0)
+        target, *others = [one.id for one in await members(server) if one.address == address] or [0]
+        if others:  # servers that listen on loopback
+            raise BadRequest(f'several servers have the address "{address}", so name the peer by its ID: {SEE_PEERS}')
     if target == 0:
         what = f'id "{named}"' if named else f'address "{address}"'
         raise BadRequest(f"{what} was not found in the Raft configuration: {SEE_PEERS}")
