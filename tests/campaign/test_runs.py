@@ -19,6 +19,14 @@ pytestmark = [
     ),
 ]
 
+HARD_FAULTS = (
+    # The head closes idle connections during the partition, and must still announce the restarted server.
+    "isolate:head:45", "kill-server:head:1",
+    "isolate:leader:20", "split:plain:45", "stop-raylet:plain:40", "kill-raylet:plain:1", "kill-agent:plain:1",
+    "kill-gcs:head:1", "kill-host:head:5", "takeover:head:20", "kill-all:head:1",
+    "full:leader:5", "stop-server:leader:5", "kill-node:leader:1",
+)  # fmt: skip
+
 
 def run_without_violations(faults):
     from benchmarks.campaign.__main__ import TOOLS, run_campaign
@@ -46,8 +54,7 @@ def test_three_faults_lose_nothing_and_need_no_operator():
 
 @pytest.mark.extended
 def test_twenty_faults_lose_nothing_and_need_no_operator():
-    from benchmarks.campaign.faults import draw, parse
+    from benchmarks.campaign.faults import NETWORK_KINDS, draw, parse
 
-    # The head closes idle connections during the partition, and must still announce the restarted server.
-    faults = [parse("isolate:head:45"), parse("kill-server:head:1"), *draw(18, seed=1, durations=(5, 20))]
+    faults = [*map(parse, HARD_FAULTS), *draw(20 - len(HARD_FAULTS), seed=1, kinds=NETWORK_KINDS, durations=(5,))]
     shutil.rmtree(run_without_violations(faults))
