@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from orch.cli import advice, tree
+from orch.cli import tree
 from orch.cli.command import COMMON, Call, load
 from orch.cli.failure import Failure
 from orch.cli.flags import HELP, FlagCommand, HelpRequested, nearest
@@ -108,6 +108,8 @@ class Leaf(FlagCommand):
         try:
             code = self.command.run(call) or 0
         except OrchError as error:
+            from orch.cli import advice  # it loads the API's requests, which local commands do not need
+
             if not (line := advice.for_error(call, error)):
                 raise
             if isinstance(error, Failure):
