@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import random
 import socket
+import sys
 from itertools import cycle
 from typing import Final
 
@@ -33,13 +35,17 @@ def refusing_address() -> str:
     return f"127.0.0.1:{_held[-1].getsockname()[1]}"
 
 
+def _is_free(port: int) -> bool:
+    """A port can be unbound and still forwarded, by the NAT rule of a container whose test run was killed."""
+    with socket.socket() as listener, socket.socket() as client:
+        try:
+            listener.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+        client.settimeout(1)
+        return sys.platform != "linux" or client.connect_ex(("127.0.0.1", port)) == errno.ECONNREFUSED
+
+
 def free_port() -> int:
     """An unused port on the loopback address."""
-    while True:
-        port = next(_candidates)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-            return port
+    return next(filter(_is_free, _candidates))
