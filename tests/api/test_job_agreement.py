@@ -11,7 +11,7 @@ from orch.client.async_client import AsyncClient
 from orch.model.command import SchedulerConfigUpdate
 from orch.model.errors import Forbidden, OrchError
 from orch.model.evaluation import SchedulerConfig
-from orch.requests.jobs import check_registration_open
+from orch.requests.jobs import EvaluateJob, check_registration_open
 from orch.spec.load import load
 from orch.state.store import StateStore
 from tests.support.cluster import local_cluster
@@ -68,6 +68,6 @@ async def test_a_job_without_a_priority_gets_the_servers_default(tmp_path: Path)
 def test_a_request_without_the_management_mark_has_no_privilege() -> None:
     store = StateStore()
     store.apply(2, SchedulerConfigUpdate(config=SchedulerConfig(reject_job_registration=True)))
-    check_registration_open(store.snapshot(), {"IsManager": True})
+    check_registration_open(store.snapshot(), EvaluateJob(is_manager=True))
     with pytest.raises(Forbidden):
-        check_registration_open(store.snapshot(), {})
+        check_registration_open(store.snapshot(), EvaluateJob())

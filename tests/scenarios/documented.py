@@ -139,15 +139,21 @@ def add(
 
 
 def add_commands(
-    scenarios: Scenarios, rows: Mapping[str, tuple[str, str]], *, missing: str = "", alone: bool = False
+    scenarios: Scenarios,
+    rows: Mapping[str, tuple[str, str]],
+    *,
+    missing: str = "",
+    alone: bool = False,
+    is_own: bool = False,
 ) -> None:
-    """A row covers the pages of the commands that its script runs."""
+    """A row covers the pages of the commands that its script runs, unless the row is for orch's own features."""
+    missing = "orch" if is_own and NOMAD else missing
     for name, (script, expected) in rows.items():
         SCRIPTS.append(script)
         found = (tree.find(tuple(words.split()))[0] for words in _INVOKED.findall(script))
         pages = (f"command {_SHORT.get(one, one)}" for one in found if one and not tree.is_group(one))
         row = partial(check_command, script, expected)
-        add(scenarios, f"command-{name}", pages, row, missing=missing, alone=alone)
+        add(scenarios, f"command-{name}", () if is_own else pages, row, missing=missing, alone=alone)
 
 
 def check_task(driver: str, case: Case, run: Run, job: str = "") -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from tests.scenarios.agents import NOMAD, configured_cluster
+from tests.scenarios.agents import configured_cluster
 from tests.scenarios.documented import MARKS, add_commands
 from tests.scenarios.documented_effects import add_effects
 from tests.scenarios.documented_families import DETACHED, FORMATS, LISTS, OWN_FORMATS, OWN_LISTS, VERBOSE, WEB_UI
@@ -23,5 +23,5 @@ test_scenario = scenarios.test
 
 add_effects(scenarios, FORMATS | DETACHED | VERBOSE | LISTS | WEB_UI | OPTIONS)
 add_effects(scenarios, OWN_FORMATS | OWN_LISTS | OWN_OPTIONS, is_own=True)
-add_commands(scenarios, SUBMISSIONS | IGNORED, missing="orch" if NOMAD else "")
+add_commands(scenarios, SUBMISSIONS | IGNORED, is_own=True)
 add_effects(scenarios, DISRUPTIVE_OPTIONS, alone=True)

@@ -204,7 +204,8 @@ class Replica:
 
     async def _confirmed_index(self, deadline: float) -> int:
         """Ask the leader for its commit index until it responds. A late response to an earlier attempt counts too."""
-        loop, contexts = asyncio.get_running_loop(), []
+        loop = asyncio.get_running_loop()
+        contexts: list[bytes] = []
         waiter: asyncio.Future[int] = loop.create_future()
         try:
             while not waiter.done():
