@@ -156,6 +156,7 @@ def main() -> None:
         "--writers", type=int, choices=range(1, 9), default=1, help="clients that add variables, per host"
     )
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
+    parser.add_argument("--by-kind", action="store_true", help="one row for all targets of a kind")
     options = parser.parse_args()
     try:
         faults = [parse(text, options.regions) for text in options.faults]
@@ -167,7 +168,7 @@ def main() -> None:
         parser.error("name a fault, or pass --random or --summarize")
     if faults:
         reports.append(_run_in_new_directory(faults, options.seed, options.regions, options.writers))
-    print(render(reports))
+    print(render(reports, by_kind=options.by_kind))
     sys.exit(any(report.violations for report in reports))
 
 

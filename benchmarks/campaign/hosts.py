@@ -209,13 +209,19 @@ class Hosts:
 
     def processes(self, host: str, program: str = "") -> list[psutil.Process]:
         """All processes of a host, or those of one of `PROGRAMS`."""
-        found = []
+        return self.programs(host)[program]
+
+    def programs(self, host: str) -> dict[str, list[psutil.Process]]:
+        """A host's processes for each of `PROGRAMS`, and all of them under the empty name."""
+        names = {}
         for pid in self.net.pids(host):
             with suppress(psutil.Error):
                 process = psutil.Process(pid)
-                if not program or process.name().startswith(PROGRAMS[program]):
-                    found.append(process)
-        return found
+                names[process] = process.name()
+        return {
+            program: [process for process, name in names.items() if name.startswith(prefix)]
+            for program, prefix in {"": "", **PROGRAMS}.items()
+        }
 
     def heads(self) -> list[str]:
         """The hosts that run a Ray head."""

@@ -22,11 +22,12 @@ STABLE_SECONDS: Final = 5.0
 
 def cluster_problem(hosts: Hosts) -> str:
     """Empty if there is one Ray, every host accepts writes, and all servers and nodes are healthy."""
-    if len(heads := [one for host in HOSTS for one in hosts.processes(host, "gcs")]) != 1:
+    programs = {host: hosts.programs(host) for host in HOSTS}
+    if len(heads := [one for host in HOSTS for one in programs[host]["gcs"]]) != 1:
         return f"{len(heads)} Ray heads are running"
     for host in HOSTS:
         for program in ("raylet", "server", "node"):
-            if len(found := hosts.processes(host, program)) != 1:
+            if len(found := programs[host][program]) != 1:
                 return f"host {host} runs {len(found)} {program} processes"
             if found[0].create_time() < heads[0].create_time():
                 return f"the {program} of host {host} belongs to an earlier Ray"
@@ -85,6 +86,12 @@ def outages(acknowledged: Iterable[float], start: float, end: float) -> list[tup
     ]
 
 
+def rejoined_after(acknowledged: Iterable[tuple[float, str]], start: float) -> float | None:
+    """How long after `start` each host of the first region had acknowledged a write; None if a host never did."""
+    first = {host: at for at, host in sorted(acknowledged, reverse=True) if at > start and host in HOSTS}
+    return round(max(first.values()) - start, 1) if len(first) == len(HOSTS) else None
+
+
 def run_round(hosts: Hosts, variables: Variables, workload: Workload, fault: Fault, *, timeout: float) -> Outcome:
     """Inject a fault into a whole cluster, end the fault, and wait up to `timeout` for the recovery."""
     variables.round += 1
@@ -107,12 +114,13 @@ def run_round(hosts: Hosts, variables: Variables, workload: Workload, fault: Fau
         else:
             whole_since = whole_since or time.monotonic()
         time.sleep(0.5)
-    remaining = workload.service_processes()
+    remaining, acknowledged = workload.service_processes(), variables.acknowledged[:]
     return Outcome(
         fault=fault.name,
         seconds=fault.seconds,
         hosts=victims,
-        outages=outages([at for at, _ in variables.acknowledged[:]], start, time.monotonic()),
+        outages=outages([at for at, _ in acknowledged], start, time.monotonic()),
+        rejoined_after=rejoined_after(acknowledged, repaired),
         whole_after=None if whole_since is None else round(whole_since - repaired, 1),
         last_problem=last_problem,
         tasks_replaced=sorted(host for name, host in tasks.items() if name not in remaining),

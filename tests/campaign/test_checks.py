@@ -12,7 +12,7 @@ import pytest
 
 from benchmarks.campaign.faults import KINDS, draw, parse
 from benchmarks.campaign.linearizability import build_checker, history_violations
-from benchmarks.campaign.rounds import outages
+from benchmarks.campaign.rounds import outages, rejoined_after
 from benchmarks.campaign.workload import dispatch_violations, gang_violations
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the campaign needs Linux")
@@ -76,6 +76,12 @@ def test_a_wrong_fault_is_rejected(text: str) -> None:
 
 def test_an_outage_may_begin_with_the_fault_or_last_until_the_end() -> None:
     assert outages([9.9, 13.0, 13.5, 14.0], 10.0, 20.0) == [(0.0, 3.0), (4.0, 6.0)]
+
+
+def test_the_last_host_to_acknowledge_a_write_ends_the_rejoining() -> None:
+    writes = [(9.0, "c"), (10.5, "a"), (11.0, "b"), (14.0, "a")]
+    assert rejoined_after(writes, 10.0) is None
+    assert rejoined_after([*writes, (12.5, "c"), (13.0, "c")], 10.0) == 2.5
 
 
 def alloc(job: str, status: str = "complete", index: int = 1) -> dict[str, Any]:
