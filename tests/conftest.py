@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -26,6 +27,9 @@ os.environ.update(
 settings.register_profile("orch", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.register_profile("ci", settings.get_profile("orch"), derandomize=True)
 settings.load_profile("ci" if os.environ.get("CI") else "orch")
+
+# A shell starts background jobs with SIGINT ignored. The programs that tests interrupt must not inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
 
