@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -31,6 +32,14 @@ def test_the_installed_ray_has_the_name(name: Private) -> None:
 )
 def test_the_installed_ray_has_the_members(owner: Private, members: str) -> None:
     assert [name for name in members.split() if not hasattr(require(owner), name)] == []
+
+
+def test_the_installed_ray_has_the_start_command_that_orch_agent_runs() -> None:
+    from ray._private.utils import get_ray_address_file
+    from ray.scripts.scripts import cli
+
+    assert "Ray runtime started" in inspect.getsource(cli.commands["start"].callback)
+    assert Path(get_ray_address_file("ray")) == Path("ray/ray_current_cluster")
 
 
 @pytest.fixture

@@ -107,3 +107,29 @@ def test_removals_become_rare_until_rays_own_work_waits() -> None:
     host.now += LINGER * 2**MAX_DOUBLINGS
     host.run(2.5)
     assert host.free(MEMORY) == 6_000, "without any demand too, Ray gets everything back in the end"
+
+
+def test_while_rays_own_work_waits_a_job_leaves_only_the_records_of_its_groups() -> None:
+    host, rng = Host(), random.Random(1)
+    host.ledger.demanded = {CPU, MEMORY, "GPU"}
+    for _ in range(50):
+        before = host.removed
+        host.submit("job", Claim(rng.randint(1, 35_000), rng.randint(1, 7_000), gpus(rng.randrange(4)).devices))
+        host.run(10)
+        host.stop("job")
+        host.run(2.5)
+        assert 0 < host.removed - before <= 5 + 5 + 4
+
+
+@pytest.mark.parametrize(
+    "claim", [Claim(17_000, 3_000), Claim(35_000, is_movable=False), gpus(0, 1, 2, 3, is_movable=False)]
+)
+def test_a_job_that_keeps_running_or_waiting_removes_no_group(claim: Claim) -> None:
+    host = Host()
+    host.ledger.demanded = {CPU, MEMORY, "GPU"}
+    assert host.take("actor", "GPU", 1, host.work) and host.take("task", CPU, 10, host.work)
+    host.submit("job", claim)
+    host.run(30)
+    before = host.removed
+    host.run(120)
+    assert host.removed == before

@@ -1,0 +1,81 @@
+"""What node agents and the leader ask of Ray's head, and what they leave there. Ray's calls are replaced."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import pairwise
+from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from orch.actors import supervisor
+from orch.agent import host_calls, host_watcher, ray_launcher
+from orch.agent.ledger import autoscaler, groups, keeper
+from orch.agent.ledger.core import Claim
+from orch.agent.ledger.layout import CPU, MEMORY, layout_of
+from tests.ledger.test_core import NODE, TOTALS
+from tests.support.cluster import local_cluster, until
+
+
+async def test_the_leader_ends_the_agent_of_a_host_that_is_gone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    actors = {"server-1", "node-here", "node-gone"}
+    monkeypatch.setattr(supervisor, "actor_names", lambda: tuple(actors))
+    monkeypatch.setattr(supervisor, "end_actor", actors.remove)
+    monkeypatch.setattr(supervisor, "hosts", lambda: (supervisor.Host("orch_host_here", ""),))
+    monkeypatch.setattr(host_watcher.HostWatcher, "_ensure_agent", visit := Mock())
+    monkeypatch.setattr(host_watcher, "SWEEP_SECONDS", 0)
+    monkeypatch.setattr(ray_launcher, "HOST_POLL_SECONDS", 0.01)
+    async with local_cluster(tmp_path, nodes=0) as cluster:
+        watcher = host_watcher.HostWatcher(Mock(), cluster.server.names, cluster.server.state)
+        cluster.server.keep([asyncio.create_task(watcher.run(lambda: True))])
+        await until(lambda: visit.called)  # visits follow the sweep
+    assert actors == {"server-1", "node-here"}
+
+
+def test_the_groups_of_a_dead_node_are_removed_without_a_listing(monkeypatch: pytest.MonkeyPatch) -> None:
+    nodes = {name: {"NodeID": name, "Resources": TOTALS} for name in ("a", "b")}
+    slots = layout_of(NODE, TOTALS, {}).slots()
+    names = {groups.name_of(node, slot) for node in nodes for slot in slots}
+    monkeypatch.setattr(groups, "alive_nodes", nodes.copy)
+    monkeypatch.setattr(groups, "existing", listing := Mock(return_value=sorted(names)))
+    monkeypatch.setattr(groups, "remove", names.discard)
+    leader = autoscaler._RayCluster(Mock(), lambda: False)
+    leader.refresh()
+    listing.reset_mock()
+    del nodes["b"]
+    leader.refresh()
+    assert names == {groups.name_of("a", slot) for slot in slots}
+    assert not listing.called
+
+
+@pytest.mark.parametrize(("nodes", "is_waiting", "period"), [(3, False, 2), (3, True, 1), (500, True, 10)])
+def test_an_agent_lists_a_larger_cluster_less_often(
+    monkeypatch: pytest.MonkeyPatch, nodes: int, is_waiting: bool, period: float
+) -> None:
+    now, listed_at = 0.0, []
+
+    def available() -> dict[str, float]:
+        listed_at.append(now)
+        return {CPU: 0, MEMORY: 0, "GPU": 4}
+
+    monkeypatch.setattr(keeper, "time", SimpleNamespace(monotonic=lambda: now))
+    host = Mock(groups.HostGroups, totals=TOTALS, cluster_size=nodes, worker_type="", available=available, visible=dict)
+    host.exists.return_value, host.state.return_value = False, "PENDING"
+    agent = keeper.Keeper(host, lambda: NODE, on_change=Mock(), on_idle=Mock())
+    if is_waiting:
+        agent._core.request("waiting", Claim(cpu_mhz=1000), now)
+    while now < 30:
+        agent._sync(is_last=False)
+        now += 0.125
+    assert {later - earlier for earlier, later in pairwise(listed_at)} == {period}
+
+
+@pytest.mark.slow
+def test_a_process_wraps_each_remote_function_once() -> None:
+    """Ray exports each wrapper under a new key, and its head keeps the export."""
+    assert host_calls._remote_call() is host_calls._remote_call()
+    assert groups._accelerator_task() is groups._accelerator_task()
