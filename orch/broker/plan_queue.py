@@ -11,7 +11,6 @@ from orch.model.evaluation import Plan
 Reply = TypeVar("Reply")
 
 DISABLED: Final = "this server accepts no plans, because it is not the leader"
-FLUSHED: Final = "the plan was dropped from the queue"
 
 
 @final
@@ -31,7 +30,7 @@ class PlanQueue(Generic[Reply]):
         self._enabled = True
 
     def disable(self) -> tuple[Reply, ...]:
-        """Disable the queue after losing leadership. Returns the replies to fail with FLUSHED."""
+        """Disable the queue after losing leadership. Returns the replies to fail with NoLeader."""
         self._enabled = False
         flushed, self._queue = self._queue, []
         return tuple(reply for _, _, _, reply in sorted(flushed, key=lambda entry: entry[:2]))

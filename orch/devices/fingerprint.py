@@ -15,6 +15,7 @@ from typing import Final
 
 import psutil
 
+from orch.devices.pci_kinds import read
 from orch.interfaces import Host
 from orch.model.cpuset import parse_cores
 from orch.model.node import Core, CPUTopology, NodeCPU, NodeNetwork, NodeNetworkAddress, Processors
@@ -110,22 +111,22 @@ def _cpus(root: Path, total_mhz: int) -> tuple[NodeCPU, Processors, dict[str, st
 def memory_limit(root: Path = Path("/")) -> int:
     """Bytes of memory that this process may use: physical memory, or a lower limit of its cgroup or an ancestor."""
     names = ("memory.max", "memory.limit_in_bytes")
-    limits = (_read(cgroup / name) for cgroup in _cgroups(root, "memory") for name in names)
+    limits = (read(cgroup / name) for cgroup in _cgroups(root, "memory") for name in names)
     return min([psutil.virtual_memory().total, *(int(limit) for limit in limits if limit.isdecimal())])
 
 
 def _cpu_quotas(root: Path) -> Iterator[float]:
     """The CPU bandwidth limits of this process's cgroup and its ancestors, in cores."""
     for cgroup in _cgroups(root, "cpu"):
-        v1 = f"{_read(cgroup / 'cpu.cfs_quota_us')} {_read(cgroup / 'cpu.cfs_period_us')}"
-        quota, _, period = (_read(cgroup / "cpu.max") or v1).partition(" ")
+        v1 = f"{read(cgroup / 'cpu.cfs_quota_us')} {read(cgroup / 'cpu.cfs_period_us')}"
+        quota, _, period = (read(cgroup / "cpu.max") or v1).partition(" ")
         if quota.isdecimal() and period.isdecimal():
             yield int(quota) / int(period)
 
 
 def _allowed_cores(root: Path) -> tuple[int, ...]:
     for cgroup in _cgroups(root, "cpuset"):
-        if cores := parse_cores(_read(cgroup / "cpuset.cpus.effective") or _read(cgroup / "cpuset.effective_cpus")):
+        if cores := parse_cores(read(cgroup / "cpuset.cpus.effective") or read(cgroup / "cpuset.effective_cpus")):
             return tuple(sorted(cores))
     return tuple(range(os.cpu_count() or 1))
 
@@ -139,7 +140,7 @@ def _cgroups(root: Path, controller: str) -> Iterator[Path]:
         return
     mount = root / "sys/fs/cgroup"
     is_v2 = (mount / "cgroup.controllers").exists()
-    for line in _read(root / "proc/self/cgroup").splitlines():
+    for line in read(root / "proc/self/cgroup").splitlines():
         _, controllers, path = line.split(":", 2)
         if ("" if is_v2 else controller) in controllers.split(","):
             own = PurePosixPath(path.lstrip("/"))
@@ -150,7 +151,7 @@ def _numa_nodes(root: Path) -> dict[int, int]:
     """NUMA node of each core."""
     found = {}
     for directory in sorted((root / "sys/devices/system/node").glob("node[0-9]*")):
-        for core in parse_cores(_read(directory / "cpulist")):
+        for core in parse_cores(read(directory / "cpulist")):
             found[core] = int(directory.name.removeprefix("node"))
     return found
 
@@ -159,8 +160,8 @@ def _numa_nodes_of_devices(root: Path) -> dict[str, int]:
     """The NUMA node of each PCI device that can be assigned to tasks."""
     found = {}
     for directory in sorted((root / "sys/bus/pci/devices").glob("*")):
-        node = _read(directory / "numa_node")
-        if node.isdecimal() and _read(directory / "class").startswith(HELD_CLASSES):
+        node = read(directory / "numa_node")
+        if node.isdecimal() and read(directory / "class").startswith(HELD_CLASSES):
             found[directory.name] = int(node)
     return found
 
@@ -194,10 +195,3 @@ def _mount_of(path: Path) -> str:
     while not os.path.ismount(place):
         place = place.parent
     return next((part.device for part in psutil.disk_partitions(all=True) if part.mountpoint == str(place)), str(place))
-
-
-def _read(path: Path) -> str:
-    try:
-        return path.read_text(errors="replace").strip()
-    except OSError:
-        return ""

@@ -114,7 +114,6 @@ class ContainerDriver(WatchedDriver):
         self._tls = self._policy.tls if address.startswith(("tcp://", "https://")) else ()
         self._remove_images_after = remove_images_after
         self._images_file = images_file
-        self._lock = threading.Lock()
 
     def _connect(self, **options: Any) -> DaemonClient:
         """Raises: DockerException, also for a TLS file that is missing."""

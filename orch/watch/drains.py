@@ -43,9 +43,8 @@ JobKey = tuple[str, str]
 class Drainer:
     """The drain state that is not in the store: proposed marks, and the changes since the last tick."""
 
-    def __init__(self, *, ids: Callable[[], str], max_ids: int = MAX_IDS) -> None:
+    def __init__(self, *, ids: Callable[[], str]) -> None:
         self._ids = ids
-        self._max_ids = max_ids
         self._reset()
 
     def _reset(self) -> None:
@@ -240,7 +239,7 @@ class Drainer:
             if job is not None:
                 jobs[job.namespace, job.id] = job
         self._sent |= dict.fromkeys(marks, now)
-        yield from batches(marks, [self._drain_eval(jobs[key], now) for key in sorted(jobs)], limit=self._max_ids)
+        yield from batches(marks, [self._drain_eval(jobs[key], now) for key in sorted(jobs)], limit=MAX_IDS)
 
     def _drain_eval(self, job: Job, now: int) -> Evaluation:
         return Evaluation(

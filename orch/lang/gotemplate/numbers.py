@@ -12,7 +12,6 @@ from orch.lang.gotemplate.quoting import quote, unquote
 _INTEGER: Final = re.compile(
     r"([+-]?)(?:0[xX]((?:_?[0-9a-fA-F])+)|0[bB]((?:_?[01])+)|0[oO]?((?:_?[0-7])+)|(0|[1-9](?:_?[0-9])*))"
 )
-_PLAIN: Final = re.compile(r"[+-]?[0-9]+")
 _REAL: Final = re.compile(r"([+-]?)(?:([0-9_]*)(?:\.([0-9_]*))?(?:[eE]([+-]?[0-9_]+))?)")
 _HEX: Final = re.compile(r"[+-]?0[xX][0-9a-fA-F_]*(?:\.[0-9a-fA-F_]*)?[pP][+-]?[0-9]+")
 _WORDS: Final = re.compile(r"[+-]?(inf|infinity|nan)", re.IGNORECASE)

@@ -132,10 +132,10 @@ def _check_birth(alloc: Allocation, state: Snapshot) -> None:
     node, job = state.node(alloc.node_id), state.job(alloc.namespace, alloc.job_id)
     if node is None or node.status != READY:
         raise Violation("placement", f"{_name(alloc)} was placed on a node that is not ready")
-    if job is None or job.type not in (SERVICE, BATCH) or _is_canary(alloc):
+    if job is None or job.type not in (SERVICE, BATCH) or alloc.is_canary:
         return
     for other in state.allocs_by_job(alloc.namespace, alloc.job_id, any_create_index=False):
-        if other.id == alloc.id or other.name != alloc.name or _is_canary(other):
+        if other.id == alloc.id or other.name != alloc.name or other.is_canary:
             continue
         home = state.node(other.node_id)
         is_sound = home is not None and home.status == READY and other.client_status != UNKNOWN
@@ -223,7 +223,7 @@ def _check_launch(child: Job) -> None:
 def _replaces_running(alloc: Allocation, state: Snapshot) -> bool:
     """Whether the allocation is not yet healthy and replaced an allocation of an older job version."""
     health = alloc.deployment_status
-    if alloc.is_terminal or _is_canary(alloc) or (health is not None and health.healthy):
+    if alloc.is_terminal or alloc.is_canary or (health is not None and health.healthy):
         return False
     before = state.alloc(alloc.previous_allocation)
     return (
@@ -348,10 +348,6 @@ def _node_with_capacity(group: TaskGroup, state: Snapshot) -> str:
         ):
             return node.name
     return ""
-
-
-def _is_canary(alloc: Allocation) -> bool:
-    return alloc.deployment_status is not None and alloc.deployment_status.canary
 
 
 def _name(alloc: Allocation) -> str:

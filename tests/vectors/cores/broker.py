@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from orch.broker.blocked_evals import BlockedEvals, Woken
 from orch.broker.eval_broker import DeliveryPolicy, EvalBroker
-from orch.broker.plan_queue import FLUSHED, PlanQueue
+from orch.broker.plan_queue import PlanQueue
 from orch.model.codec import from_json
-from orch.model.errors import OrchError
+from orch.model.errors import NoLeader, OrchError
 from orch.model.evaluation import Evaluation, Plan
 from tests.vectors.errors import as_recorded
 from tests.vectors.support import Case, cases, check_cases
@@ -212,7 +212,7 @@ def check_plans(case: Case) -> str | None:
                 case "enable" if step["enabled"]:
                     queue.enable()
                 case "enable":
-                    responses |= {name: {"error": FLUSHED} for name in queue.disable()}
+                    responses |= {name: {"error": str(NoLeader())} for name in queue.disable()}
                 case "enqueue":
                     queue.enqueue(Plan(priority=step["priority"]), step["plan"])
                 case "dequeue":
