@@ -33,6 +33,7 @@ class Private(Enum):
     TOKEN_AUTH = "ray._private.authentication.authentication_utils:is_token_auth_enabled"
     ACCELERATOR_MASKS = "ray._private.worker:global_worker.original_visible_accelerator_ids"
     LOG_MONITOR = "ray._private.log_monitor:LogMonitor"
+    COMMAND_LINE = "ray.scripts.scripts:cli"
     NODE = "ray._private.node:Node"
     SERVICES = "ray._private.services:"
     RAYLET = "ray._raylet:"

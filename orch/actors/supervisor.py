@@ -14,6 +14,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, ClassVar, Final
 
 from orch.actors.rpc.batching import Sessions
@@ -191,13 +192,19 @@ class _Constant:
         return pack(self._result)
 
 
-def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:
-    """Get the named actor, or start it on `host` if it does not exist."""
+@cache
+def _actor_class(role: type[Shell]) -> Any:
+    """Made once for each process: Ray exports every new wrapper to its head, which keeps the export."""
     import ray
 
     declare: Any = ray.remote  # Ray's type hints lack concurrency groups
+    return declare(concurrency_groups={LIVENESS_METHOD: 1})(role)
+
+
+def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:
+    """Get the named actor, or start it on `host` if it does not exist."""
     role = OrchFakeNodes if entry.endswith(":make_fake_nodes") else _ROLES.get(name.partition("-")[0], Shell)
-    remote = declare(concurrency_groups={LIVENESS_METHOD: 1})(role).options(
+    remote = _actor_class(role).options(
         name=f"orch-{name}",
         namespace=RAY_NAMESPACE,
         lifetime="detached",

@@ -36,9 +36,8 @@ def test_the_installed_ray_has_the_members(owner: Private, members: str) -> None
 
 def test_the_installed_ray_has_the_start_command_that_orch_agent_runs() -> None:
     from ray._private.utils import get_ray_address_file
-    from ray.scripts.scripts import cli
 
-    assert "Ray runtime started" in inspect.getsource(cli.commands["start"].callback)
+    assert "Ray runtime started" in inspect.getsource(require(Private.COMMAND_LINE).commands["start"].callback)
     assert Path(get_ray_address_file("ray")) == Path("ray/ray_current_cluster")
 
 

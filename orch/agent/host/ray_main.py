@@ -13,13 +13,14 @@ from typing import Final
 
 import psutil
 
+from orch.actors.ray_internals import Private, require
+
 DEREGISTER_SECONDS: Final = 4.0
 
 
 def main() -> None:
     """Runs until SIGTERM, or until `ray start` fails."""
-    from ray.scripts.scripts import cli
-
+    cli = require(Private.COMMAND_LINE)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
         cli.main(["start", *sys.argv[1:]], standalone_mode=False)

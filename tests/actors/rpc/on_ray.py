@@ -79,12 +79,21 @@ async def observe() -> dict[str, Any]:
     return seen
 
 
+def exports_of_a_second_agent() -> int:
+    from ray.experimental.internal_kv import _internal_kv_list
+
+    before = _internal_kv_list(b"ActorClass", namespace=b"fun")
+    assert before
+    supervisor.ensure_actor("node-b", supervisor.hosts()[0], "tests.actors.rpc.on_ray:Echo", b"")
+    return len(_internal_kv_list(b"ActorClass", namespace=b"fun")) - len(before)
+
+
 def main(directory: Path) -> None:
     set_ray_environment()
     with private_ray(directory, {}):
         for actor in ACTORS:
             supervisor.ensure_actor(actor, supervisor.hosts()[0], "tests.actors.rpc.on_ray:Echo", b"")
-        print(json.dumps(asyncio.run(observe())))
+        print(json.dumps(asyncio.run(observe()) | {"new_exports": exports_of_a_second_agent()}))
 
 
 if __name__ == "__main__":

@@ -41,4 +41,5 @@ def test_actors_show_their_role_and_are_called_through_ray_alone() -> None:
         "poll": "late",
         "killed": "Timeout: node-a disconnected during poll; the outcome is unknown",
         "restarted": True,
+        "new_exports": 0,
     }
