@@ -125,13 +125,19 @@ def _text(what: str) -> Json:
 
 
 def _plain_names(shown: Any, schemas: Json) -> tuple[Any, Json]:
-    """When a request record and a response type share a name, msgspec prefixes both with their modules."""
+    """When a request record and a response type share a name, msgspec prefixes both with their modules.
+
+    Generated clients have the released names: the record gives way to a response type, and a block to the record.
+    """
+    blocks = {name.rpartition(".")[2] for name in schemas if "_blocks." in name}
     text = msgspec.json.encode((shown, schemas)).decode()
     for name in schemas:
         module, dot, last = name.rpartition(".")
         if dot:
-            text = text.replace(f'{name}"', f'{last}"' if module.startswith(objects.__name__) else f'{last}Request"')
+            response, request = (f"{last}Block", last) if last in blocks else (last, f"{last}Request")
+            text = text.replace(f'{name}"', f'{response if module.startswith(objects.__name__) else request}"')
     plain: tuple[Any, Json] = msgspec.json.decode(text, type=tuple[Any, Json])
+    assert len(plain[1]) == len(schemas), "two schemas have one name"
     return plain
 
 

@@ -128,3 +128,14 @@ def test_every_route_is_documented_or_listed_as_undocumented(spec: dict[str, Any
         assert {module, handler} & listed, f"{route.methods} {route.path}: say what it gives, or list {handler} here"
         used |= {module, handler}
     assert listed <= used, f"these are documented now, or gone: {', '.join(sorted(listed - used))}"
+
+
+@pytest.mark.parametrize(("name", "field"), [("VolumeRequest", "PolicyOverride"), ("TopologyRequest", "Required")])
+def test_a_request_keeps_its_released_name(spec: dict[str, Any], name: str, field: str) -> None:
+    assert field in spec["components"]["schemas"][name]["properties"]
+
+
+def test_a_response_refers_to_the_schema_of_its_own_block(spec: dict[str, Any]) -> None:
+    schemas = spec["components"]["schemas"]
+    (reference,) = _references(schemas["CSIVolume"]["properties"]["RequestedTopologies"])
+    assert schemas[reference.rpartition("/")[2]]["properties"].keys() == {"Required", "Preferred"}
