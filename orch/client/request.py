@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Generic, Protocol, TypedDict, TypeVar, cast
 
-from orch.model.path_segments import segment
+from orch.model.path_segments import encoded, segment
 
 if TYPE_CHECKING:
     from orch.client.base import Meta, Reply
@@ -36,7 +36,8 @@ class Sender(Protocol):
 
 def at(*parts: str) -> str:
     """Build an API path. Each part is URL-quoted, so it may contain anything, such as the slashes of a job ID."""
-    return "/v1/" + "/".join(segment(part) for part in parts)
+    encode = encoded if parts[0] == "var" else segment  # a digest would be the valid path of another variable
+    return "/v1/" + "/".join(map(encode, parts))
 
 
 class Request(Generic[T]):

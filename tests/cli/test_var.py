@@ -15,7 +15,7 @@ import pytest
 
 from orch.cli.locked_program import Lease
 from orch.client.sync_client import Client
-from orch.model.errors import Conflict, NoLeader
+from orch.model.errors import Conflict, NoLeader, OrchError
 from orch.platform import processes
 from tests.cli.conftest import Run
 from tests.support.wait import TIMEOUT, wait_until
@@ -51,6 +51,15 @@ def test_put(run: Run, address: str, monkeypatch: Any, words: str, stdin: str, e
         assert ran.code == 1 and expected in ran.err
     else:
         assert (ran.code, Client(address).get("/v1/var/forms").data["Items"]) == (0, expected)
+
+
+@pytest.mark.parametrize("path", [".", "..", "x" * 7001], ids=["dot", "dots", "long"])
+def test_an_invalid_path_is_not_written_under_its_digest(run: Run, address: str, path: str) -> None:
+    client = Client(address)
+    assert run("var", "put", "-force", path, "a=1").code == 1
+    with pytest.raises(OrchError):
+        client.put_variable(path, {"a": "1"})
+    assert client.variables("~") == []
 
 
 @pytest.mark.parametrize("words", ["purge locked", "put -force locked a=1", "put locked a=1"])
