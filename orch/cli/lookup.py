@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeVar
 from orch.cli.advice import for_missing_job
 from orch.cli.command import Call
 from orch.cli.failure import Failure
+from orch.cli.outcome import list_jobs
 from orch.cli.tables import alloc_list, deployment_list, job_list, name_list, node_list
 from orch.client import api, objects
 from orch.client.request import Request
@@ -85,7 +86,7 @@ def locate_job(
 ) -> Located:
     """As `find_job`, but also finds a job that has not reached a region, and does not change the command's region."""
     with call.trying(f'Error: cannot look up job "{prefix}"'):
-        found = call.send(api.get_jobs(prefix=prefix))
+        found = list_jobs(call, prefix=prefix)
     is_exact = any(job["ID"] == prefix for job in found)
     if not kind and not is_exact and (past := collected_job(call, prefix, takes_prefix=not found)):
         return past

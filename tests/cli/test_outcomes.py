@@ -63,6 +63,7 @@ def test_batch_jobs_show_their_outcome(run: Run, tmp_path: Path) -> None:
     expected = {"o-good": "dead (complete)", "o-all": "dead (complete)", "o-bad": "dead (failed)"}
     assert (expected | {"o-late": "dead (failed)"}).items() <= statuses(run).items()
     assert statuses(run, "nomad")["o-bad"] == "dead"
+    assert re.search(r"o-bad .* dead +\d", run("job", "status", "o-", program="nomad").err)
     assert "= dead (failed)\n" in run("job", "status", "o-late").out
     assert "max_run_duration" in run("overview").out
 
