@@ -33,11 +33,12 @@ trap 'jobs -pr | xargs -r kill; cat .venv/static-checks.log' EXIT
 pytest -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml
 [ -n "$(jobs -pr)" ] || wait $static_checks  # a check that has already failed ends the run here
 
+# These start three whole hosts, which need both cores: beside other tests, `orch up` takes minutes.
+alone=(tests/cluster/test_readme.py tests/campaign/test_runs.py)
+
 # Slow tests wait about half of their time, so two cores serve four workers; tests/conftest.py defines their lanes.
 # A line for each slow test, so that a run that hangs or fails says where; a broken machine ends the run early.
 [ "$tier" = --fast ] || pytest -m "slow and not extended" -n 4 --dist loadgroup --no-loadscope-reorder \
-    --ignore tests/campaign/test_runs.py --verbose --verbose --durations=20 --maxfail=10 --junitxml=.venv/slow-tests.xml
+    "${alone[@]/#/--ignore=}" --verbose --verbose --durations=20 --maxfail=10 --junitxml=.venv/slow-tests.xml
 wait $static_checks
-
-# The campaign's three hosts need both cores: beside other tests, their recovery takes minutes.
-[ "$tier" = --fast ] || pytest -m "not extended" tests/campaign/test_runs.py --capture=no
+[ "$tier" = --fast ] || pytest -m "not extended" "${alone[@]}" --verbose --verbose --durations=3

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+import aiohttp
 import pytest
 
 from orch.api.endpoints.event_stream import hub_of
@@ -47,7 +48,10 @@ def _victims(api: Secured) -> list[Any]:
 
 
 async def _listen(api: Secured, token: str) -> asyncio.Task[bytes]:
-    response = await api.session.get("/v1/event/stream?namespace=*", headers={"X-Nomad-Token": token})
+    unlimited = aiohttp.ClientTimeout()  # the walk can outlast the default of five minutes
+    response = await api.session.get(
+        "/v1/event/stream?namespace=*", headers={"X-Nomad-Token": token}, timeout=unlimited
+    )
     return asyncio.create_task(response.read())
 
 

@@ -61,14 +61,23 @@ def test_orch_and_ray_never_hold_the_same_gpu(host: SharedHost) -> None:
 
 
 def test_a_job_with_all_gpus_has_one_group_which_a_smaller_job_does_not_inherit(host: SharedHost) -> None:
-    host.submit("whole", 3)
-    host.running("whole")
-    assert host.user("groups").count("GPU") == 1
+    def start_on_one_group() -> str:
+        """The agent reserves single cards until it has observed that the last test's Ray actor is gone."""
+        name = f"whole-{len(host.api.jobs())}"
+        host.submit(name, 3)
+        host.running(name)
+        if host.user("groups").count("GPU") == 1:
+            return name
+        host.api.stop_job(name)
+        host.wait_for_groups()
+        return ""
+
+    whole = eventually(start_on_one_group, "a job with one group")
     host.user("start", "after", 2)
     host.submit("part", 1)
     assert host.user("scaling", "") == "fixed"
     assert host.user("gpus", "after") is None
-    host.api.stop_job("whole")
+    host.api.stop_job(whole)
     rays = eventually(lambda: host.user("gpus", "after"), "the actor to start")
     assert sorted(rays + host.running("part")) == ["GPU-0", "GPU-1", "GPU-2"]
     host.user("stop", "after")
