@@ -291,8 +291,10 @@ class Scenarios:
         self,
         site: Callable[[], AbstractContextManager[Mapping[str, Any]]] = lambda: nullcontext({}),
         cluster: Callable[..., AbstractContextManager[str]] = shared_cluster,
+        concurrency: int = CONCURRENCY,
         **node: Any,
     ) -> None:
+        self._concurrency = concurrency
         self._cluster = cluster
         self._alone: set[str] = set()
         self._site = site
@@ -334,7 +336,7 @@ class Scenarios:
         directory.chmod(0o755)
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         address = stack.enter_context(self._cluster(directory, **self._node, **stack.enter_context(self._site())))
-        pool = ThreadPoolExecutor(CONCURRENCY)
+        pool = ThreadPoolExecutor(self._concurrency)
         stack.callback(pool.shutdown, cancel_futures=True)
         for one in selected[selected.index(name) :]:
             earlier = tuple(self._results.values()) if one in self._alone else ()

@@ -18,7 +18,10 @@ NODES: Final = {
     "a": 'datacenter = "east"\nclient {\nmeta { rack = "r1" }\nhost_volume "data" { path = "@DIR@/a.d" }\n}',
     "b": 'datacenter = "west"\nclient {\nmeta { rack = "r2" }\nnode_class = "large"\n}',
 }
-scenarios = Scenarios(cluster=partial(configured_cluster, nodes=NODES, server=block("acl", enabled=True)))
+scenarios = Scenarios(
+    cluster=partial(configured_cluster, nodes=NODES, server=block("acl", enabled=True)),
+    concurrency=4,  # a row starts dozens of commands and rarely waits, so more rows at once only slow each other
+)
 test_scenario = scenarios.test
 
 add_effects(scenarios, FORMATS | DETACHED | VERBOSE | LISTS | WEB_UI | OPTIONS)
