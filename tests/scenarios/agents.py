@@ -96,6 +96,7 @@ def _nomad(directory: Path, names: tuple[str, ...]) -> Iterator[str]:
             own = (
                 f"data_dir = {json.dumps(str(directory / name))}\n",
                 f"plugin_dir = {json.dumps(PLUGINS)}\n",
+                block("telemetry", prometheus_metrics=True),
                 block("ports", **ports[name]),
                 block("consul", address=f"127.0.0.1:{free_port()}", **consul),
                 block("client", _chroot_env(), servers=[f"127.0.0.1:{first['rpc']}"]),

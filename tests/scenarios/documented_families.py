@@ -7,6 +7,7 @@ from typing import Final
 
 from orch.cli import tree
 from orch.cli.command import load
+from tests.scenarios.documented import differs
 from tests.scenarios.documented_commands import CSI, VOLUME, VOLUME_ID
 from tests.scenarios.documented_effects import Effect, Table, hides, own
 from tests.scenarios.documented_operations import JWT, METHOD, POLICY
@@ -143,7 +144,6 @@ FORMATS: Final = {
         "acl policy self -token $S ?": ".[].Name $J",
         "acl role create -name $J-$RANDOM -policy $J ?": ".Policies[].Name $J",
         "acl role update -description d ? $R": ".ID $R",
-        "acl role info ? $R": ".ID $R",
         "acl role list ?": ".[].ID $R",
         f"acl auth-method create {NEW_METHOD} ?": ".Type JWT",
         "acl auth-method update -token-locality local ? $J": ".Name $J",
@@ -158,7 +158,7 @@ FORMATS: Final = {
         "acl token self -token $S ?": ".AccessorID $I",
         "acl token list ?": ".[].AccessorID $I",
         "login -method $J -login-token $T ?": ".Type client",
-    })),
+    }) | differs("`acl role info`", orch=formats({"acl role info ? $R": ".ID $R"}), nomad={})),
     "formats_of_volumes": (CLAIM, formats({
         "volume status -type host ? $V": ".ID $V",
         "volume claim list -job $J ?": ".[].ID $C",
@@ -197,7 +197,11 @@ _CHILDREN: Final = (
     """sed "s/$J/$J-p/; s/^parameterized/periodic/; s/^meta_required.*/crons = [\\"@yearly\\"]/" batch.hcl |"""
     "quiet run -;"
 )
-_LIVE: Final = """live() { api job/$J/allocations 'map(select(.DesiredStatus == "run"))[0].ID'; };"""
+_LIVE: Final = """
+live() { api job/$J/allocations 'map(select(.DesiredStatus == "run"))[0].ID'; }
+is_replaced() { [ "$(live)" != $1 ] && is running allocation/$(live) .ClientStatus; }
+"""
+"""A script waits for a replacement: on Nomad, a deployment can stall if it updates a pending allocation in place."""
 
 
 def followers(flag: str, effect: Effect | str) -> dict[str, tuple[str, Table]]:
@@ -205,11 +209,11 @@ def followers(flag: str, effect: Effect | str) -> dict[str, tuple[str, Table]]:
     scripts = {
         "jobs": (_LIVE + "up;", (
             "n job eval ? $J",
-            "n alloc stop ? $(live)",
-            "n job scale ? $J 1",
+            "old=$(live); n alloc stop ? $old && eventually is_replaced $old",
+            "n job scale ? $J 1 && eventually is successful job/$J/deployment .Status",
             "n job revert ? $J 0",
             "n job stop ? $J",
-            "quiet job stop -detach $J 2>/dev/null; n job start ? $J",
+            "quiet job stop -detach $J 2>/dev/null; n job start ? $J && eventually is_replaced none",
             "n job run ? job.hcl 2>/dev/null",
             "n run ? job.hcl 2>/dev/null",
         )),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.scenarios.documented import differs
 from tests.scenarios.documented_commands import VOLUME, VOLUME_ID
 from tests.scenarios.documented_effects import Effect, hides, own
 from tests.scenarios.documented_families import ACL, CHECKED, CLAIM, JOB, NEW_METHOD, NODES, SNAPSHOTS, UUID
@@ -105,7 +106,7 @@ OPTIONS: Final = {
         "n job status [-evals] $J": "job-register",
         "n alloc status [-short] $A": hides("Task Resources", "$A"),
         "eventually is 2 client/allocation/$A/stats '.Tasks | length' 2>/dev/null;"
-        "n alloc status [-stats] $A": "Memory Stats",
+        "n alloc status [-stats] $A": own("Memory Stats"),
         "n node status [-short] $N": hides("Allocated Resources", "$N"),
         "n node status [-stats] $N": "Disk Stats",
         "n node status [-allocs]": "Running Allocs",
@@ -152,7 +153,7 @@ OPTIONS: Final = {
         "printf %%. | n alloc exec -t [-e %] $Ag sh -c 'sleep 3; echo late'": own(hides("late", "")),
     }),
     "restarts_of_groups": (_GROUPS, {
-        "n job restart -yes -verbose [-group h] $J": hides("$Ag", "$Ah"),
+        "n job restart -yes -verbose [-group h] $J 2>&1 | grep -v Skipping": hides("$Ag", "$Ah"),
         "code job restart [-on-error fail] -group h $J": own("(^| )0$"),
         "code job restart -on-error fail [-batch-wait ask] $J": own("next batch"),
         "code alloc restart [-task other] $Ag": "other",
@@ -163,7 +164,7 @@ OPTIONS: Final = {
     }),
     "failed_work": (_FAILING, {
         "quiet run fail.hcl; eventually is dead job/$J .Status; n job eval [-force-reschedule] $J >/dev/null;"
-        "api job/$J/allocations length": " 2$",
+        "api job/$J/allocations length": differs("`job eval -force-reschedule`", orch=" 2$", nomad=Effect(keeps=" 1$")),
         "code job dispatch -meta a=1 [-wait] $J-p": " 7$",
         "sed s/$J/$J-$RANDOM/ fail.hcl | code run [-wait] -": " 7$",
         "sed s/$J/$J-$RANDOM/ fail.hcl | code run [-logs] -": "[|] text",
@@ -182,7 +183,7 @@ OPTIONS: Final = {
         "n var put -force [-out hcl] $J a=1": "items = ",
         "code var put [-check-index $(api var/$J .ModifyIndex)] $J a=2": "(^| )0$",
         "n var lock -shell=false [-ttl 33s] $J/a sh show": "TTL.:.33",
-        "n var lock -shell=false [-delay 44s] $J/a sh show": "LockDelay.:.44",
+        "n var lock -shell=false -ttl 33s [-delay 44s] $J/a sh show": "LockDelay.:.44",
     }),
     "held_lock": (_HELD, {
         "n var lock -verbose -backoff 1ms [-max-retry 3] $J true 2>&1 | head -9 |"
@@ -235,7 +236,7 @@ OPTIONS: Final = {
         "quiet volume delete [-secret a=own] $J-b;"
         "last DeleteVolume.secrets": "own",
     }),
-    "certificates": ("quiet tls ca create; mkdir d; (cd d; quiet tls ca create -common-name own);", {
+    "certificates": ("quiet tls ca create; mkdir d; (cd d; quiet tls ca create);", {
         "rm -f global-cli-nomad{,-key}.pem; quiet tls cert create -cli [-days 3];"
         "openssl x509 -in global-cli-nomad.pem -checkend 400000; :": "will expire",
         "rm -f global-cli-nomad{,-key}.pem; code tls cert create [-cli]; ls": "global-cli-nomad.pem",
