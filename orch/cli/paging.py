@@ -18,6 +18,11 @@ PAGES: Final = (
 )
 
 
+def no_nodes(call: Call) -> str:
+    """What to print for an empty list of nodes."""
+    return "There are no nodes" + (" that match the filter" if call.text("filter") else "")
+
+
 def asked_page(call: Call) -> Options:
     """The filter and pagination flags as query parameters."""
     return {

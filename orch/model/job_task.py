@@ -202,7 +202,7 @@ class Task(JobBlock):
     shutdown_delay: Duration = about("Delay between deregistering the task's services and the kill signal.")
     volume_mounts: Items[VolumeMount] = about("Mounts of the group's volumes.", hcl="volume_mount", replaces_tasks=True)
     scaling_policies: Items[ScalingPolicy] = about(hcl="scaling")
-    kill_signal: str = about('Signal that asks the task to stop, such as "SIGTERM".')
+    kill_signal: str = about("Signal that asks the task to stop. Default: SIGINT, or a container's own stop signal.")
     kind: str = about(unsupported="It marks the proxies of Consul Connect.")
     csi_plugin_config: CSIPluginConfig | None = about(hcl="csi_plugin", omits_null=True, replaces_tasks=True)
     identity: Identity | None = about(hcl="", replaces_tasks=True)

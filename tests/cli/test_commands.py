@@ -74,6 +74,11 @@ def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None
     assert "dead (stopped)" in run("status", "life").out
 
 
+@pytest.mark.parametrize("command", ["node status", "node pool nodes default"])
+def test_an_empty_node_list_names_the_filter(run: Run, command: str) -> None:
+    assert "There are no nodes that match the filter" in run(*command.split(), "-filter", 'Name == "zz"').out
+
+
 def test_errors_explain_an_unknown_node_name_and_a_job_without_parameters(run: Run, tmp_path: Path) -> None:
     assert "Name            = n1" in run("node", "status", "n1").out
     assert run("node", "status", "zz").err == 'No node has the ID or name "zz": see `orch node status`\n'

@@ -48,6 +48,7 @@ def restart(call: Call) -> None:
     """Restart a job's allocations in batches.
 
     A batch is over when its tasks, or with -reschedule its replacements, run again; health checks are not awaited.
+    A job with a running deployment is not restarted: wait with `orch deployment status -monitor ID` first.
     """
     if call.texts("task") and call.on("all-tasks"):
         raise Failure("-task and -all-tasks cannot be combined")

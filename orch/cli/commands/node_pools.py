@@ -10,7 +10,7 @@ from orch.cli.failure import Failure
 from orch.cli.file_schema import Schema, check_api_json, checked
 from orch.cli.hcl_file import read_block
 from orch.cli.lookup import find_named
-from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token, read_page
+from orch.cli.paging import FILTER, PAGES, asked_page, no_nodes, print_next_token, read_page
 from orch.cli.render import go_duration, pairs
 from orch.cli.tables import job_list, name_list, node_list
 from orch.client import api, objects
@@ -91,7 +91,7 @@ def nodes(call: Call) -> None:
     with call.trying("Error: cannot list the node pool's nodes"):
         found, token = read_page(call, api.get_node_pool_nodes(pool["Name"], **asked_page(call)))
     if not call.prints_data(found):
-        call.say(node_list(found, verbose=call.on("verbose"), with_pool=False) if found else "There are no nodes")
+        call.say(node_list(found, verbose=call.on("verbose"), with_pool=False) if found else no_nodes(call))
         print_next_token(call, token)
 
 

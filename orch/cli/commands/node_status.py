@@ -10,7 +10,7 @@ from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.devices import HEAD, device_rows
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_node
-from orch.cli.paging import FILTER, PAGES, asked_page, print_next_token, read_page
+from orch.cli.paging import FILTER, PAGES, asked_page, no_nodes, print_next_token, read_page
 from orch.cli.quarantine import show_list, show_node
 from orch.cli.render import go_duration, moment, nanoseconds, pairs, size, table
 from orch.cli.tables import alloc_list, node_list
@@ -52,7 +52,7 @@ def status(call: Call) -> None:
     if found:
         call.say(node_list(found, verbose=call.on("verbose"), running=running, with_os=call.on("os")))
     else:
-        call.say("There are no nodes")
+        call.say(no_nodes(call))
     show_list(call, found)
     print_next_token(call, token)
     call.hint("All nodes in the web UI", "clients")
