@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from orch.agent.settings import ClusterSettings, ServerSettings
+from orch.cli.main import main
 from orch.client.sync_client import Client
 from orch.cluster import dev
 from orch.entry import listen
@@ -46,6 +47,15 @@ def test_invalid_tls_files_are_rejected_before_anything_starts(tmp_path: Path) -
     settings = ClusterSettings(http_port=free_port(), server_options=server_options(tmp_path))
     with pytest.raises(UserError, match=f"tls.key_file: .*{SERVER}-key.pem cannot be read"), dev(settings):
         pass
+
+
+def test_no_certificate_is_signed_with_the_key_of_another_ca(tmp_path, monkeypatch, capsys):
+    make(tmp_path, "-server")
+    make(tmp_path / "other", "-server")
+    monkeypatch.chdir(tmp_path)
+    assert main(["tls", "cert", "create", "-cli", "-ca", "other/nomad-agent-ca.pem"]) == 1
+    assert "nomad-agent-ca-key.pem is not the key of the CA in other/" in capsys.readouterr().err
+    assert not list(tmp_path.glob("global-cli-*"))
 
 
 def test_a_server_reports_missing_tls_files_and_listens_once_they_exist(

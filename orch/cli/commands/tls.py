@@ -158,8 +158,10 @@ def cert_create(call: Call) -> None:
     if len(roles) != 1:
         raise Failure("Exactly one of -server, -client and -cli must be given")
     domain, region = call.text("domain"), call.text("region")
-    ca = _read(call.text("ca") or f"{domain}-agent-ca.pem", "CA")
-    signer = _signing_key(call.text("key") or f"{domain}-agent-ca-key.pem")
+    ca_file, key_file = call.text("ca") or f"{domain}-agent-ca.pem", call.text("key") or f"{domain}-agent-ca-key.pem"
+    ca, signer = _read(ca_file, "CA"), _signing_key(key_file)
+    if signer.public_key() != ca.public_key():
+        raise Failure(f"Error: {key_file} is not the key of the CA in {ca_file}: pass -ca and -key of the same CA")
     key = ec.generate_private_key(ec.SECP256R1())
     name = f"{roles[0]}.{region}.{domain}"
     names: list[x509.GeneralName] = [
