@@ -203,7 +203,7 @@ def _actor_class(role: type[Shell]) -> Any:
 
 def ensure_actor(name: str, host: Host, entry: str, config: bytes) -> Any:
     """Get the named actor, or start it on `host` if it does not exist."""
-    role = OrchFakeNodes if entry.endswith(":make_fake_nodes") else _ROLES.get(name.partition("-")[0], Shell)
+    role: type = OrchFakeNodes if entry.endswith(":make_fake_nodes") else _ROLES.get(name.partition("-")[0], Shell)
     remote = _actor_class(role).options(
         name=f"orch-{name}",
         namespace=RAY_NAMESPACE,
