@@ -14,6 +14,7 @@ from orch.client.request import at
 from orch.model.errors import OrchError
 
 if TYPE_CHECKING:
+    from orch.client.objects import AllocationListStub
     from orch.client.sync_client import Client
 
 T = TypeVar("T")
@@ -53,12 +54,33 @@ def is_archive_marker(line: bytes) -> bool:
     return line == ARCHIVE_UNREADABLE[:-1]
 
 
+def previous_attempts(allocs: Iterable[AllocationListStub]) -> dict[tuple[str, str], str]:
+    """By allocation ID and task: the last allocation of the same name that ran the task and has finished.
+
+    A lost allocation does not count, because its log may never end. A system job has one name on all nodes.
+    """
+    previous, finished = {}, dict[tuple[str, str, str], str]()
+    for alloc in sorted(allocs, key=lambda one: one["CreateIndex"]):
+        for task, state in (alloc["TaskStates"] or {}).items():
+            slot = alloc["Name"], task, alloc["NodeID"] if alloc["JobType"] in ("system", "sysbatch") else ""
+            if earlier := finished.get(slot):
+                previous[alloc["ID"], task] = earlier
+            if state["StartedAt"] and alloc["ClientStatus"] in ("complete", "failed"):
+                finished[slot] = alloc["ID"]
+    return previous
+
+
 def follow_all(
     discover: Callable[[], tuple[Iterable[Source], bool]],
     read: Callable[[Source], Iterator[T]],
     poll_seconds: float = POLL_SECONDS,
+    *,
+    after: Callable[[Source], Source | None] = lambda _: None,
 ) -> Iterator[T]:
-    """The output of all sources as it comes. `discover` lists the sources so far, and says whether more may come."""
+    """The output of all sources as it comes. `discover` lists the sources so far, and says whether more may come.
+
+    `after` names an earlier source whose output must be complete first.
+    """
     lines: queue.Queue[T | Exception | None] = queue.Queue(maxsize=10_000)
     closed = threading.Event()
 
@@ -71,20 +93,23 @@ def follow_all(
             return True
         return False
 
-    def pump(source: Source) -> None:
+    def pump(source: Source, earlier: threading.Thread | None) -> None:
+        if earlier is not None:
+            earlier.join()
         try:
             all(put(line) for line in read(source))
         except Exception as error:  # raised again by the reader
             put(error)
 
     def watch() -> None:
-        pumps: dict[Source, threading.Thread] = {}
+        pumps: dict[Source | None, threading.Thread] = {}
         try:
             while True:
                 sources, may_grow = discover()
                 for source in sources:
                     if source not in pumps:
-                        pumps[source] = threading.Thread(target=pump, args=(source,), daemon=True)
+                        earlier = pumps.get(after(source))
+                        pumps[source] = threading.Thread(target=pump, args=(source, earlier), daemon=True)
                         pumps[source].start()
                 if not may_grow or closed.wait(poll_seconds):
                     break

@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import Any, Final, TypedDict, TypeVar
 
 from orch.client import api, objects
-from orch.client.logs import IN_ARCHIVE, follow_all
+from orch.client.logs import IN_ARCHIVE, previous_attempts
 from orch.client.regions import has_regions
 from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout, Unavailable
 from orch.sdk import outputs, regions, results, threads
-from orch.sdk.logs import Source, read_chunks, read_lines, stderr_tail
+from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
 from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of
 from orch.sdk.sweeps import CallCounts, Sweep
 
@@ -371,13 +371,7 @@ class JobHandle:
             return read_lines(self.client, source, kind, into=incomplete, follow=follow)
 
         if follow:
-            check = threads.checker()
-
-            def discover() -> tuple[list[Source], bool]:
-                check()
-                return self._sources(task)
-
-            yield from follow_all(discover, read)
+            yield from follow_logs(lambda: self._sources(task), read)
         else:
             for source in self._sources(task)[0]:
                 yield from read(source)
@@ -387,24 +381,25 @@ class JobHandle:
     def output(self, task: str = "", *, stderr: bool = False) -> Iterator[bytes]:
         """As `logs(follow=True)`, but the raw bytes as they arrive."""
         kind = "stderr" if stderr else "stdout"
-        return follow_all(lambda: self._sources(task), lambda one: read_chunks(self.client, one, kind, follow=True))
+        return follow_logs(lambda: self._sources(task), lambda one: read_chunks(self.client, one, kind, follow=True))
 
-    def _sources(self, task: str) -> tuple[list[Source], bool]:
-        """The tasks that have started, oldest first, and whether more may start."""
+    def _sources(self, task: str) -> tuple[dict[Source, str], bool]:
+        """The started tasks, oldest first, each with its previous attempt's allocation, and whether more may start."""
         if (where := self._locate()) is not None and not where.region:
-            return [], not where.failure
+            return {}, not where.failure
         progress, _ = self._progress()
         names = {one["Name"] for group in progress.job["TaskGroups"] for one in (group, *group["Tasks"])}
         submitted = self._submitted(progress.job) if self.submitted_index else None
         is_over = progress.is_over and progress.job["Status"] == "dead"
         allocs = self._allocations() if is_over else progress.allocs  # read last, so that none is missed
-        sources = [
-            (alloc["ID"], name)
+        previous = previous_attempts(allocs)
+        sources = {
+            (alloc["ID"], name): previous.get((alloc["ID"], name), "")
             for alloc in sorted(allocs, key=lambda one: one["CreateIndex"])
             if submitted is None or alloc["JobVersion"] >= submitted["Version"]
             for name, state in (alloc["TaskStates"] or {}).items()
             if task in ("", name, alloc["TaskGroup"]) and state["StartedAt"]
-        ]
+        }
         if task and not sources and task not in names:
             raise NotFound(f"job {self.id!r} has no task or group {task!r}; it has {', '.join(sorted(names))}")
         is_template = (

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from typing import Any, Final
+from collections.abc import Callable, Iterator
+from typing import Any, AnyStr, Final
 
-from orch.client.logs import LINE_END, is_archive_marker, lines_of, log_chunks
+from orch.client.logs import LINE_END, follow_all, is_archive_marker, lines_of, log_chunks
 from orch.client.sync_client import Client
 from orch.model.errors import NotFound, OrchError
+from orch.sdk import threads
 
 TAIL_BYTES: Final = 2000
 _LINE_OR_BAR: Final = re.compile(rb"\n|(?<=[^\r\n])\r(?=[^\n])")
@@ -38,6 +39,21 @@ def read_lines(client: Client, source: Source, kind: str, *, into: set[Source], 
         if number == 0 and is_archive_marker(line):
             into.add(source)
         yield (line if ends is LINE_END else line.lstrip(b"\r")).decode("utf-8", "replace")
+
+
+def follow_logs(
+    list_sources: Callable[[], tuple[dict[Source, str], bool]], read: Callable[[Source], Iterator[AnyStr]]
+) -> Iterator[AnyStr]:
+    """The output of all tasks as it comes. Each source is listed with the allocation whose output comes first."""
+    check, sources = threads.checker(), dict[Source, str]()
+
+    def discover() -> tuple[dict[Source, str], bool]:
+        nonlocal sources
+        check()
+        sources, may_grow = list_sources()
+        return sources, may_grow
+
+    return follow_all(discover, read, after=lambda one: (sources[one], one[1]))
 
 
 def stderr_tail(client: Client, source: Source) -> str:

@@ -15,7 +15,7 @@ from orch.cli.lookup import find_job
 from orch.cli.render import nanoseconds
 from orch.client import api, objects
 from orch.client.base import BUSY_SECONDS
-from orch.client.logs import IN_ARCHIVE, follow_all, is_archive_marker, lines_of, log_chunks
+from orch.client.logs import IN_ARCHIVE, follow_all, is_archive_marker, lines_of, log_chunks, previous_attempts
 from orch.client.request import Request
 from orch.model.errors import NoLeader, NotFound, OrchError, Unavailable
 
@@ -120,6 +120,7 @@ class _Streams:
         self._version = version
         self._streams: dict[Key, tuple[str, bool]] = {}
         """The prefix of each stream's lines, and whether the stream is followed."""
+        self._previous: dict[tuple[str, str], str] = {}
         self._slots = threading.Semaphore(PARALLEL_READS)
         self._errors: dict[str, OrchError] = {}
 
@@ -143,9 +144,14 @@ class _Streams:
 
     def run(self, *, follows: bool) -> None:
         """Print until every stream has ended and, when following, the job has finished."""
-        for prefix, line in follow_all(lambda: self._discover(follows), self._lines, DISCOVERY_SECONDS):
+        lines = follow_all(lambda: self._discover(follows), self._lines, DISCOVERY_SECONDS, after=self._last_attempt)
+        for prefix, line in lines:
             self._call.stdout.write(prefix)
             self._call.stdout.write_raw(line + b"\n")
+
+    def _last_attempt(self, key: Key) -> Key:
+        alloc_id, task, kind = key
+        return self._previous.get((alloc_id, task), ""), task, kind
 
     def _discover(self, follows: bool) -> tuple[Iterator[Key], bool]:
         """The new streams, and whether more tasks may start."""
@@ -153,6 +159,7 @@ class _Streams:
             is_over = not follows or _has_finished(self._call, self._job_id)
             found = self._call.read(api.get_job_allocations(self._job_id))
         found = [one for one in found if one["JobVersion"] >= self._version]
+        self._previous = previous_attempts(found)
         return self._new_streams(found, follows), not is_over
 
     def _new_streams(self, allocs: Sequence[objects.AllocationListStub], follows: bool) -> Iterator[Key]:
