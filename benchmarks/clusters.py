@@ -8,7 +8,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
@@ -22,6 +22,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.model.values import MILLISECOND
 from tests.support.ports import free_port
+from tests.support.ray_cluster import RayCluster
 from tests.support.wait import wait_until
 
 T = TypeVar("T")
@@ -29,6 +30,7 @@ T = TypeVar("T")
 ORCH: Final = str(Path(sys.executable).with_name("orch"))
 POOL: Final = "fake"
 """The node pool of `add_fake_nodes`."""
+NO_METADATA: Final = "-option=cloud.metadata_url=off"
 TIMEOUT: Final = 300.0
 CLIENTS: Final = 16
 """Concurrent submitters in a burst."""
@@ -46,12 +48,14 @@ def poll(condition: Callable[[], T], what: str, interval: float = 0.05) -> T | N
 
 
 @contextmanager
-def started(command: list[str], ready: str = "") -> Iterator[psutil.Popen]:
+def started(command: list[str], ready: str = "", env: Mapping[str, str] | None = None) -> Iterator[psutil.Popen]:
     """A process that has printed `ready`, and is stopped at the end. After a failure its output is shown."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the process is stopped with the benchmark
     with tempfile.NamedTemporaryFile(prefix="orch-benchmark-") as output:
         log = Path(output.name)
-        process = psutil.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
+        process = psutil.Popen(
+            command, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+        )
         try:
             wait_until(lambda: ready.encode() in log.read_bytes() or process.poll() is not None, ready, TIMEOUT)
             assert process.poll() is None, f"{command[0]} exited with status {process.returncode}"
@@ -77,9 +81,28 @@ class Dev(NamedTuple):
 def orch_dev(*flags: str, port: int = 0) -> Iterator[Dev]:
     """Run `orch dev` as a user does. Its server writes the log to disk with fsync, like any other server."""
     port, began = port or free_port(), time.monotonic()
-    command = [ORCH, "dev", f"-http-port={port}", "-option=cloud.metadata_url=off", *flags]
+    command = [ORCH, "dev", f"-http-port={port}", NO_METADATA, *flags]
     with started(command, "ready after") as process:
         yield Dev(process, Client(f"http://127.0.0.1:{port}"), time.monotonic() - began)
+
+
+@contextmanager
+def orch_up(*flags: str, servers: int, fake_nodes: int) -> Iterator[range]:
+    """Run `ray start` for each server, then `orch up`, and add fake nodes. Yields the ports of the servers' APIs."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
+        ray, port = RayCluster(Path(directory), hosts=servers), free_port()
+        try:
+            for number in range(servers):
+                ray.start(f"h{number + 1}")
+            own = f"-servers={servers}", f"-http-port={port}", f"-data-dir={directory}/data", NO_METADATA
+            result = ray.orch("up", *own, *flags, timeout=TIMEOUT)
+            assert not result.returncode, result.stderr
+            fleet = [sys.executable, "-um", "benchmarks.fleet", f"--nodes={fake_nodes}", f"--address={ray.address}"]
+            with started(fleet, "Ctrl-C", ray.environment):
+                yield range(port, port + servers)
+        finally:
+            ray.kill()
 
 
 @contextmanager

@@ -1,9 +1,9 @@
-"""The headline benchmark: placements a second for jobs that all differ, on one durable server with fake nodes.
+"""The headline benchmark: placements a second for jobs that all differ, on durable servers with fake nodes.
 
-    python -m benchmarks.mixed [--nodes 10000] [--runs 3] [--schedulers 1] [--only mixed-5,mixed-1] [--scale 1.0]
+    python -m benchmarks.mixed [--servers 3] [--nodes 10000] [--runs 3] [--only mixed-5,mixed-1] [--scale 1.0]
     python -m benchmarks.mixed --nomad /usr/bin/nomad    # runs orch and Nomad in turns, and prints ratios
 
-Every run starts a new cluster on loopback and submits the cases in order through the HTTP API. A job counts as placed
+Every run starts a new cluster on loopback and submits the cases in order to the leader's API. A job counts as placed
 when the event stream shows its evaluation as complete; afterwards the job summaries must add up. CPU time is given for
 each kind of process, from the first submission until the cluster is idle again, so it includes the status updates of
 orch's nodes. Each figure is one JSON line; progress and a table of the medians go to stderr.
@@ -18,7 +18,7 @@ import statistics
 import tempfile
 import time
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import cache
 from pathlib import Path
@@ -27,11 +27,12 @@ from typing import Final, NamedTuple
 import aiohttp
 import psutil
 
-from benchmarks.clusters import CLIENTS, orch_dev, started
+from benchmarks.clusters import CLIENTS, orch_dev, orch_up, poll, started
 from benchmarks.load import Load, Timing
-from benchmarks.nomad_peer import HOST, NomadNodes, server_command
+from benchmarks.nomad_peer import HOST, NomadNodes, Ports, server_command
 from benchmarks.support import add_only, argument_parser, note, report, spread
 from benchmarks.workload import identical_job, mixed_job
+from orch.client.sync_client import Client
 from tests.support.ports import free_port
 
 RUN_SECONDS: Final = 900.0
@@ -67,7 +68,8 @@ class Cluster(NamedTuple):
     """A running system under test."""
 
     system: str
-    process: psutil.Process
+    port: int
+    """Of the leader's API."""
     load: Load
 
 
@@ -83,11 +85,14 @@ class Measured(NamedTuple):
 def roles(cluster: Cluster) -> dict[psutil.Process, str]:
     """The processes of a started cluster, each with its kind: the role of an actor, or `ray` for Ray's processes."""
     found = {}
-    for process in (cluster.process, *cluster.process.children(recursive=True)):
+    for process in psutil.Process().children(recursive=True):
         with suppress(psutil.Error):
             title = "".join(process.cmdline()[:1])
             role = title.removeprefix("ray::Orch").partition(".")[0].lower() if "ray::Orch" in title else "ray"
-            found[process] = role if cluster.system == "orch" else "server"
+            if role == "server" or cluster.system != "orch":
+                leads = any(one.laddr.port == cluster.port for one in process.net_connections("tcp"))
+                role = "server" if leads else "followers"
+            found[process] = role
     return found
 
 
@@ -140,7 +145,13 @@ async def run_case(cluster: Cluster, case: Case) -> Measured:
 
 async def measure(cluster: Cluster, case: Case, wanted: argparse.Namespace) -> float:
     """Print the figures of a case, and return its main figure."""
-    config = {"system": cluster.system, "nodes": wanted.nodes, "jobs": case.jobs, "count": case.allocations}
+    config = {
+        "system": cluster.system,
+        "servers": wanted.servers,
+        "nodes": wanted.nodes,
+        "jobs": case.jobs,
+        "count": case.allocations,
+    }
     waits, rate, costs = await run_case(cluster, case)
     spread(f"{case.name}.submit_to_placed", waits, **config)
     if case.one_at_a_time:
@@ -158,14 +169,13 @@ async def measure(cluster: Cluster, case: Case, wanted: argparse.Namespace) -> f
 # --- clusters --------------------------------------------------------------------------------------------------------
 
 
-async def wait_for_leader(load: Load, process: psutil.Popen) -> None:
-    """Return when the API names a leader."""
-    while True:
-        assert process.poll() is None, f"the cluster exited with status {process.returncode}"
-        with suppress(aiohttp.ClientError):
-            if await load.get("/v1/status/leader"):
-                return
-        await asyncio.sleep(0.2)
+def leader_among(ports: Sequence[int]) -> int:
+    """Wait for an election, and return the port of the leader's API."""
+
+    def leads(port: int) -> bool:
+        return bool(Client(f"http://{HOST}:{port}").get("/v1/agent/self").data["stats"]["nomad"]["leader"] == "true")
+
+    return poll(lambda: next(filter(leads, ports), 0), "a leader", 0.2)
 
 
 async def prepare_orch(load: Load) -> None:
@@ -180,26 +190,33 @@ async def prepare_orch(load: Load) -> None:
 
 
 @asynccontextmanager
-async def warm_cluster(system: str, *, nodes: int, schedulers: int, nomad: str = "") -> AsyncIterator[Cluster]:
+async def warm_cluster(
+    system: str, *, nodes: int, schedulers: int, servers: int = 1, nomad: str = ""
+) -> AsyncIterator[Cluster]:
     """A new cluster of orch or Nomad that has its fake nodes and has placed its first jobs."""
-    http, rpc, serf = free_port(), free_port(), free_port()
+    peers = [Ports(free_port(), free_port(), free_port()) for _ in range(servers)]
+    ports: Sequence[int] = [one.http for one in peers]
     note(f"starting {system} with {nodes} fake nodes")
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="orch-mixed-")))
         if system == "orch":
             config = directory / "orch.json"
             config.write_text(json.dumps({"server": {"num_schedulers": schedulers}}))
-            process = stack.enter_context(orch_dev(f"-fake-nodes={nodes}", f"-config={config}", port=http)).process
+            if servers == 1:
+                stack.enter_context(orch_dev(f"-fake-nodes={nodes}", f"-config={config}", port=ports[0]))
+            else:
+                ports = stack.enter_context(orch_up(f"-config={config}", servers=servers, fake_nodes=nodes))
         else:
-            process = stack.enter_context(started(server_command(nomad, directory, http=http, rpc=rpc, serf=serf)))
+            for one in peers:
+                stack.enter_context(started(server_command(nomad, directory, one, peers)))
+        http = leader_among(ports)
         session = aiohttp.ClientSession(f"http://{HOST}:{http}", timeout=aiohttp.ClientTimeout(total=None))
         async with session, asyncio.timeout(RUN_SECONDS), asyncio.TaskGroup() as group:
-            cluster, background = Cluster(system, psutil.Process(process.pid), Load(session)), []
-            await wait_for_leader(cluster.load, process)
+            cluster, background = Cluster(system, http, Load(session)), []
             if system == "orch":
                 await prepare_orch(cluster.load)
             else:
-                fake_nodes = NomadNodes(rpc, nodes)
+                fake_nodes = NomadNodes(peers[ports.index(http)].rpc, nodes)
                 background.append(group.create_task(fake_nodes.run()))
                 while fake_nodes.absent:
                     await asyncio.sleep(0.2)
@@ -218,7 +235,9 @@ def selected_cases(wanted: argparse.Namespace) -> list[Case]:
 
 async def run(system: str, wanted: argparse.Namespace, *, into: Results) -> None:
     """Start a cluster, measure the selected cases, and stop the cluster."""
-    async with warm_cluster(system, nodes=wanted.nodes, schedulers=wanted.schedulers, nomad=wanted.nomad) as cluster:
+    async with warm_cluster(
+        system, nodes=wanted.nodes, schedulers=wanted.schedulers, servers=wanted.servers, nomad=wanted.nomad
+    ) as cluster:
         for case in selected_cases(wanted):
             into[system, case.name].append(await measure(cluster, case, wanted))
 
@@ -244,7 +263,10 @@ def summarize(results: Results) -> None:
 def main() -> None:
     """Run the systems in turns."""
     parser = argument_parser(__doc__, nodes=10_000)
-    parser.add_argument("--schedulers", type=int, default=1, help="of orch; Nomad has one worker for each core")
+    parser.add_argument("--servers", type=int, default=1, choices=(1, 3))
+    parser.add_argument(
+        "--schedulers", type=int, default=1, help="for each orch server; Nomad has one worker for each core"
+    )
     parser.add_argument("--runs", type=int, default=3, help="of orch; Nomad runs between them, and at least once")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the number of jobs of each case")
     add_only(parser, (case.name for case in CASES))

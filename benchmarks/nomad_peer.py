@@ -1,4 +1,4 @@
-"""A `nomad` binary as the peer of a benchmark: the configuration of one durable server, and fake nodes for that server.
+"""A `nomad` binary as the peer of a benchmark: the configuration of durable servers, and fake nodes for those servers.
 
 The nodes have the resources and attributes of orch's fake nodes. They register and send heartbeats over Nomad's RPC
 port, but neither fetch their allocations nor report on them, so Nomad has less work than orch.
@@ -11,7 +11,7 @@ import json
 import time
 from heapq import heappop, heappush
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 import msgpack
 
@@ -25,19 +25,33 @@ RPC_PROTOCOL: Final = b"\x01"
 """The first byte of a connection selects plain RPC, without multiplexing or TLS."""
 
 
-def server_command(binary: str, directory: Path, *, http: int, rpc: int, serf: int) -> list[str]:
+class Ports(NamedTuple):
+    """The ports of one server."""
+
+    http: int
+    rpc: int
+    serf: int
+
+
+def server_command(binary: str, directory: Path, ports: Ports, group: list[Ports]) -> list[str]:
     """Write the configuration of a server on loopback, and return the command that starts the server."""
     config = {
-        "data_dir": str(directory / "data"),
+        "name": f"server-{ports.http}",
+        "data_dir": str(directory / str(ports.http)),
         "bind_addr": HOST,
         "advertise": dict.fromkeys(("http", "rpc", "serf"), HOST),
-        "ports": {"http": http, "rpc": rpc, "serf": serf},
+        "ports": ports._asdict(),
         "disable_update_check": True,
         "log_level": "error",
         "limits": {"http_max_conns_per_client": 0, "rpc_max_conns_per_client": 0},
-        "server": {"enabled": True, "bootstrap_expect": 1, "client_introduction": {"enforcement": "none"}},
+        "server": {
+            "enabled": True,
+            "bootstrap_expect": len(group),
+            "client_introduction": {"enforcement": "none"},
+            "server_join": {"retry_join": [f"{HOST}:{group[0].serf}"], "retry_interval": "1s"},
+        },
     }
-    path = directory / "nomad.json"
+    path = directory / f"{ports.http}.json"
     path.write_text(json.dumps(config))
     return [binary, "agent", "-config", str(path)]
 
