@@ -22,6 +22,7 @@ import aiohttp
 
 from benchmarks.support import argument_parser, report
 from benchmarks.ui import fill
+from orch.actors.scheduler import WAIT_MS
 from orch.agent.collector import shorten_pauses
 from orch.agent.fake_nodes import open_fake_nodes
 from orch.agent.settings import FakeNodeSettings
@@ -65,6 +66,7 @@ async def stop_all(api: Secured, nodes: int) -> None:
     while not all(alloc.is_client_terminal for alloc in api.state.allocs()):
         await asyncio.sleep(1)
     await agent.close()
+    await asyncio.sleep(WAIT_MS / 1000)  # until the scheduler, which shares the loop, has caught up
 
 
 async def measure(directory: Path, wanted: argparse.Namespace) -> None:

@@ -52,8 +52,10 @@ class ChangeLog:
             recent = self._recent.get(table.name)
             if recent is None or (before is not None and after is not None and not _is_change(before, after)):
                 continue
-            recent.append((index, key))
             changed[table.name] = len(table.rows)
+            if after is None and isinstance(before, Allocation) and before.is_client_terminal:
+                continue  # views drop an allocation when it ends, so garbage collection need not reach them
+            recent.append((index, key))
             if table.name in COUNTED:
                 self._marks += mark_of(after) if before is None else mark_of(after) - mark_of(before)
         for name, rows in changed.items():

@@ -29,13 +29,13 @@ from orch.options.server import BATCH_EVAL_GC, DEPLOYMENT_GC, EVAL_GC, GC_INTERV
 from orch.state.snapshot import Snapshot
 from orch.watch.nodes import deregister
 
-PAUSE: Final = 20 * MILLISECOND
-MAX_ALLOCS: Final = 2_000
+PAUSE: Final = 5 * MILLISECOND
+MAX_ALLOCS: Final = 500
 """Maximum allocations per slice; exceeded only by a single record with more."""
 MAX_WAIT: Final = 10 * SECOND
 """How long the next slice waits for the previous slice's deletions to be applied."""
-MAX_IDS: Final = 7281
-"""Maximum IDs per command; keeps a log entry well under a megabyte."""
+MAX_IDS: Final = 500
+"""Maximum IDs per command; applying a command holds every server's event loop."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -292,3 +292,16 @@ def test_variable_writes_honor_check_and_set_and_locks() -> None:
     store.apply(6, commands.VarApplyState(op="lock-release", var=locked))
     store.apply(7, commands.VarApplyState(op="delete", var=first))
     assert store.snapshot().variable("default", "p") is None
+
+
+def test_a_collected_allocation_reaches_only_the_views_that_missed_its_end() -> None:
+    store, behind, current = founded(), ClusterView(), ClusterView()
+    behind.apply(store.view_delta(0))
+    ended = replace(store.snapshot().alloc("alloc0"), client_status="complete")
+    store.apply(store.index + 1, commands.AllocClientUpdate(alloc=(ended,)))
+    current.apply(store.view_delta(0))
+    store.apply(store.index + 1, commands.EvalDelete(allocs=("alloc0",)))
+    for view, deleted in ((behind, ("alloc0",)), (current, ())):
+        delta = store.view_delta(view.index)
+        view.apply(delta)
+        assert (delta.allocs_deleted, sorted(view.allocs)) == (deleted, ["alloc1", "alloc2"])

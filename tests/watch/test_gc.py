@@ -155,4 +155,4 @@ def test_a_batch_has_limited_allocations_and_waits_for_the_previous_batch() -> N
             assert collector.tick(cluster.store.snapshot(), now=now + SECOND) == ()
             slices.append(sum(len(command.allocs) for command in commands if isinstance(command, EvalDelete)))
         cluster.apply(*commands)
-    assert slices == [2000, 2000, 2000]
+    assert slices == [1000] * 6

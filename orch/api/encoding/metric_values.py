@@ -21,7 +21,6 @@ from orch.state.job_history import histories, pieces_to_upload, recent_losses
 from orch.state.outcome import job_outcome
 from orch.state.quotas import held_under, quota_status, usage_now
 from orch.state.snapshot import Snapshot
-from orch.state.steps import finish
 
 __all__ = ["Measure", "autopilot_measures", "cluster_measures", "federation_measures", "server_measures"]
 
@@ -63,40 +62,38 @@ def _parent_labels(job: Job) -> dict[str, str]:
     return {"parent_id": job.parent_id, f"{kind}_id": suffix} if is_child else {}
 
 
-def cluster_measures(state: Snapshot, now: int) -> Iterator[Measure]:
-    """The series that describe the whole cluster. Only the leader exports them, so that sums are right."""
+def cluster_measures(state: Snapshot, now: int) -> Iterator[Measure | None]:
+    """The series that describe the whole cluster. Only the leader exports them, so that sums are right.
+
+    The state may change between two items. None marks the end of a step that may have been long.
+    """
     nodes = Counter((node.node_pool, node.status) for node in state.nodes())
     for pool in sorted({pool for pool, _ in nodes}):
         for status in NODE_STATUSES:
             yield Measure("nomad.orch.nodes", nodes[pool, status], {"node_pool": pool, "status": status})
-    yield from _outcomes(state)
-    yield from _health(state, now)
+    for key in list(state.rows("jobs")):
+        yield None
+        if (job := state.job(*key)) is not None:
+            yield from _outcome_or_health(state, job, now)
     yield from _queue(state, now)
     yield from _quotas(state)
     waiting = sum(bool(pieces_to_upload(state, row)) for row in histories(state).values() if row.awaits_archive)
     yield Measure("nomad.orch.archive.pending_jobs", waiting, {})
     yield Measure("nomad.orch.history.lost_jobs", len(recent_losses(state, now)), {})
-    for namespace in state.namespaces():
+    for namespace in list(state.namespaces()):
         rate = usage_now(state, namespace.name, now).rate
         for name, value in (("cores", rate.cpu), ("memory", rate.memory), ("gpus", rate.gpu)):
             yield Measure(f"nomad.orch.namespace.{name}", value, {"namespace": namespace.name})
 
 
-def _outcomes(state: Snapshot) -> Iterator[Measure]:
-    """One series for each job that has finished."""
-    for job in state.jobs():
-        if job.status == DEAD and (outcome := job_outcome(state, job)).reason is not None:
-            labels = {"job": job.id, "namespace": job.namespace, **_parent_labels(job)}
+def _outcome_or_health(state: Snapshot, job: Job, now: int) -> Iterator[Measure | None]:
+    labels = {"job": job.id, "namespace": job.namespace, **_parent_labels(job)}
+    if job.status == DEAD:
+        if (outcome := job_outcome(state, job)).reason is not None:
             yield Measure("nomad.orch.job.outcome", 1, {**labels, "outcome": outcome.status, "reason": outcome.reason})
-
-
-def _health(state: Snapshot, now: int) -> Iterator[Measure]:
-    """One series for each job that is not dead."""
-    for job in state.jobs():
-        if job.status != DEAD and not job.is_template:
-            is_degraded = finish(health_of(state, job, now)).status == DEGRADED
-            labels = {"job": job.id, "namespace": job.namespace, **_parent_labels(job)}
-            yield Measure("nomad.orch.job.degraded", int(is_degraded), labels)
+    elif not job.is_template:
+        health = yield from health_of(state, job, now)
+        yield Measure("nomad.orch.job.degraded", int(health.status == DEGRADED), labels)
 
 
 def _queue(state: Snapshot, now: int) -> Iterator[Measure]:
@@ -117,7 +114,7 @@ def _queue(state: Snapshot, now: int) -> Iterator[Measure]:
 
 
 def _quotas(state: Snapshot) -> Iterator[Measure]:
-    for quota in state.quotas():
+    for quota in list(state.quotas()):
         if (status := quota_status(state, quota)) is None:
             continue
         held, labels = held_under(state, quota.name), {"quota_name": quota.name}

@@ -78,15 +78,18 @@ async def server_metrics(server: Server, *, connections: int = 0, with_leader: b
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
             found += unpack(await server.handle("leader.operate", pack(LeaderOperation(what="metrics"))), list[Measure])
             found += autopilot_measures(await server.group_health())
-            found += cluster_measures(server.state(), server.clock.now())
+            own += await in_time_slices(
+                _labelled(cluster_measures(server.replica.store.lasting(), server.clock.now()), host)
+            )
     return own + await in_time_slices(_labelled(found, host))
 
 
-def _labelled(found: Iterable[Measure], host: str) -> Steps[list[Measure]]:
+def _labelled(found: Iterable[Measure | None], host: str) -> Steps[list[Measure]]:
     labelled: list[Measure] = []
     for one in found:
-        labelled.append(one._replace(labels={"host": host, **one.labels}))
-        if len(labelled) % BATCH == 0:
+        if one is not None:
+            labelled.append(one._replace(labels={"host": host, **one.labels}))
+        if one is None or len(labelled) % BATCH == 0:
             yield
     return labelled
 

@@ -10,8 +10,10 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from orch.actors.messages import MembershipChange
-from orch.api.encoding.metric_values import Measure
+from orch.api.encoding.metric_values import Measure, cluster_measures
 from orch.api.endpoints.metrics import metrics_json, prometheus_text
+from orch.model.command import JobDeregister
+from tests.state.test_store import founded
 from tests.support.cluster import local_cluster, until
 from tests.support.secured import job_of, secured, shell_task
 from tests.support.wait import TIMEOUT
@@ -89,3 +91,12 @@ async def test_the_cpu_counter_keeps_its_value_when_a_task_goes_idle(tmp_path: P
                 text = (await api.raw("GET", "/v1/metrics?format=prometheus&node_id=*"))[1]
                 counts.append(_value(text, "allocs_cpu_total_ticks_count"))
         assert counts == sorted(counts) and counts[-1] > 0
+
+
+def test_a_job_that_is_purged_during_a_scrape_gets_no_series() -> None:
+    store, jobs = founded(), []
+    for one in cluster_measures(store.lasting(), 0):
+        if one is not None and "job" in one.labels:
+            jobs.append(one.labels["job"])
+            store.apply(store.index + 1, JobDeregister(namespace="default", job_id="b", purge=True))
+    assert jobs == ["a"]
