@@ -23,8 +23,9 @@ The steps for one task group (`cluster.reconcile_group`)
    limits the replacements of a rolling update, and starts with canaries if the job asks for them (`rollout.py`).
 4. Place missing allocations, and migrate those that must leave their node (`placements.py`).
 
-System jobs use `node.py`, `node_rules.py` and `system_rollout.py`. Read `view.py` (the input) and `changes.py` (the
-result) first, then `cluster.py` from the top.
+System jobs use `node.py`, `node_rules.py` and `system_rollout.py`, and gangs use `gang.py`. A batch job's
+`max_parallel` spans its groups, so `limit.py` applies it last, with a new ledger for each group. Read `view.py` (the
+input) and `changes.py` (the result) first, then `cluster.py` from the top.
 
 Surprising rules
 ----------------

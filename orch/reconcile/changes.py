@@ -265,6 +265,18 @@ class Changes:
         self._reschedule_now += now
         self._reschedule_later += later
 
+    def carry_over(self, earlier: GroupResult, *, stops: Sequence[Stop]) -> None:
+        """Keep the changes of an earlier result that place nothing, and of its stops only `stops`."""
+        self._stops.extend(stops)
+        self._ignores.extend(earlier.ignores)
+        self.update_in_place(earlier.in_place_updates)
+        self.annotate(earlier.attribute_updates)
+        self.mark_unknown(earlier.disconnect_updates)
+        self.mark_returned(earlier.reconnect_updates)
+        self.follow_up(earlier.followup_evals)
+        self.count_stopped(earlier.already_stopped)
+        self.count_reschedules(now=earlier.reschedule_now, later=earlier.reschedule_later)
+
     def freeze(self, *, place_at_most: int | None = None) -> GroupResult:
         """The result. Placements never exceed the group's count, and earlier placements take precedence."""
         places = self._places[:place_at_most]

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from orch.model.alloc import LOST, Allocation
 from orch.model.gang import is_on_node
 from orch.reconcile import descriptions
-from orch.reconcile.changes import GroupResult, Placement, ReconcileResult, Stop, merged
+from orch.reconcile.changes import Changes, GroupResult, Placement, ReconcileResult, merged
 
 
 def limited(
@@ -41,8 +41,12 @@ def _starting_only(starting: Sequence[Placement], group: GroupResult) -> GroupRe
     # A failed allocation carries its reschedule history until its replacement is placed.
     kept = _rescheduled(group.places) - _rescheduled(starting)
     stops = [stop for stop in group.stops if stop.because != descriptions.RESCHEDULED or stop.alloc.id not in kept]
-    stops += [Stop(alloc=one.stop, because=one.because) for one in group.destructive_updates]
-    return replace(group, places=tuple(starting), stops=tuple(stops), destructive_updates=(), dropped=())
+    changes = Changes()
+    changes.carry_over(group, stops=stops)
+    changes.place(starting)
+    for replacement in group.destructive_updates:
+        changes.stop([replacement.stop], because=replacement.because)
+    return changes.freeze()
 
 
 def _rescheduled(places: Iterable[Placement]) -> frozenset[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from orch.model.alloc import Allocation
-from orch.model.evaluation import DesiredUpdates
+from orch.model.evaluation import DesiredUpdates, Evaluation
 from orch.model.job import TaskGroup
 from orch.reconcile import descriptions
 from orch.reconcile.allocs import AllocSet
@@ -34,3 +34,19 @@ def test_two_updates_in_one_ledger_are_both_kept_and_counted_once() -> None:
     changes.update_in_place(AllocSet([running("b"), running("c")]))
     result = changes.freeze()
     assert ([alloc.id for alloc in result.in_place_updates], result.desired_updates.in_place_update) == (list("abc"), 3)
+
+
+def test_a_limit_keeps_the_changes_that_need_no_slot() -> None:
+    changes = Changes()
+    changes.stop([running("surplus")], because=descriptions.NOT_NEEDED)
+    changes.ignore([running("current")], because="it needs no change")
+    for record in (changes.update_in_place, changes.annotate, changes.mark_unknown, changes.mark_returned):
+        record(AllocSet([running(record.__name__)]))
+    changes.follow_up([Evaluation(id="later")])
+    changes.count_stopped(1)
+    changes.count_reschedules(now=2, later=3)
+    group = changes.freeze()
+    unset = {name for name in group.__struct_fields__ if not getattr(group, name)}
+    assert unset == {"places", "destructive_updates", "dropped", "decisions"}, "set the new field in this test"
+    result, _ = limited(merged({"work": group}), [], 1, frozenset())
+    assert result.groups == {"work": group}
