@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from orch.model.alloc import Allocation
+from orch.model.backoff import delay_after
 from orch.model.job import JobOptions
 from orch.model.values import MINUTE, SECOND
 
@@ -50,4 +51,4 @@ def rule_of(allocs: Iterable[Allocation]) -> str:
 def requeue_time(alloc: Allocation, failed_at: int) -> int:
     """When a requeued allocation runs again. The delay doubles with each requeue, unless the run was long."""
     has_run_long = failed_at - alloc.create_time > MAX_BACKOFF
-    return failed_at + (SECOND if has_run_long else min(SECOND << alloc.requeues, MAX_BACKOFF))
+    return failed_at + (SECOND if has_run_long else delay_after(alloc.requeues, SECOND, MAX_BACKOFF))

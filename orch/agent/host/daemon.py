@@ -22,6 +22,7 @@ from orch.agent.host.ray_process import SERVER_TITLE, RayProcess, client_environ
 from orch.agent.host.settings import FLAGS_FILE, AgentSettings
 from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
 from orch.agent.ray_settings import LONG_MS
+from orch.model.backoff import delay_after
 from orch.model.errors import UserError
 from orch.platform import LINUX
 from orch.platform.stalled import reset_stalled
@@ -133,7 +134,7 @@ class Agent:
         self._server_head: Head | None = None
         self._up: BringUp | None = None
         self._ray_started = 0.0
-        self._retry = POLL_SECONDS
+        self._retries = 0
         self._retry_at = 0.0
         self._quorum_at = 0.0
         self._old_quorum_at = 0.0
@@ -253,8 +254,8 @@ class Agent:
         if head is not None and head.host == self._settings.name:
             self._election.resign(now=now)
         was_stable = self._ray is not None and self._ray.run and now - self._ray_started > LAST_RETRY
-        self._retry = POLL_SECONDS if was_stable else min(2 * self._retry, LAST_RETRY)
-        self._retry_at = now + self._retry
+        self._retries = 0 if was_stable else self._retries + 1
+        self._retry_at = now + delay_after(self._retries, POLL_SECONDS, LAST_RETRY)
         await self._retire(keeps_actors=self._ray is not None and self._ray.is_head and not self._raylet_misses)
 
     async def _follow(self, statuses: list[Status]) -> None:

@@ -13,6 +13,7 @@ from math import ceil
 from typing import Final, final
 
 from orch.agent.ledger.layout import ACCELERATORS, CPU, MEMORY, MIB, core_speed
+from orch.model.backoff import delay_after
 from orch.model.job import SYSBATCH, SYSTEM, Job
 from orch.model.resources import RequestedDevice
 from orch.scheduling.ask import Ask
@@ -102,7 +103,7 @@ def _accelerators(requests: tuple[RequestedDevice, ...]) -> Iterator[tuple[str, 
 @dataclass(slots=True)
 class _Attempt:
     queued: int
-    backoff: float = FIRST_BACKOFF
+    retries: int = 0
     retry_at: float | None = None
     granted: set[int] = field(default_factory=set)
 
@@ -123,7 +124,7 @@ class Demand:
             if attempt is None or attempt.queued != need.queued:
                 attempt = _Attempt(need.queued)
             elif attempt.retry_at is not None and now >= attempt.retry_at:
-                attempt = _Attempt(need.queued, min(2 * attempt.backoff, MAX_BACKOFF))
+                attempt = _Attempt(need.queued, attempt.retries + 1)
             self._attempts[key] = attempt
             numbers = [number for number in range(need.count) if number not in attempt.granted]
             groups |= {f"{key}/{number}": need for number in numbers[: MAX_TOTAL - len(groups)]}
@@ -134,4 +135,4 @@ class Demand:
         key, _, number = name.partition("/")
         if attempt := self._attempts.get(key):
             attempt.granted.add(int(number))
-            attempt.retry_at = now + attempt.backoff
+            attempt.retry_at = now + delay_after(attempt.retries, FIRST_BACKOFF, MAX_BACKOFF)

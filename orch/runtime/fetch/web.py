@@ -16,6 +16,7 @@ from urllib.parse import unquote, urljoin, urlsplit
 import urllib3
 from urllib3 import exceptions
 
+from orch.model.backoff import delay_after
 from orch.platform.jitter import JITTER
 from orch.platform.tls import client_context
 from orch.runtime.fetch.source import FetchFailed, Meter, report
@@ -54,7 +55,7 @@ def with_retries(attempt: Callable[[], T], position: Callable[[], int] = lambda:
             if failures == ATTEMPTS:
                 raise FetchFailed(f"{error} ({ATTEMPTS} attempts)") from None
             report(retry=str(error))
-            backoff = FIRST_DELAY * 2 ** (failures - 1) * JITTER.uniform(0.8, 1.2)
+            backoff = delay_after(failures - 1, FIRST_DELAY, MAX_DELAY) * JITTER.uniform(0.8, 1.2)
             time.sleep(min(max(backoff, error.delay), MAX_DELAY))
 
 

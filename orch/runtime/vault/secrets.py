@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, final
 from msgspec.structs import replace
 
 from orch.interfaces import VaultResponse
+from orch.model.backoff import delay_after
 from orch.model.errors import Forbidden, NotFound, OrchError, UserError
 from orch.model.values import SECOND
 from orch.platform.jitter import JITTER
@@ -93,8 +94,8 @@ class VaultSecrets:
             found = self._renewed(known) or self._found(ask(), is_write=is_write)
         except OrchError as error:
             tries = failure.tries if failure else 0
-            delay = min(FIRST_DELAY * 2**tries, MAX_DELAY)
-            self._failures[key] = Failure(error, min(tries + 1, 10), now + int(delay * JITTER.uniform(0.8, 1.2)))
+            delay = delay_after(tries, FIRST_DELAY, MAX_DELAY)
+            self._failures[key] = Failure(error, tries + 1, now + int(delay * JITTER.uniform(0.8, 1.2)))
             if isinstance(error, Forbidden):
                 self._session.doubt()
             if known is None:
