@@ -1,25 +1,26 @@
-"""Quotes strings as Nomad's messages do."""
+"""Quotes strings as Go literals, for messages and for templates."""
 
 from __future__ import annotations
 
 from typing import Final
 
-_ESCAPES: Final = {
-    "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v",
-    "\\": "\\\\", '"': '\\"',
+ESCAPES: Final = {
+    "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v", "\\": "\\\\",
 }  # fmt: skip
 
 
-def quoted(text: str, *, ascii_only: bool = False) -> str:
-    """The text in double quotes, with unprintable characters escaped."""
-    if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:  # the common case
-        return f'"{text}"'
-    return '"' + "".join(_escape(char, ascii_only) for char in text) + '"'
+def quoted(text: str, mark: str = '"', *, ascii_only: bool = False) -> str:
+    """The text between two quotation marks, with unprintable characters escaped."""
+    if text.isascii() and text.isprintable() and mark not in text and "\\" not in text:  # the common case
+        return f"{mark}{text}{mark}"
+    return mark + "".join(_escape(char, mark, ascii_only) for char in text) + mark
 
 
-def _escape(char: str, ascii_only: bool) -> str:
-    if char in _ESCAPES:
-        return _ESCAPES[char]
+def _escape(char: str, mark: str, ascii_only: bool) -> str:
+    if char == mark:
+        return f"\\{mark}"
+    if char in ESCAPES:
+        return ESCAPES[char]
     code = ord(char)
     if char.isprintable() and not (ascii_only and code > 0x7E):
         return char

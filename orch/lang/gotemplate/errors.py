@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from orch.lang.gotemplate.nodes import REDACTED, PublicError, TemplateError
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.values import ANY, Channel, is_nil, kind_of_type, type_name
+from orch.lang.quoting import quoted
 
 _DESCRIPTIONS: Final = {
     "<nil>": "nil", ANY: "nil", "string": "a string", "bool": "a boolean", "float64": "a float",
@@ -26,7 +26,7 @@ class ArgumentError(PublicError):
 
 def invalid(text: str, problem: str) -> TemplateError:
     """`"x" is not an integer`. Only `text` is redacted, so `problem` must quote no data."""
-    return TemplateError(f"{quote(text)} {problem}", f"{REDACTED} {problem}")
+    return TemplateError(f"{quoted(text)} {problem}", f"{REDACTED} {problem}")
 
 
 def describe_type(name: str) -> str:

@@ -11,7 +11,6 @@ from orch.lang.gotemplate import nodes as n
 from orch.lang.gotemplate.builtin import BUILT_IN, lacking
 from orch.lang.gotemplate.errors import ArgumentError, counted, describe, describe_type, type_mismatch
 from orch.lang.gotemplate.printing import pairs_of, to_text
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import EXECUTE_TEMPLATE, Function, Functions, go
 from orch.lang.gotemplate.values import (
     ANY,
@@ -31,6 +30,7 @@ from orch.lang.gotemplate.values import (
     type_name,
 )
 from orch.lang.json_errors import position
+from orch.lang.quoting import quoted
 
 MAX_DEPTH: Final = 200
 MAX_BLOCKS: Final = 5_000_000
@@ -114,7 +114,7 @@ class _Run:
         if len(data) > 1:
             raise n.PublicError(f"expected a name and at most one value, but got {len(data) + 1} arguments")
         if name not in self._template.defined:
-            raise n.TemplateError(f"there is no template named {quote(name)}")
+            raise n.TemplateError(f"there is no template named {quoted(name)}")
         self._check_depth()
         before, self.output = self.output, []
         try:
@@ -125,7 +125,7 @@ class _Run:
 
     def _fail(self, message: str, redacted: str | None = None) -> NoReturn:
         """Fail at the current node. A message that quotes data needs a `redacted` form."""
-        inside = f" in template {quote(self._name)}" if self._name else ""
+        inside = f" in template {quoted(self._name)}" if self._name else ""
         place = f"{position(self._template.source, self._node.at)}{inside}, at <{n.show(self._node)}>"
         raise _Placed(f"{place}: {message}", f"{place}: {redacted or message}")
 
@@ -153,7 +153,7 @@ class _Run:
                         self._print(value)
                 case n.Include(name, pipeline):
                     if name not in self._template.defined:
-                        self._fail(f"there is no template named {quote(name)}")
+                        self._fail(f"there is no template named {quoted(name)}")
                     self._check_depth()
                     self.template(name, self._pipeline(pipeline, dot) if pipeline else None)
                 case n.Branch():
@@ -332,7 +332,7 @@ class _Run:
         """A field or method of `value`."""
         if value is None:
             if self._strict:
-                self._fail(f"cannot read the key {quote(name)} of nil")
+                self._fail(f"cannot read the key {quoted(name)} of nil")
             return None
         type = type_name(value)
         method = getattr(value, "methods", {}).get(name)
@@ -351,7 +351,7 @@ class _Run:
             if rest or last:
                 self._fail(f"{name} is a map key, so it takes no arguments")
             if name not in value and self._strict:
-                self._fail(f"the map has no key {quote(name)}")
+                self._fail(f"the map has no key {quoted(name)}")
             return _held(value, value[name] if name in value else lacking(value))
         self._fail(f"{describe(value)} has no field {name}")
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Generator, Iterator
 from typing import Final, NamedTuple
 
-from orch.lang.gotemplate.quoting import quote
+from orch.lang.quoting import quoted
 
 SPACE: Final = " \t\r\n"
 _NUMBER: Final = re.compile(
@@ -39,7 +39,7 @@ class Token(NamedTuple):
         """The token as shown in errors."""
         if self.kind in ("end", "error"):
             return self.value
-        return quote(self.value) if len(self.value) <= 20 else f"{quote(self.value[:20])}..."
+        return quoted(self.value) if len(self.value) <= 20 else f"{quoted(self.value[:20])}..."
 
 
 def tokens(source: str, left: str, right: str) -> Iterator[Token]:
@@ -160,9 +160,9 @@ def _number(source: str, at: int) -> Token:
     text = found[0] if found else ""
     after = source[at + len(text) : at + len(text) + 1]
     if after in ("+", "-") and (found := _NUMBER.match(source, at + len(text))):
-        return Token("error", f"{quote(text + found[0])} is not a number; use add or subtract to calculate", at)
+        return Token("error", f"{quoted(text + found[0])} is not a number; use add or subtract to calculate", at)
     if after and _is_letter(after):
-        return Token("error", f"{quote(text + after)} is not a number", at)
+        return Token("error", f"{quoted(text + after)} is not a number", at)
     return Token("number", text, at)
 
 
@@ -172,4 +172,4 @@ def _is_letter(char: str) -> bool:
 
 def _code(char: str) -> str:
     """A character in quotes, with its code point unless it is ASCII: lookalikes are hard to tell apart."""
-    return quote(char) if char.isascii() else f"{quote(char)} (U+{ord(char):04X})"
+    return quoted(char) if char.isascii() else f"{quoted(char)} (U+{ord(char):04X})"

@@ -7,7 +7,8 @@ import re
 from typing import Final
 
 from orch.lang.gotemplate.nodes import Number
-from orch.lang.gotemplate.quoting import quote, unquote
+from orch.lang.gotemplate.quoting import unquote
+from orch.lang.quoting import quoted
 
 _INTEGER: Final = re.compile(
     r"([+-]?)(?:0[xX]((?:_?[0-9a-fA-F])+)|0[bB]((?:_?[01])+)|0[oO]?((?:_?[0-7])+)|(0|[1-9](?:_?[0-9])*))"
@@ -68,7 +69,7 @@ def number_node(text: str, at: int) -> Number:
             return Number(text, signed, unsigned, float(whole), at)
     value = real(text)
     if value is None:
-        raise ValueError(f"{quote(text)} is not a valid number")
+        raise ValueError(f"{quoted(text)} is not a valid number")
     if not any(mark in text for mark in ".eEpP"):
         raise ValueError(f"{text} is not a valid 64-bit integer")
     is_whole = value.is_integer()

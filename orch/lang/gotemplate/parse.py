@@ -8,8 +8,9 @@ from orch.lang.gotemplate import nodes as n
 from orch.lang.gotemplate.builtin import BUILT_IN
 from orch.lang.gotemplate.lex import Token, tokens
 from orch.lang.gotemplate.numbers import number_node
-from orch.lang.gotemplate.quoting import quote, unquote
+from orch.lang.gotemplate.quoting import unquote
 from orch.lang.gotemplate.signature import Functions
+from orch.lang.quoting import quoted
 
 _LITERALS: Final = frozenset({"bool", "number", "char", "string", "dot"})
 _OPERANDS: Final = _LITERALS | {"name", "variable", "field"}
@@ -182,7 +183,7 @@ class _Parser:
         if not _is_empty(self._defined.get(name, ())):
             if _is_empty(body):
                 return
-            self._fail(f"the template {quote(name)} is defined twice")
+            self._fail(f"the template {quoted(name)} is defined twice")
         self._defined[name] = body
 
     def _branch(self, kind: str) -> n.Branch:
@@ -292,7 +293,7 @@ class _Parser:
         if kind == "name":
             if value not in self._known:
                 hint = f'; did you mean "sprig_{value}"?' if f"sprig_{value}" in self._known else ""
-                self._fail(f"there is no function named {quote(value)}{hint}")
+                self._fail(f"there is no function named {quoted(value)}{hint}")
             return n.Call(value, at)
         if kind == "variable":
             if value not in self._variables:

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol, runtime_checkable
 
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.numbers import shortest
-from orch.lang.gotemplate.quoting import quote, to_bytes
+from orch.lang.gotemplate.quoting import to_bytes
 from orch.lang.gotemplate.values import (
     MAX_NUMBERS,
     Sized,
@@ -23,6 +23,7 @@ from orch.lang.gotemplate.values import (
     kind_of_type,
     type_name,
 )
+from orch.lang.quoting import quoted
 
 _VERB: Final = re.compile(
     r"%(?P<flags>[-+# 0]*)(?:(?P<width_at>\[\d*\])?(?P<star>\*)|(?P<width>\d+))?"
@@ -196,7 +197,7 @@ def _string(text: str, form: Form) -> str:
     if form.verb == "q" or form.is_source:
         if form.sharp and form.verb == "q" and "`" not in short and (short.isprintable() or "\t" in short):
             return _pad(f"`{short}`", form)
-        return _pad(quote(short, ascii_only=form.plus and form.verb == "q"), form)
+        return _pad(quoted(short, ascii_only=form.plus and form.verb == "q"), form)
     return _pad(short, form) if form.verb in "vs" else _wrong(text, form)
 
 
@@ -220,7 +221,7 @@ def _whole(value: int, form: Form) -> str:
         case "c":
             return _pad(char, form)
         case "q":
-            return _pad(quote(char, "'", ascii_only=form.plus), form)
+            return _pad(quoted(char, "'", ascii_only=form.plus), form)
         case "U":
             shown = f" '{char}'" if form.sharp and char.isprintable() else ""
             return _pad(f"U+{value % 2**64:04X}{shown}", replace(form, zero=False))

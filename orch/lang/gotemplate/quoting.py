@@ -1,4 +1,4 @@
-"""Go strings, which are bytes and usually UTF-8, and their quoting.
+"""Go strings, which are bytes and usually UTF-8, and the values of their literals.
 
 An invalid UTF-8 byte is kept in a Python string as a lone surrogate (`surrogateescape`).
 """
@@ -8,10 +8,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_ESCAPES: Final = {
-    "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v", "\\": "\\\\",
-}  # fmt: skip
-_CHARS: Final = {value[1]: char for char, value in _ESCAPES.items()}
+from orch.lang.quoting import ESCAPES
+
+_CHARS: Final = {value[1]: char for char, value in ESCAPES.items()}
 _ESCAPE: Final = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{3}|.?)", re.DOTALL)
 
 
@@ -23,26 +22,6 @@ def to_bytes(text: str) -> bytes:
 def from_bytes(data: bytes) -> str:
     """A string from arbitrary bytes."""
     return data.decode("utf-8", "surrogateescape")
-
-
-def quote(text: str, mark: str = '"', *, ascii_only: bool = False) -> str:
-    """A string as a Go literal."""
-    return mark + "".join(_quoted(char, mark, ascii_only) for char in text) + mark
-
-
-def _quoted(char: str, mark: str, ascii_only: bool) -> str:
-    if char == mark:
-        return f"\\{mark}"
-    if char in _ESCAPES:
-        return _ESCAPES[char]
-    code = ord(char)
-    if 0xDC80 <= code <= 0xDCFF:
-        return f"\\x{code - 0xDC00:02x}"
-    if char.isprintable() and (code < 0x80 or not ascii_only):
-        return char
-    if code < 0x20 or code == 0x7F:
-        return f"\\x{code:02x}"
-    return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
 def unquote(written: str) -> str:

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from orch.lang import durations
 from orch.lang.gotemplate.errors import invalid
 from orch.lang.gotemplate.nodes import TemplateError
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import Sized, Struct
+from orch.lang.quoting import quoted
 
 RFC_3339: Final = "2006-01-02T15:04:05Z07:00"
 _PIECE: Final = re.compile(
@@ -139,10 +139,10 @@ def parse_moment(layout: str, text: str) -> Struct:
     at = place = 0
 
     def reject(problem: str) -> TemplateError:
-        return TemplateError(f"{quote(text)} is not a time in the layout {quote(layout)}: {problem}")
+        return TemplateError(f"{quoted(text)} is not a time in the layout {quoted(layout)}: {problem}")
 
     def expected(piece: str) -> TemplateError:
-        return reject(f"expected {quote(piece)}, but found {quote(text[at:]) if text[at:] else 'the end'}")
+        return reject(f"expected {quoted(piece)}, but found {quoted(text[at:]) if text[at:] else 'the end'}")
 
     for match in _PIECE.finditer(layout):
         between, piece = layout[place : match.start()], match[0]
@@ -163,7 +163,7 @@ def parse_moment(layout: str, text: str) -> Struct:
     if text[at:] != layout[place:]:
         if text.startswith(layout[place:], at):
             at += len(layout[place:])
-            raise reject(f"{quote(text[at:])} is left over")
+            raise reject(f"{quoted(text[at:])} is left over")
         raise expected(layout[place:])
     try:
         return _made(found)

@@ -10,9 +10,9 @@ import msgspec
 from orch.lang.hcl.convert import ConversionError, convert
 from orch.lang.hcl.diagnostics import Diagnostic, Diagnostics, Range
 from orch.lang.hcl.scope import Host
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.tree import Call
 from orch.lang.hcl.types import DYNAMIC, UNKNOWN, Type, Value
+from orch.lang.quoting import quoted
 
 Attempt = Callable[[], tuple[Value, tuple[Diagnostic, ...]]]
 """An argument not yet evaluated, for `try` and `can`."""
@@ -56,12 +56,12 @@ def count_fits(call: Call, function: Function, starts: Sequence[Range], *, into:
     wanted, given = len(function.parameters), len(starts)
     if given < wanted:
         expects = "takes at least" if function.rest is not None else "takes"
-        missing = quote(function.parameters[given].name)
-        detail = f"The call lacks {missing}: {quote(call.name)} {expects} {wanted} argument(s)."
+        missing = quoted(function.parameters[given].name)
+        detail = f"The call lacks {missing}: {quoted(call.name)} {expects} {wanted} argument(s)."
         into.error("Too few arguments", detail, call.close_range, call.range)
         return False
     if given > wanted and function.rest is None:
-        detail = f"Remove the surplus arguments: {quote(call.name)} takes {wanted}."
+        detail = f"Remove the surplus arguments: {quoted(call.name)} takes {wanted}."
         into.error("Surplus arguments", detail, starts[wanted], call.range)
         return False
     return True
@@ -107,7 +107,7 @@ def guarded(
         position = error.argument
         parameter = function.parameter(position) if position is not None else None
         if parameter is None or position is None:
-            detail = f"The function {quote(call.name)} failed: {error}."
+            detail = f"The function {quoted(call.name)} failed: {error}."
             into.error("Function failed", detail, call.name_range.to(call.open_range), call.range)
         else:
             where = starts[position] if position < len(starts) else call.range
@@ -117,5 +117,5 @@ def guarded(
 
 
 def _blame(call: Call, parameter: Parameter, reason: str, where: Range, *, into: Diagnostics) -> None:
-    detail = f"The argument {quote(parameter.name)} is wrong: {reason}."
+    detail = f"The argument {quoted(parameter.name)} is wrong: {reason}."
     into.error("Wrong argument", detail, where, call.range)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import DYNAMIC, Kind, Type, Value
 from orch.lang.hcl.unify import unify
+from orch.lang.quoting import quoted
 
 
 def choose_type(yes: Value, no: Value) -> tuple[Type, str]:
@@ -41,12 +41,12 @@ def _difference(yes: Type, no: Type) -> str:
 def _object_difference(yes: dict[str, Type], no: dict[str, Type]) -> str:
     for name, one in yes.items():
         if name not in no:
-            return f"Only the first branch has the attribute {quote(name)}"
+            return f"Only the first branch has the attribute {quoted(name)}"
         if one != no[name]:
-            return f"The attribute {quote(name)} differs: {_difference(one, no[name])}"
+            return f"The attribute {quoted(name)} differs: {_difference(one, no[name])}"
     for name in no:
         if name not in yes:
-            return f"Only the second branch has the attribute {quote(name)}"
+            return f"Only the second branch has the attribute {quoted(name)}"
     return ""
 
 

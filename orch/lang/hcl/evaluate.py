@@ -23,7 +23,6 @@ from orch.lang.hcl.scope import Scope
 from orch.lang.hcl.source import Source
 from orch.lang.hcl.start_ranges import start_range
 from orch.lang.hcl.suggest import did_you_mean
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.traverse import get_index, take_steps
 from orch.lang.hcl.type_expressions import read_type
 from orch.lang.hcl.types import (
@@ -40,6 +39,7 @@ from orch.lang.hcl.types import (
     tuple_value,
     unknown_of,
 )
+from orch.lang.quoting import quoted
 
 SMALL: Final = 100
 """Values of up to this many items are not charged to the budget."""
@@ -88,7 +88,7 @@ def _reference(node: n.Reference, scope: Scope, *, into: Diagnostics) -> Value:
             "Variable in a constant", "This value cannot depend on variables. Write a constant.", node.root.range
         )
     else:
-        detail = f"The name {quote(node.root.name)} is not defined.{scope.suggest(node.root.name)}"
+        detail = f"The name {quoted(node.root.name)} is not defined.{scope.suggest(node.root.name)}"
         into.error("Undefined name", detail, node.root.range)
     return UNKNOWN
 
@@ -431,7 +431,7 @@ def _json_object(node: n.JsonObject, scope: Scope, *, into: Diagnostics) -> Valu
         elif not key.is_known:
             known = False
         elif key.raw in attributes:
-            detail = f"The key {quote(key.raw)} is also set at {places[key.raw]}. Remove one of them."
+            detail = f"The key {quoted(key.raw)} is also set at {places[key.raw]}. Remove one of them."
             into.error("Repeated key", detail, key_node.range)
         else:
             attributes[key.raw], places[key.raw] = value, key_node.range
@@ -477,8 +477,8 @@ def _find_function(call: n.Call, scope: Scope, *, into: Diagnostics) -> Function
         return found
     space, separator, _ = call.name.rpartition("::")
     if separator:
-        detail = f"Functions have no prefix such as {quote(space + separator)}. Remove the prefix."
+        detail = f"Functions have no prefix such as {quoted(space + separator)}. Remove the prefix."
     else:
-        detail = f"The function {quote(call.name)} does not exist.{did_you_mean(call.name, sorted(FUNCTIONS))}"
+        detail = f"The function {quoted(call.name)} does not exist.{did_you_mean(call.name, sorted(FUNCTIONS))}"
     into.error("Undefined function", detail, call.name_range, call.range)
     return None

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from orch.lang.hcl.diagnostics import Diagnostics, Range
 from orch.lang.hcl.schema import BlockRule, BodySchema, Content
 from orch.lang.hcl.suggest import did_you_mean
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.tree import Attribute, Block, Body, Bound, Expression, JsonObject, JsonText, Literal, Tuple
+from orch.lang.quoting import quoted
 
 _WRONG_TYPE = "Wrong JSON type"
 _COMMENT = "//"
@@ -31,7 +31,7 @@ def read_json_body(body: Body, schema: BodySchema, *, into: Diagnostics, partial
             if earlier is None:
                 attributes[name.text] = _attribute(name, value, body)
             else:
-                detail = f"The attribute {quote(name.text)} is also set at {earlier.range}. Remove one of them."
+                detail = f"The attribute {quoted(name.text)} is also set at {earlier.range}. Remove one of them."
                 into.error("Repeated attribute", detail, name.range, name.range.to(value.range))
         elif name.text in rules:
             blocks += _blocks(value, rules[name.text], name.range, rules[name.text].labels, (), body, into=into)
@@ -45,7 +45,7 @@ def read_json_body(body: Body, schema: BodySchema, *, into: Diagnostics, partial
         known = [rule.name for rule in schema.attributes if rule.name not in attributes]
         known += [rule.type for rule in schema.blocks]
         for name, value in others:
-            detail = f"Unknown attribute or block {quote(name.text)} at this place.{did_you_mean(name.text, known)}"
+            detail = f"Unknown attribute or block {quoted(name.text)} at this place.{did_you_mean(name.text, known)}"
             into.error("Unknown JSON key", detail, name.range, name.range.to(value.range))
     return Content(attributes, tuple(blocks), body.missing_range)
 
@@ -62,7 +62,7 @@ def json_attributes(body: Body, *, into: Diagnostics) -> Mapping[str, Attribute]
             continue
         if name.text in attributes:
             detail = (
-                f"The attribute {quote(name.text)} is also set at {attributes[name.text].range}. Remove one of them."
+                f"The attribute {quoted(name.text)} is also set at {attributes[name.text].range}. Remove one of them."
             )
             into.error("Repeated attribute", detail, name.range)
         else:
@@ -113,7 +113,7 @@ def _blocks(
     if _is_null(value):
         return
     if not isinstance(value, (JsonObject, Tuple)):
-        detail = f"Write a {quote(rule.type)} block as an object, and several such blocks as an array."
+        detail = f"Write a {quoted(rule.type)} block as an object, and several such blocks as an array."
         into.error(_WRONG_TYPE, detail, _start(value))
         return
     opening = value.open_range

@@ -8,7 +8,6 @@ from orch.lang.hcl import tree as n
 from orch.lang.hcl.convert import ConversionError, convert
 from orch.lang.hcl.diagnostics import Diagnostics
 from orch.lang.hcl.scope import Scope
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import (
     BOOL,
     EMPTY_TUPLE,
@@ -24,6 +23,7 @@ from orch.lang.hcl.types import (
     tuple_value,
     unknown_of,
 )
+from orch.lang.quoting import quoted
 
 ELEMENT: Final = "*"
 """The variable that holds a splat's current element. It is not a valid name in a file."""
@@ -203,7 +203,7 @@ def _ask(
 def _report_duplicate(node: n.For, name: str, *, into: Diagnostics) -> None:
     assert node.key is not None, "only objects have keys"
     detail = (
-        f'This loop gives the key {quote(name)} twice. Make the keys unique, or put "..." after the value to '
+        f'This loop gives the key {quoted(name)} twice. Make the keys unique, or put "..." after the value to '
         "collect a list for each key."
     )
     into.error("Repeated key", detail, node.key.range, node.range)

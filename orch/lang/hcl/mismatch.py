@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import BOOL, NUMBER, STRING, Kind, Type
 from orch.lang.hcl.unify import is_convertible
+from orch.lang.quoting import quoted
 
 _SEQUENCES = (Kind.LIST, Kind.SET)
 
@@ -34,7 +34,7 @@ def _is_plain(given: Type, wanted: Type) -> bool:
 
 def _objects(given: Type, wanted: Type) -> str:
     have = dict(given.attributes)
-    missing = [quote(name) for name, _ in wanted.attributes if name not in have]
+    missing = [quoted(name) for name, _ in wanted.attributes if name not in have]
     if len(missing) == 1:
         return f"the object lacks {missing[0]}"
     if missing:
@@ -42,7 +42,7 @@ def _objects(given: Type, wanted: Type) -> str:
     for unsafe in (True, False):
         for name, to in wanted.attributes:
             if have[name] != to and not is_convertible(have[name], to, unsafe=unsafe):
-                return f"attribute {quote(name)}: {mismatch(have[name], to)}"
+                return f"attribute {quoted(name)}: {mismatch(have[name], to)}"
     return "the object has the wrong attributes"
 
 
@@ -50,7 +50,7 @@ def _literals(given: Type, wanted: Type, literal: Kind) -> str:
     """Explain why a tuple or object does not convert to a collection, naming the first mismatched element."""
     if given.kind is not literal:
         return f"expected {wanted.name(constraint=True)}"
-    parts = [(quote(name), one) for name, one in given.attributes] or [(str(i), t) for i, t in enumerate(given.items)]
+    parts = [(quoted(name), one) for name, one in given.attributes] or [(str(i), t) for i, t in enumerate(given.items)]
     for label, one in parts:
         if one != wanted.of and not is_convertible(one, wanted.of, unsafe=True):
             return f"element {label}: {mismatch(one, wanted.of)}"

@@ -15,9 +15,10 @@ from orch.lang.hcl.numbers import parse_number
 from orch.lang.hcl.source import Source
 from orch.lang.hcl.suggest import did_you_mean
 from orch.lang.hcl.syntax_errors import Problem, beyond
-from orch.lang.hcl.text import end_of_run, quote
+from orch.lang.hcl.text import end_of_run
 from orch.lang.hcl.tree import Body, Expression, JsonObject, JsonText, Literal, Tuple, Unparsable
 from orch.lang.hcl.types import FALSE, NULL, TRUE, number
+from orch.lang.quoting import quoted
 
 _TOKEN = re.compile(
     r"""[ \t\r\n]*+(?:([{}\[\],:=])|(")|([-+.0-9][-+.eE0-9]*)"""
@@ -147,11 +148,11 @@ class _JsonParser:
         if word in _WORDS:
             return Literal(where, _WORDS[word])
         detail = (
-            f"JSON has no word {quote(word)}, and a string needs double "
+            f"JSON has no word {quoted(word)}, and a string needs double "
             f"quotes.{did_you_mean(word, ('false', 'true', 'null'))}"
         )
         if word in ("undefined", "NaN", "Infinity"):
-            detail = f"JSON has no {quote(word)}. Use null, a number or a string."
+            detail = f"JSON has no {quoted(word)}. Use null, a number or a string."
         self.fail(("Unknown JSON word", detail), where)
         return Unparsable(where)
 

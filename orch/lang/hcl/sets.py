@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import cmp_to_key
 
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import BOOL, NUMBER, STRING, Value
+from orch.lang.quoting import quoted
 
 
 def set_items(items: Iterable[Value]) -> tuple[Value, ...]:
@@ -51,10 +51,10 @@ def _order_text(value: Value) -> str:
     if isinstance(raw, bool):
         return "T" if raw else "F"
     if isinstance(raw, str):
-        return quote(raw)
+        return quoted(raw)
     if isinstance(raw, dict):
         if value.type.is_collection:
-            return "{" + "".join(f"{quote(name)}:{_order_text(one)};" for name, one in raw.items()) + "}"
+            return "{" + "".join(f"{quoted(name)}:{_order_text(one)};" for name, one in raw.items()) + "}"
         return "<" + "".join(f"{_order_text(one)};" for one in raw.values()) + ">"
     if isinstance(raw, tuple):
         opening, closing = "[]" if value.type.is_collection else "<>"

@@ -1,4 +1,4 @@
-"""HCL string handling: escape sequences, quoting for messages, and the definition of whitespace."""
+"""HCL string handling: escape sequences, normalization, and the definition of whitespace."""
 
 from __future__ import annotations
 
@@ -7,16 +7,14 @@ import unicodedata
 from collections.abc import Callable
 from typing import Final
 
+from orch.lang.quoting import quoted
+
 SPACE: Final = "\t\n\v\f\r \x85\xa0\u1680" + "".join(map(chr, range(0x2000, 0x200B))) + "\u2028\u2029\u202f\u205f\u3000"
 """The characters that trimming removes; a subset of Python's whitespace."""
 
 _ESCAPES = re.compile(r"\\(u[0-9A-Fa-f]{0,4}|U[0-9A-Fa-f]{0,8}|[\s\S]?)|\$\$\{|%%\{")
 _TEMPLATE_ESCAPES = re.compile(r"([$%])\1\{")
 _SIMPLE: Final = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}
-_QUOTES: Final = {
-    '"': '\\"', "\\": "\\\\", "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v",
-}  # fmt: skip
-_UNPRINTABLE: Final = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp", "Zs"})
 
 Complain = Callable[[str, int, int], None]
 """An error callback, which takes a message and the offsets of its subject within the text."""
@@ -59,7 +57,7 @@ def _other_escape(escape: str) -> tuple[str, str | None]:
     if escape[0] == "U" and len(escape) != 9:
         return "Write eight hex digits after \\U.", None
     if escape[0] not in "uU":
-        return f"A backslash cannot escape {quote(escape)}. For a literal backslash, write \\\\.", escape
+        return f"A backslash cannot escape {quoted(escape)}. For a literal backslash, write \\\\.", escape
     code = int(escape[1:], 16)
     if code > 0x10FFFF or 0xD800 <= code <= 0xDFFF:
         return f"U+{code:04x} is not a Unicode character.", None
@@ -69,24 +67,6 @@ def _other_escape(escape: str) -> tuple[str, str | None]:
 def unescape_template(text: str) -> str:
     """Template text outside quotes: only `$${` and `%%{` are escapes."""
     return _TEMPLATE_ESCAPES.sub(r"\1{", text) if "{" in text else text
-
-
-def quote(text: str) -> str:
-    """A string for messages: in double quotes, with unprintable characters escaped."""
-    if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
-        return f'"{text}"'
-    return '"' + "".join(map(_quoted_char, text)) + '"'
-
-
-def _quoted_char(char: str) -> str:
-    if char in _QUOTES:
-        return _QUOTES[char]
-    if char == " " or unicodedata.category(char) not in _UNPRINTABLE:
-        return char
-    code = ord(char)
-    if 0xDC80 <= code <= 0xDCFF:  # an invalid UTF-8 byte
-        return f"\\x{code - 0xDC00:02x}"
-    return f"\\x{code:02x}" if code < 0x80 else f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
 def normalize(text: str) -> str:

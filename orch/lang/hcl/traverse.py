@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from orch.lang.hcl.convert import ConversionError, convert
 from orch.lang.hcl.diagnostics import Diagnostics, Range
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.tree import GetAttribute, Step
 from orch.lang.hcl.types import NUMBER, STRING, UNKNOWN, Kind, Value, unknown_of
+from orch.lang.quoting import quoted
 
 _BAD_KEY = "This index selects nothing"
 _SET = "A set has no order and no keys, so it cannot be indexed. Loop over the set, or use a list."
@@ -30,10 +30,10 @@ def get_attribute(value: Value, name: str, where: Range, *, into: Diagnostics) -
             found: Value = raw[name]
             return found
         if type.kind is Kind.MAP:
-            detail = f"The map has no key {quote(name)}."
+            detail = f"The map has no key {quoted(name)}."
             into.error("Key not in the map", detail, where)
         else:
-            detail = f"The object has no attribute {quote(name)}."
+            detail = f"The object has no attribute {quoted(name)}."
             into.error("No such attribute", detail, where)
         return UNKNOWN
     if value.is_null:
@@ -56,7 +56,7 @@ def _no_attributes(value: Value, name: str) -> str:
         return "The value before the dot has no attributes."
     if type.kind is Kind.SET:
         return "The value before the dot is a set of objects. Use [*] to read the attribute of each object."
-    which = f"attribute {quote(name)}" if name in dict(element.attributes) else "an attribute"
+    which = f"attribute {quoted(name)}" if name in dict(element.attributes) else "an attribute"
     return (
         f"The value before the dot is a list of objects. To read {which}, select one object with [0], or all with [*]."
     )

@@ -8,8 +8,8 @@ from orch.lang.hcl import tree as n
 from orch.lang.hcl.diagnostics import Diagnostics, Range
 from orch.lang.hcl.parse import parse_expression
 from orch.lang.hcl.source import Source
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import BOOL, DYNAMIC, NUMBER, STRING, Kind, Type, tuple_of
+from orch.lang.quoting import quoted
 
 _SUMMARY: Final = "Wrong type"
 _PRIMITIVES: Final = {"bool": BOOL, "string": STRING, "number": NUMBER}
@@ -49,7 +49,7 @@ def read_type(expression: n.Expression, *, exact: bool, into: Diagnostics) -> Ty
         return DYNAMIC
     if name:
         detail = _ONE_ARGUMENT.get(
-            name, f"The type {quote(name)} does not exist. Use string, number, bool, list, set, map, object or tuple."
+            name, f"The type {quoted(name)} does not exist. Use string, number, bool, list, set, map, object or tuple."
         )
         if name == "any":
             detail = 'Replace "any" with an exact type here.'
@@ -66,7 +66,7 @@ def _constructed(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None
     arguments = call.open_range.to(call.close_range)
     name = call.name
     if name in _PRIMITIVES or name == "any":
-        into.error(_SUMMARY, f"The type {quote(name)} takes no arguments. Remove the parentheses.", arguments)
+        into.error(_SUMMARY, f"The type {quoted(name)} takes no arguments. Remove the parentheses.", arguments)
         return None
     if name in _ONE_ARGUMENT and len(call.arguments) != 1:
         extra = call.arguments[1:]
@@ -84,7 +84,9 @@ def _constructed(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None
         detail = "optional() can only wrap the type of an attribute in object({ ... })."
         into.error(_SUMMARY, detail, call.name_range)
     else:
-        into.error(_SUMMARY, f"The type {quote(name)} does not exist. Use list, set, map, object or tuple.", call.range)
+        into.error(
+            _SUMMARY, f"The type {quoted(name)} does not exist. Use list, set, map, object or tuple.", call.range
+        )
     return None
 
 

@@ -21,12 +21,12 @@ from orch.lang.hcl.parse import parse_expression, parse_hcl
 from orch.lang.hcl.schema import BodySchema
 from orch.lang.hcl.scope import Host, Scope
 from orch.lang.hcl.source import Source
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.tree import Attribute, Body, Expression
 from orch.lang.hcl.tree import Literal as LiteralExpression
 from orch.lang.hcl.types import DYNAMIC, NUMBER, STRING, Type, Value, object_value, string, unknown_of
 from orch.lang.hcl.validations import Validation, check_value
 from orch.lang.hcl.variable_blocks import read_variable
+from orch.lang.quoting import quoted
 
 FILE_SCHEMA: Final = BodySchema.of({}, {"variables": (), "variable": ("name",), "locals": (), "job": ("name",)})
 """The top-level schema of a job file."""
@@ -111,7 +111,7 @@ def _duplicate(name: str, subject: Range | None, context: Range | None, *, into:
 def _final_value(variable: Variable, *, into: Diagnostics) -> Value:
     if variable.value is None:
         detail = "This variable has no default, and no value was given."
-        into.error(f"No value for variable {quote(variable.name)}", detail, None, variable.where)
+        into.error(f"No value for variable {quoted(variable.name)}", detail, None, variable.where)
         return unknown_of(variable.type or DYNAMIC)
     subject = variable.given_at
     check_value(variable.name, variable.value, variable.validations, variable.origin, subject, into=into)
@@ -142,7 +142,7 @@ def _assign_all(variables: dict[str, Variable], inputs: Inputs, *, into: Diagnos
 def _undeclared(name: str, where: Range | None, *, strict: bool, into: Diagnostics) -> None:
     how = "a variable file" if where is not None else "-var"
     detail = (
-        f"The variable {quote(name)} is set by {how}, but the job file does not declare it. Add a variable block, "
+        f"The variable {quoted(name)} is set by {how}, but the job file does not declare it. Add a variable block, "
         "or remove the value."
     )
     summary = "Undeclared variable" if where is not None else "Undeclared variable in -var"
@@ -159,7 +159,7 @@ def _file_values(name: str, content: bytes, *, into: Diagnostics) -> Iterator[At
     for block in declared:
         label = block.labels[0]
         detail = (
-            f"A variable file only assigns values. Move the declaration of {quote(label)} to the job file, and "
+            f"A variable file only assigns values. Move the declaration of {quoted(label)} to the job file, and "
             f"write {label} = value in {name}."
         )
         into.error("Declaration in a variable file", detail, block.type_range)

@@ -13,7 +13,6 @@ from orch.lang.hcl.base64_text import decode_base64
 from orch.lang.hcl.calls import FunctionError
 from orch.lang.hcl.limits import MAX_NESTING, MAX_TEXT
 from orch.lang.hcl.numbers import number_text, parse_number
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import (
     FALSE,
     NULL,
@@ -26,6 +25,7 @@ from orch.lang.hcl.types import (
     string,
     tuple_value,
 )
+from orch.lang.quoting import quoted
 
 _TAG: Final = "tag:yaml.org,2002:"
 _WORDS: Final = {
@@ -60,9 +60,9 @@ def _scalar(event: Any) -> Value:
     text, tag = event.value, event.tag or ""
     short = tag.removeprefix(_TAG)
     if tag and (short == tag or short not in _SCALAR_TAGS):
-        raise FunctionError(f"{_place(event)}: the tag {quote(tag)} is not supported")
+        raise FunctionError(f"{_place(event)}: the tag {quoted(tag)} is not supported")
     if short == "binary" and decode_base64(text) is None:
-        raise FunctionError(f"{_place(event)}: {quote(text)} has the tag {tag}, but is not base64")
+        raise FunctionError(f"{_place(event)}: {quoted(text)} has the tag {tag}, but is not base64")
     if short in ("str", "binary") or event.style in ("'", '"'):
         return string(text)
     if short == "null":
@@ -78,7 +78,7 @@ def _scalar(event: Any) -> Value:
         value = parse_number(plain)
         return number(int(plain, 0) if value is None else value)
     if short:
-        raise FunctionError(f"{_place(event)}: {quote(text)} does not fit its tag {tag}")
+        raise FunctionError(f"{_place(event)}: {quoted(text)} does not fit its tag {tag}")
     return string(text)
 
 
@@ -124,10 +124,10 @@ class _Reader:
 
     def _alias(self, name: str) -> Value:
         if name not in self._anchors:
-            raise FunctionError(f"the anchor {quote(name)} is not defined before this alias")
+            raise FunctionError(f"the anchor {quoted(name)} is not defined before this alias")
         found = self._anchors[name]
         if found is None:
-            raise FunctionError(f"the anchor {quote(name)} contains an alias of itself")
+            raise FunctionError(f"the anchor {quoted(name)} contains an alias of itself")
         return found
 
     def _items(self) -> Iterator[Value]:

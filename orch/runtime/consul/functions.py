@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl
 
 from orch.lang.gotemplate import Function, TemplateError, go
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.values import Slice, Struct, Table, Uint64
+from orch.lang.quoting import quoted
 from orch.model.errors import OrchError
 from orch.runtime.consul.documents import CatalogNode, HealthCheck, KeyPair, ServiceEntry
 
@@ -54,7 +54,7 @@ class _Asked(NamedTuple):
 def _read(kind: str, written: str) -> _Asked:
     found = _PATTERNS[kind].fullmatch(written)
     if found is None:
-        raise TemplateError(f"the {kind} query {quote(written)} is malformed")
+        raise TemplateError(f"the {kind} query {quoted(written)} is malformed")
     parts = {name: value for name, value in found.groupdict().items() if value}
     query: dict[str, str] = {name: parts[name] for name in ("dc", "near") if name in parts}
     return _Asked(kind, parts, {**query, **dict(parse_qsl(parts.get("more", "")))})
@@ -254,7 +254,7 @@ def _filters(written: str, whole: str) -> tuple[str, ...]:
     names = [name for name in written.split(",") if name]
     wrong = next((name for name in names if name not in FILTERS), None)
     if wrong is not None:
-        raise TemplateError(f"{quote(wrong)} in {quote(whole)} is not a health status")
+        raise TemplateError(f"{quoted(wrong)} in {quoted(whole)} is not a health status")
     return tuple(sorted(names))
 
 

@@ -15,9 +15,9 @@ from orch.interfaces import Servers
 from orch.lang.gotemplate import Function, Functions, PublicError, TemplateError, go
 from orch.lang.gotemplate.functions import FUNCTIONS
 from orch.lang.gotemplate.functions.scratch import new_scratch
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.sprig import SPRIG
 from orch.lang.gotemplate.values import Slice, Table
+from orch.lang.quoting import quoted
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.runtime.consul.functions import ConsulFunctions
@@ -188,7 +188,7 @@ class TemplateData:
         """Path and namespace of `path@namespace`."""
         found = _VARIABLE.fullmatch(query)
         if found is None:
-            raise TemplateError(f"the nomadVar path {quote(query)} is malformed")
+            raise TemplateError(f"the nomadVar path {quoted(query)} is malformed")
         self._check_region(found[3])
         return found[1], found[2] or self._namespace
 
@@ -249,7 +249,7 @@ class TemplateData:
         service, has_filter, health = query.partition("|")
         parts = _SERVICE.fullmatch(service)
         if parts is None or (has_filter and health not in ("passing", "any")):
-            raise TemplateError(f"the {asker} query {quote(query)} is malformed")
+            raise TemplateError(f"the {asker} query {quoted(query)} is malformed")
         tag, name, region = parts.groups()
         if asker == "nomad.service":
             self._check_region(region)
@@ -259,7 +259,7 @@ class TemplateData:
     def _services(self, *region: str) -> Slice:
         """Name and tags of each service."""
         if any(one and one[0] != "@" for one in region):
-            raise TemplateError(f"the nomadServices query {quote(''.join(region))} is malformed")
+            raise TemplateError(f"the nomadServices query {quoted(''.join(region))} is malformed")
         self._check_region("".join(region)[1:])
         return values.service_names(self._registrations(""))
 

@@ -7,7 +7,6 @@ from typing import Any
 
 from orch.lang.gotemplate.numbers import shortest
 from orch.lang.gotemplate.printing import Form, pairs_of, printf, write
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.values import (
     ANY,
     Struct,
@@ -19,6 +18,7 @@ from orch.lang.gotemplate.values import (
     text_length,
     type_name,
 )
+from orch.lang.quoting import quoted
 
 
 def dump(*values: Any) -> str:
@@ -41,7 +41,7 @@ def _dump(value: Any, indent: str) -> Iterator[str]:
     elif isinstance(value, Struct) and value.text is not None:
         yield value.text
     elif basic(value):
-        yield quote(value) if isinstance(value, str) else _plain(value)
+        yield quoted(value) if isinstance(value, str) else _plain(value)
     elif isinstance(value, dict | Struct):
         pairs = value.fields.items() if isinstance(value, Struct) else pairs_of(value)
         yield "{"

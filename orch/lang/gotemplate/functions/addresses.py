@@ -14,9 +14,9 @@ from typing import Any, Final, NamedTuple
 from orch.lang.gotemplate.execute import execute
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.parse import parse
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import Slice, Struct
+from orch.lang.quoting import quoted
 from orch.lang.regexp import compile_pattern
 
 ADDRESS: Final = "sockaddr.IfAddr"
@@ -104,7 +104,7 @@ def _size(one: HostAddress) -> int:
 
 def _choose(choices: Mapping[str, Any], what: str, name: str) -> Any:
     if name.strip().lower() not in choices:
-        raise TemplateError(f"unknown {what} {quote(name)}; use one of: {', '.join(choices)}")
+        raise TemplateError(f"unknown {what} {quoted(name)}; use one of: {', '.join(choices)}")
     return choices[name.strip().lower()]
 
 

@@ -10,7 +10,6 @@ from typing import Any, Final
 from orch.lang.gotemplate.errors import ArgumentError, invalid
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.numbers import integer
-from orch.lang.gotemplate.quoting import quote
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import (
     Channel,
@@ -25,6 +24,7 @@ from orch.lang.gotemplate.values import (
     numbers,
     type_name,
 )
+from orch.lang.quoting import quoted
 
 
 def contains(items: Any, value: Any) -> bool:
@@ -69,7 +69,7 @@ def nest_keys(flat: Mapping[str, Any]) -> dict[str, Any]:
         for part in path:
             inner = place.setdefault(part, {})
             if type(inner) is not dict:
-                raise TemplateError(f"cannot nest {quote(key)}, because {quote(part)} already holds a value")
+                raise TemplateError(f"cannot nest {quoted(key)}, because {quoted(part)} already holds a value")
             place = inner
         if last:
             place[last] = flat[key]

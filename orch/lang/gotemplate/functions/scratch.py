@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from orch.lang.gotemplate.nodes import TemplateError
-from orch.lang.gotemplate.quoting import quote, to_bytes
+from orch.lang.gotemplate.quoting import to_bytes
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import Slice, Struct
+from orch.lang.quoting import quoted
 
 _TYPE = "*template.Scratch"
 
@@ -21,7 +22,7 @@ def _set(kept: dict[str, object], key: str, value: Any, *, overwrite: bool = Tru
 def _set_in_map(kept: dict[str, object], name: str, key: str, value: Any, *, overwrite: bool = True) -> str:
     table = kept.setdefault(name, {})
     if type(table) is not dict:
-        raise TemplateError(f"{quote(name)} is not a map")
+        raise TemplateError(f"{quoted(name)} is not a map")
     return _set(table, key, value, overwrite=overwrite)
 
 

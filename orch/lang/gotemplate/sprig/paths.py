@@ -11,9 +11,10 @@ from urllib.parse import unquote as unescape
 
 from orch.lang.gotemplate.errors import ArgumentError
 from orch.lang.gotemplate.nodes import TemplateError
-from orch.lang.gotemplate.quoting import quote, to_bytes
+from orch.lang.gotemplate.quoting import to_bytes
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import type_name
+from orch.lang.quoting import quoted
 
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
 _SAFE: Final = "$&+,/:;=@!'()*~"
@@ -43,13 +44,13 @@ def _extension(path: str) -> str:
 
 
 def _reject(text: str, problem: str) -> TemplateError:
-    return TemplateError(f"{quote(text)} is not a valid URL: {problem}")
+    return TemplateError(f"{quoted(text)} is not a valid URL: {problem}")
 
 
 def _plain(text: str, whole: str) -> str:
     """Percent-decode a part. Raises: TemplateError."""
     if wrong := re.search(r"%(?![0-9a-fA-F]{2}).{0,2}", text, re.DOTALL):
-        raise _reject(whole, f"{quote(wrong[0])} is not an escape; write %25 for a percent sign")
+        raise _reject(whole, f"{quoted(wrong[0])} is not an escape; write %25 for a percent sign")
     return unescape(text, errors="surrogateescape")
 
 
@@ -81,9 +82,9 @@ def _authority(text: str, whole: str) -> dict[str, str]:
     user, at, host = text.rpartition("@")
     name, colon, port = host.rpartition(":") if not host.endswith("]") else (host, "", "")
     if colon and not re.fullmatch(r"[0-9]*", port):
-        raise _reject(whole, f"the port {quote(port)} is not a number")
+        raise _reject(whole, f"the port {quoted(port)} is not a number")
     if wrong := re.search(r'[ "<>^`{|}\\]', host):
-        raise _reject(whole, f"a host name cannot contain {quote(wrong[0])}")
+        raise _reject(whole, f"a host name cannot contain {quoted(wrong[0])}")
     hostname = (name if colon else host).removeprefix("[").removesuffix("]")
     return {"userinfo": _user(user, whole) if at else "", "host": host, "hostname": hostname}
 
@@ -99,7 +100,7 @@ def join_address(parts: Mapping[str, Any]) -> str:
     """Build a URL from its parts. Raises: TemplateError."""
     for key in _KEYS:
         if key in parts and type_name(parts[key]) != "string":
-            raise ArgumentError(f"a string under the key {quote(key)}", parts[key])
+            raise ArgumentError(f"a string under the key {quoted(key)}", parts[key])
     scheme, user, host, path, query, opaque, fragment = (str(parts.get(key, "")) for key in _KEYS)
     text = f"{scheme}:" if scheme else ""
     if opaque:

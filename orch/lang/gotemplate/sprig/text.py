@@ -11,9 +11,10 @@ from orch.lang.gotemplate.errors import counted
 from orch.lang.gotemplate.functions.text import cut_up, join, replace_text
 from orch.lang.gotemplate.nodes import TemplateError
 from orch.lang.gotemplate.printing import to_text
-from orch.lang.gotemplate.quoting import from_bytes, quote, to_bytes
+from orch.lang.gotemplate.quoting import from_bytes, to_bytes
 from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import Table, kind, repeat
+from orch.lang.quoting import quoted
 
 
 def as_text(value: Any) -> str:
@@ -99,7 +100,7 @@ TEXT: Final[Mapping[str, Function]] = {
     "nindent": go("int, string -> string", lambda spaces, text: f"\n{_indent(spaces, text)}"),
     "nospace": go("string -> string", words.no_space),
     "plural": go("string, string, int -> string", lambda one, many, count: one if count == 1 else many),
-    "quote": go("...any -> string", _quoted(lambda value: quote(as_text(value)))),
+    "quote": go("...any -> string", _quoted(lambda value: quoted(as_text(value)))),
     "repeat": go("int, string -> string", _repeat),
     "replace": go("string, string, string -> string", lambda old, new, text: replace_text(text, old, new)),
     "shuffle": go("string -> string", _shuffle),

@@ -14,7 +14,6 @@ from orch.lang.hcl.limits import MAX_ELEMENTS
 from orch.lang.hcl.operators import is_equal
 from orch.lang.hcl.scope import Host
 from orch.lang.hcl.sets import fingerprint, set_items
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import (
     DYNAMIC,
     EMPTY_OBJECT,
@@ -35,6 +34,7 @@ from orch.lang.hcl.types import (
     tuple_value,
 )
 from orch.lang.hcl.unify import unify
+from orch.lang.quoting import quoted
 
 _LISTS: Final = (Kind.LIST, Kind.TUPLE)
 _NO_COLLECTION: Final = "expected a list, map or tuple"
@@ -183,7 +183,7 @@ def _lookup(host: Host, mapping: Value, key: Value, default: Value) -> Value:
 def _merge(host: Host, *mappings: Value) -> Value:
     for one in mappings:
         if one.type.kind not in (*MAPPINGS, Kind.DYNAMIC):
-            raise FunctionError(f"pass only maps or objects, not {quote(one.type.name())}")
+            raise FunctionError(f"pass only maps or objects, not {quoted(one.type.name())}")
     merged: dict[str, Value] = {}
     for one in mappings:
         merged |= one.raw or {}

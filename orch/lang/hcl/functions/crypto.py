@@ -9,9 +9,9 @@ from orch.lang.hcl.arguments import takes, text_function, whole
 from orch.lang.hcl.base64_text import decode_base64
 from orch.lang.hcl.calls import Function, FunctionError, Parameter
 from orch.lang.hcl.scope import Host
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import NUMBER, STRING, Value, string
 from orch.lang.passwords import hash_password
+from orch.lang.quoting import quoted
 
 MAX_COST: Final = 11
 """Servers parse job files too, and each step of bcrypt's cost doubles the time."""
@@ -76,7 +76,7 @@ def _bcrypt(host: Host, text: Value, *costs: Value) -> Value:
 def _rsadecrypt(host: Host, text: Value, key: Value) -> Value:
     data = decode_base64(text.raw)
     if data is None:
-        raise FunctionError(f"the ciphertext {quote(text.raw)} is not base64")
+        raise FunctionError(f"the ciphertext {quoted(text.raw)} is not base64")
     if "-----BEGIN" not in key.raw:
         raise FunctionError("the key is not in PEM format")
     if "4,ENCRYPTED" in key.raw:

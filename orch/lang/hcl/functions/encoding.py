@@ -13,7 +13,6 @@ from orch.lang.hcl.base64_text import decode_base64
 from orch.lang.hcl.calls import Function, FunctionError, Parameter
 from orch.lang.hcl.numbers import parse_number
 from orch.lang.hcl.scope import Host
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.to_json import json_text
 from orch.lang.hcl.types import (
     DYNAMIC,
@@ -29,6 +28,7 @@ from orch.lang.hcl.types import (
     tuple_value,
 )
 from orch.lang.json_errors import describe_error, reject_constant
+from orch.lang.quoting import quoted
 
 
 def _base64decode(text: str) -> Value:
@@ -76,7 +76,7 @@ def _csvdecode(text: str) -> Value:
     names = rows[0][1]
     for position, name in enumerate(names):
         if name in names[:position]:
-            raise FunctionError(f"the column {quote(name)} appears twice")
+            raise FunctionError(f"the column {quoted(name)} appears twice")
     for line, row in rows[1:]:
         if len(row) != len(names):
             raise FunctionError(f"CSV line {line} has more or fewer fields than the first line")
@@ -101,11 +101,11 @@ def _csv_rows(text: str) -> list[tuple[int, list[str]]]:
         while True:
             found = _FIELD.match(text, at)
             assert found is not None, "a field may be empty"
-            quoted, bare = found.groups()
+            enclosed, bare = found.groups()
             at = found.end()
             following = text[at : at + 1]
-            line += (quoted or "").count("\n")
-            if quoted is None and '"' in bare:
+            line += (enclosed or "").count("\n")
+            if enclosed is None and '"' in bare:
                 problem = (
                     "a quoted field has a stray quote or no closing quote"
                     if bare[0] == '"'
@@ -114,7 +114,7 @@ def _csv_rows(text: str) -> list[tuple[int, list[str]]]:
                 raise FunctionError(f"CSV line {line}: {problem}")
             if following not in ("", ",", "\n"):
                 raise FunctionError(f"CSV line {line}: a quoted field has a stray quote or no closing quote")
-            row.append(bare if quoted is None else quoted.replace('""', '"'))
+            row.append(bare if enclosed is None else enclosed.replace('""', '"'))
             at += 1
             if following != ",":
                 break

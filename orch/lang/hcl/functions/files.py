@@ -13,8 +13,8 @@ from orch.lang.hcl.arguments import takes
 from orch.lang.hcl.calls import Function, FunctionError
 from orch.lang.hcl.scope import Files, Host
 from orch.lang.hcl.sets import set_items
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import STRING, Value, boolean, set_of, string
+from orch.lang.quoting import quoted
 
 
 def _function(run: Callable[..., Value], *names: str) -> Function:
@@ -70,7 +70,7 @@ def _file_exists(files: Files, path: str) -> Value:
     place = _resolve(files, path)
     mode = files.mode(place)
     if mode is not None and not mode.startswith("-"):
-        raise FunctionError(f"{place} has the mode {quote(mode)}: name a regular file")
+        raise FunctionError(f"{place} has the mode {quoted(mode)}: name a regular file")
     return boolean(mode is not None)
 
 

@@ -15,9 +15,9 @@ from orch.lang.hcl.convert import ConversionError, convert
 from orch.lang.hcl.numbers import number_text
 from orch.lang.hcl.scope import Host
 from orch.lang.hcl.source import count_graphemes, split_graphemes
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.to_json import json_text, quote_json
 from orch.lang.hcl.types import BOOL, DYNAMIC, NUMBER, STRING, Number, Type, Value, string
+from orch.lang.quoting import quoted
 
 MAX_WIDTH: Final = 10_000
 
@@ -36,7 +36,7 @@ class _Verb(msgspec.Struct, frozen=True):
     mode: str
 
     def refuse(self, reason: object) -> FunctionError:
-        return FunctionError(f"{quote(self.raw)} at offset {self.offset} cannot format its value: {reason}")
+        return FunctionError(f"{quoted(self.raw)} at offset {self.offset} cannot format its value: {reason}")
 
     def pad(self, text: str) -> str:
         missing = " " * (self.width - count_graphemes(text))
@@ -63,10 +63,10 @@ def format_values(form: str, values: tuple[Value, ...]) -> str:
         number = int(argument) if argument else following
         verb = _Verb(found.group(), offset, flags, int(width or 0), _precision(precision), mode)
         if verb.width > MAX_WIDTH or (verb.precision or 0) > MAX_WIDTH:
-            raise FunctionError(f"{quote(verb.raw)} at {offset} requests more than {MAX_WIDTH} characters")
+            raise FunctionError(f"{quoted(verb.raw)} at {offset} requests more than {MAX_WIDTH} characters")
         if number > len(values):
             need = f"it uses value {number} of {len(values)}"
-            raise FunctionError(f"{quote(verb.raw)} at offset {offset} has no value: {need}")
+            raise FunctionError(f"{quoted(verb.raw)} at offset {offset} has no value: {need}")
         result.append(_one(verb, values[number - 1]))
         highest, following, at = max(highest, number), number + 1, found.end()
     if highest < len(values):
@@ -90,7 +90,7 @@ def _bad_format(form: str, start: int) -> FunctionError:
 
 
 def _quote_char(char: str) -> str:
-    return "'\\''" if char == "'" else f"'{quote(char)[1:-1]}'"
+    return "'\\''" if char == "'" else f"'{quoted(char)[1:-1]}'"
 
 
 def _one(verb: _Verb, value: Value) -> str:
@@ -109,7 +109,7 @@ def _one(verb: _Verb, value: Value) -> str:
         if verb.precision:
             text = "".join(split_graphemes(text)[: verb.precision])
         return verb.pad(text if verb.mode == "s" else quote_json(text))
-    raise FunctionError(f"{quote(verb.raw)} at offset {verb.offset} has the unknown verb '{verb.mode}'")
+    raise FunctionError(f"{quoted(verb.raw)} at offset {verb.offset} has the unknown verb '{verb.mode}'")
 
 
 def _converted(verb: _Verb, value: Value, wanted: Type) -> Value:

@@ -12,8 +12,8 @@ from orch.lang.hcl.calls import Function, FunctionError, Parameter
 from orch.lang.hcl.numbers import from_float, rounded
 from orch.lang.hcl.operators import add
 from orch.lang.hcl.scope import Host
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import DYNAMIC, NUMBER, STRING, Number, Value, number
+from orch.lang.quoting import quoted
 
 MAX_RANGE: Final = 1024
 _DIGITS: Final = ascii.digits + ascii.ascii_lowercase + ascii.ascii_uppercase
@@ -138,7 +138,7 @@ def _parse_int(host: Host, text: Value, base: Value) -> Value:
             break
         result = result * radix + value
     if not digits:
-        raise FunctionError(f"{quote(text.raw)} is not an integer in base {radix}", 0)
+        raise FunctionError(f"{quoted(text.raw)} is not an integer in base {radix}", 0)
     return number(rounded(-result if text.raw[0] == "-" else result))
 
 

@@ -10,8 +10,8 @@ from orch.lang.durations import parse_duration
 from orch.lang.hcl.arguments import takes
 from orch.lang.hcl.calls import Function, FunctionError
 from orch.lang.hcl.scope import Host
-from orch.lang.hcl.text import quote
 from orch.lang.hcl.types import STRING, Value, string
+from orch.lang.quoting import quoted
 
 _SEGMENTS: Final = (
     # name, pattern, minimum and maximum of each part
@@ -52,13 +52,13 @@ def parse_timestamp(text: str, argument: int | None = None) -> datetime:
             if not lowest <= value <= highest:
                 rest = text[at:] if what != "month" else text[found.end() :]
                 in_words = "the hour is above 23"
-                raise reject(in_words if what == "hour" else f"{quote(rest)} does not start with a valid {what}")
+                raise reject(in_words if what == "hour" else f"{quoted(rest)} does not start with a valid {what}")
             numbers.append(value)
         at = found.end()
     tail = _TAIL.fullmatch(text, at)
     if tail is None or int(tail[3] or 0) > 23 or int(tail[4] or 0) > 59:
         raise reject(
-            f"{quote(text[at:])} is not Z or an offset such as +01:00" if text[at:] else "the time zone is missing"
+            f"{quoted(text[at:])} is not Z or an offset such as +01:00" if text[at:] else "the time zone is missing"
         )
     fraction, sign, hours, minutes = tail.groups()
     offset = timedelta(hours=int(hours or 0), minutes=int(minutes or 0)) * (-1 if sign == "-" else 1)
@@ -75,8 +75,8 @@ def _missing(what: str, rest: str) -> str:
     if what == "T":
         return '"T" must separate the date from the time'
     if len(what) == 1:
-        return f"expected {quote(what)} before {quote(rest)}" if rest else (f"the text ends before {quote(what)}")
-    return f"{quote(rest)} does not start with a valid {what}" if rest else f"the text ends before the {what}"
+        return f"expected {quoted(what)} before {quoted(rest)}" if rest else (f"the text ends before {quoted(what)}")
+    return f"{quoted(rest)} does not start with a valid {what}" if rest else f"the text ends before the {what}"
 
 
 def _zone(moment: datetime, width: int) -> str:
@@ -144,7 +144,7 @@ def _formatdate(host: Host, form: Value, timestamp: Value) -> Value:
         elif piece in verbs:
             result += verbs[piece]
         else:
-            raise FunctionError(f"the format has the unknown field {quote(piece)}{_ALLOWED.get(piece[0], '')}", 0)
+            raise FunctionError(f"the format has the unknown field {quoted(piece)}{_ALLOWED.get(piece[0], '')}", 0)
     return string(result)
 
 
