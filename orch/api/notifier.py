@@ -25,7 +25,7 @@ from orch.integrations.webhooks import Refused, body_of, send
 from orch.model.backoff import Backoff
 from orch.model.command_history import DegradedJobsUpdate, NotificationsSettle
 from orch.model.errors import OrchError, SystemFailure
-from orch.model.values import DAY
+from orch.model.values import DAY, host_port
 from orch.model.webhook import (
     DEGRADED_JOBS,
     MAX_MESSAGE,
@@ -129,8 +129,8 @@ class Notifier:
         settings = self._server.settings
         host = settings["http_advertise"] or settings["http_host"]
         host = settings["host"] or socket.gethostname() if host in ("", "0.0.0.0", "::") else host
-        own = f"{'https' if is_tls_on(settings) else 'http'}://{f'[{host}]' if ':' in host else host}"
-        address = str(settings.get("ui.url") or f"{own}:{settings['http_port']}").rstrip("/").removesuffix("/ui")
+        own = f"{'https' if is_tls_on(settings) else 'http'}://{host_port(host, settings['http_port'])}"
+        address = str(settings.get("ui.url") or own).rstrip("/").removesuffix("/ui")
         return f"{address}/ui/jobs/{quote(notice.job_id, safe='', errors='replace')}@{notice.namespace}"
 
     async def _check_health(self) -> None:

@@ -82,13 +82,7 @@ class AsyncClient(Caller, AwaitedCalls):
 
     def _connected(self) -> aiohttp.ClientSession:
         if self._session is None:
-            is_local = self.url.scheme == "unix"
-            connector: aiohttp.BaseConnector = (
-                aiohttp.UnixConnector(self.address.removeprefix("unix://"), limit=0)
-                if is_local
-                else aiohttp.TCPConnector(limit=0, ssl=self.tls.context() if self.url.scheme == "https" else True)
-            )
-            self._session = aiohttp.ClientSession(connector=connector, max_line_size=MAX_LINE)
+            self._session = aiohttp.ClientSession(connector=connector_of(self), max_line_size=MAX_LINE)
         return self._session
 
     async def _send(
@@ -118,3 +112,10 @@ def _cause(error: Exception) -> Exception:
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return error.certificate_error
     return getattr(error, "os_error", error)
+
+
+def connector_of(client: Caller) -> aiohttp.BaseConnector:
+    """An unlimited connection pool for the client's address and TLS settings."""
+    if client.url.scheme == "unix":
+        return aiohttp.UnixConnector(client.address.removeprefix("unix://"), limit=0)
+    return aiohttp.TCPConnector(limit=0, ssl=client.tls.context() if client.url.scheme == "https" else True)

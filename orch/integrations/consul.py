@@ -14,6 +14,7 @@ from urllib.parse import quote, urlencode
 from orch.integrations.transport import CONNECT_TIMEOUT, TLSSettings, Transport
 from orch.interfaces import ConsulResponse
 from orch.model.errors import Forbidden, SystemFailure, UserError
+from orch.model.values import host_port
 from orch.options.integrations import (
     CONSUL_ADDRESS,
     CONSUL_CA_FILE,
@@ -84,8 +85,7 @@ class ConsulAgent:
         self._service_method = service_method
         self._task_method = task_method
         self._name = place.socket_path or f"{place.host}:{place.port}"
-        host = f"[{place.host}]" if ":" in place.host else place.host
-        self._url = f"{'https' if place.is_secure else 'http'}://{host}:{place.port}"
+        self._url = f"{'https' if place.is_secure else 'http'}://{host_port(place.host, place.port)}"
         self._transport = Transport(f"Consul at {self._name}", self._tls, place.socket_path)
 
     def read(

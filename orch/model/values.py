@@ -131,3 +131,8 @@ class Rng(Protocol):
     def randrange(self, stop: int, /) -> int:
         """A number from 0 up to, but excluding, `stop`."""
         ...
+
+
+def host_port(host: str, port: int | str) -> str:
+    """`HOST:PORT`, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

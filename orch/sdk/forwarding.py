@@ -12,8 +12,10 @@ from typing import Final, Protocol
 import aiohttp
 
 from orch.client import api, objects
+from orch.client.async_client import connector_of
 from orch.client.sync_client import Client, error_of
 from orch.model.errors import BadRequest, Conflict, Forbidden, NotFound, OrchError, SystemFailure
+from orch.model.values import host_port
 from orch.platform.reset import reset
 
 CHUNK: Final = 256 << 10
@@ -146,14 +148,11 @@ class _Relay:
 
     async def serve(self, listener: socket.socket, stop: asyncio.Event) -> None:
         client = self._client
-        connector: aiohttp.BaseConnector
         if client.url.scheme == "unix":
-            base, connector = "http://localhost", aiohttp.UnixConnector(client.address.removeprefix("unix://"), limit=0)
+            base = "http://localhost"
         else:
-            host = client.url.hostname or ""
-            base = f"{client.url.scheme}://{f'[{host}]' if ':' in host else host}:{client.port}"
-            connector = aiohttp.TCPConnector(limit=0, ssl=client.tls.context() if base.startswith("https") else True)
-        async with aiohttp.ClientSession(base, connector=connector, middlewares=(_only_upgrade,)) as session:
+            base = f"{client.url.scheme}://{host_port(client.url.hostname or '', client.port)}"
+        async with aiohttp.ClientSession(base, connector=connector_of(client), middlewares=(_only_upgrade,)) as session:
 
             def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 task = asyncio.create_task(self._connect(session, reader, writer))

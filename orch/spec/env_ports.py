@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from orch.model.alloc import Allocation, NetworkStatus
 from orch.model.job import Task, TaskGroup
 from orch.model.resources import AllocatedNetwork, AllocatedPort, PortMapping, SharedResources
+from orch.model.values import host_port
 from orch.spec import names
 
 Variables = Iterator[tuple[str, str]]
@@ -46,10 +47,6 @@ def ports_of(alloc: Allocation, *tasks: str) -> tuple[PortMapping, ...]:
     return (*own, *given.shared.ports)
 
 
-def _address(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
 def _ports(network: AllocatedNetwork) -> Iterator[AllocatedPort]:
     yield from network.reserved_ports
     yield from network.dynamic_ports
@@ -61,7 +58,7 @@ def _own(network: AllocatedNetwork, driver_ports: Mapping[str, int]) -> Variable
     for port in _ports(network):
         yield f"NOMAD_IP_{port.label}", network.ip
         yield f"NOMAD_{family}_{port.label}", network.ip
-        yield f"NOMAD_ADDR_{port.label}", _address(network.ip, port.value)
+        yield f"NOMAD_ADDR_{port.label}", host_port(network.ip, port.value)
         yield f"NOMAD_HOST_PORT_{port.label}", str(port.value)
         yield f"NOMAD_PORT_{port.label}", str(driver_ports.get(port.label) or port.value)
 
@@ -70,7 +67,7 @@ def _neighbour(task: str, network: AllocatedNetwork) -> Variables:
     for port in _ports(network):
         yield f"NOMAD_IP_{task}_{port.label}", network.ip
         yield f"NOMAD_PORT_{task}_{port.label}", str(port.value)
-        yield f"NOMAD_ADDR_{task}_{port.label}", _address(network.ip, port.value)
+        yield f"NOMAD_ADDR_{task}_{port.label}", host_port(network.ip, port.value)
 
 
 def _shared(shared: SharedResources, network: NetworkStatus | None) -> Variables:
@@ -86,7 +83,7 @@ def _shared(shared: SharedResources, network: NetworkStatus | None) -> Variables
 def _mapped(port: PortMapping, network: NetworkStatus | None) -> Variables:
     inside = port.to if port.to > 0 else port.value
     for name in ("NOMAD_ADDR", "NOMAD_HOST_ADDR"):
-        yield f"{name}_{port.label}", _address(port.host_ip, port.value)
+        yield f"{name}_{port.label}", host_port(port.host_ip, port.value)
     for name in ("NOMAD_IP", "NOMAD_HOST_IP"):
         yield f"{name}_{port.label}", port.host_ip
     yield f"NOMAD_HOST_PORT_{port.label}", str(port.value)
@@ -95,7 +92,7 @@ def _mapped(port: PortMapping, network: NetworkStatus | None) -> Variables:
     if network is not None:
         yield f"NOMAD_ALLOC_INTERFACE_{port.label}", network.interface_name
         yield f"NOMAD_ALLOC_IP_{port.label}", network.address
-        yield f"NOMAD_ALLOC_ADDR_{port.label}", _address(network.address, inside)
+        yield f"NOMAD_ALLOC_ADDR_{port.label}", host_port(network.address, inside)
 
 
 def _upstreams(group: TaskGroup) -> Variables:

@@ -9,6 +9,7 @@ from orch.model.constraint import Constraint
 from orch.model.gang import PORT_LABEL, rank_of
 from orch.model.job import Job, Task, TaskGroup
 from orch.model.resources import NetworkResource, Port
+from orch.model.values import host_port
 from orch.spec.gpus import gpu_requests
 from orch.spec.implied import with_constraint
 
@@ -64,7 +65,7 @@ def gang_variables(job: Job, alloc: Allocation, index: int, task: Task | None) -
         "PET_MASTER_ADDR": host,
         "PET_MASTER_PORT": port,
         "PET_NPROC_PER_NODE": str(max(gpus, 1)),
-        "JAX_COORDINATOR_ADDRESS": f"[{host}]:{port}" if ":" in host else f"{host}:{port}",
+        "JAX_COORDINATOR_ADDRESS": host_port(host, port),
         "ORCH_GANG_ATTEMPT": str(alloc.gang.number),
         "ORCH_GANG_GPUS": str(gpus),
     }

@@ -19,6 +19,7 @@ from orch.actors.regions.credentials import Credentials, dns_names
 from orch.actors.regions.wire import HELLO_PATH, Hello
 from orch.model.errors import BadRequest, UserError
 from orch.model.federation import PROTOCOL, RegionUnreachable
+from orch.model.values import host_port
 
 PROBE_SECONDS: Final = 10.0
 MAX_RESPONSE: Final = 64 << 10
@@ -39,7 +40,7 @@ def parse_address(text: str) -> str:
         is_valid = False
     if not (is_valid and host and port):
         raise BadRequest(f"{text!r} is not the API address of a server: write HOST:PORT, such as 10.0.0.5:4646")
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return host_port(host, port)
 
 
 def check_protocol(theirs: int, region: str, own: str) -> None:

@@ -24,6 +24,7 @@ from orch.agent.host.shutdown_drain import SIGNALS, ShutdownDrain, drain_plan
 from orch.agent.ray_settings import LONG_MS
 from orch.model.backoff import delay_after
 from orch.model.errors import UserError
+from orch.model.values import host_port
 from orch.platform import LINUX
 from orch.platform.stalled import reset_stalled
 from orch.storage.data_dir import LOCK_FILE, lock_directory, own_directory, write_file
@@ -176,7 +177,6 @@ class Agent:
         self._server_head = next(
             (ray.head for ray in rays if settings.is_server and ray.own_pids((SERVER_TITLE,))), None
         )
-        ip = f"[{settings.ip}]" if ":" in settings.ip else settings.ip
         has_quorum = len({settings.name, *(one.vote.host for one in statuses)}) > settings.servers // 2
         self._quorum_at = now if has_quorum else self._quorum_at
         awaits_network = (
@@ -188,7 +188,7 @@ class Agent:
             (one.vote for one in statuses),
             now=now,
             run=secrets.token_hex(8),
-            address=f"{ip}:{settings.ray_port}",
+            address=host_port(settings.ip, settings.ray_port),
             may_start=(has_quorum or not (rejections or awaits_network)) and now >= self._retry_at,
             in_use=self._head_in_use(now),
         )

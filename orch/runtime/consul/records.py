@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 from orch.model.alloc import Allocation
 from orch.model.record import Record
 from orch.model.service import Service, ServiceCheck
-from orch.model.values import SECOND
+from orch.model.values import SECOND, host_port
 from orch.runtime.consul.documents import AgentSelf, AgentService, ServiceDefinition
 
 Place = tuple[str, int]
@@ -110,14 +110,9 @@ def _seconds(duration: int) -> str:
     return f"{duration / SECOND:g}s"
 
 
-def _host(place: Place) -> str:
-    address, port = place
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
-
-
 def _http(check: ServiceCheck, place: Place) -> dict[str, object]:
     return {
-        "HTTP": f"{check.protocol or 'http'}://{_host(place)}/{check.path.lstrip('/')}",
+        "HTTP": f"{check.protocol or 'http'}://{host_port(*place)}/{check.path.lstrip('/')}",
         "Method": check.method,
         "Header": {name: list(values) for name, values in check.header.items()},
         "Body": check.body,
@@ -128,7 +123,7 @@ def _http(check: ServiceCheck, place: Place) -> dict[str, object]:
 
 def _grpc(check: ServiceCheck, place: Place) -> dict[str, object]:
     return {
-        "GRPC": _host(place) + (f"/{check.grpc_service}" if check.grpc_service else ""),
+        "GRPC": host_port(*place) + (f"/{check.grpc_service}" if check.grpc_service else ""),
         "GRPCUseTLS": check.grpc_use_tls,
         "TLSSkipVerify": check.tls_skip_verify,
         "TLSServerName": check.tls_server_name,
@@ -137,7 +132,7 @@ def _grpc(check: ServiceCheck, place: Place) -> dict[str, object]:
 
 _KINDS: Final[Mapping[str, Callable[[ServiceCheck, Place], dict[str, object]]]] = {
     "http": _http,
-    "tcp": lambda _, place: {"TCP": _host(place)},
+    "tcp": lambda _, place: {"TCP": host_port(*place)},
     "grpc": _grpc,
     "script": lambda check, _: {"TTL": _seconds(check.interval + TTL_RESERVE), "Timeout": ""},
 }

@@ -16,6 +16,7 @@ from orch.interfaces import ExecResult
 from orch.lifecycle.health import CheckStatus
 from orch.model.errors import DriverError
 from orch.model.service import ServiceCheck
+from orch.model.values import host_port
 from orch.platform.http_reads import response_class
 from orch.platform.tls import client_context
 
@@ -65,8 +66,7 @@ def probe(check: ServiceCheck, address: Address, run_in_task: RunInTask) -> Outc
 
 def _ask_http(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
     """Follows redirects within the timeout. The check's headers and TLS name apply only to the original address."""
-    host = f"[{address[0]}]" if ":" in address[0] else address[0]
-    url = urlsplit(f"{check.protocol or 'http'}://{host}:{address[1]}/{check.path.removeprefix('/')}")
+    url = urlsplit(f"{check.protocol or 'http'}://{host_port(*address)}/{check.path.removeprefix('/')}")
     method, body, deadline = check.method or "GET", check.body, time.monotonic() + timeout
     for _ in range(MAX_REDIRECTS + 1):
         if url.scheme not in DEFAULT_PORTS or not url.hostname:
@@ -130,8 +130,7 @@ def _ask_grpc(check: ServiceCheck, address: Address, timeout: float) -> Outcome:
 
     service = check.grpc_service.encode()[:MAX_SERVICE_NAME]
     request = b"\x0a" + bytes((len(service),)) + service if service else b""
-    host, port = address
-    target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    target = host_port(*address)
     options: dict[str, object] = {"grpc.use_local_subchannel_pool": 1, "grpc.enable_http_proxy": 0}
     if check.grpc_use_tls:
         trust, more = _grpc_trust(check, address)
