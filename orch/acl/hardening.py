@@ -10,7 +10,7 @@ import msgspec
 from orch.acl.principals import is_on, principal_of_secret
 from orch.model.record import Record
 from orch.model.security import Namespace
-from orch.options.server import AUDIT_ENABLED, ENABLE_DEBUG, TLS_HTTP
+from orch.options.server import AUDIT_ENABLED, ENABLE_DEBUG, KEYRING_FILE, TLS_HTTP
 from orch.state.snapshot import Snapshot
 
 RISKY_ATTRIBUTES: Final = {
@@ -92,7 +92,7 @@ def _network(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -
 
 def _storage(state: Snapshot, settings: Mapping[str, object], host: HostFacts) -> Iterator[HardeningCheck]:
     is_exposed = any(part.get("KeyEncryptionKey") for key in state.root_keys() for part in key.wrapped_keys)
-    is_safe = settings.get("keyring_file") and not is_exposed
+    is_safe = KEYRING_FILE.text(settings) and not is_exposed
     problem = "" if is_safe else "A copy of the data directory or a snapshot reveals variables."
     fix = "Give every server -keyring-file, then run `orch operator root keyring rotate -full` and remove the old keys."
     yield _check("keyring", "Master key", problem, fix)

@@ -18,6 +18,8 @@ from orch.agent.host_networks import addresses_of
 from orch.agent.options import check_options
 from orch.agent.settings import ClusterSettings
 from orch.model.errors import UserError
+from orch.options.node import NETWORK_INTERFACE
+from orch.options.server import KEYRING_FILE
 from orch.platform import WINDOWS
 
 MAX_PORT: Final = 65_535
@@ -41,7 +43,7 @@ def check_host(
     if not is_node:
         return settings, []
     check_options(settings.node_options)
-    interface = resolve_address(settings.node_options.get("network_interface", ""))
+    interface = resolve_address(NETWORK_INTERFACE.text(settings.node_options))
     if interface and interface not in (interfaces := psutil.net_if_addrs()):
         raise UserError(f'network_interface "{interface}" does not exist; there are {", ".join(sorted(interfaces))}')
     missing = [volume for volume in settings.host_volumes if not Path(volume.path).exists()]
@@ -66,7 +68,7 @@ def _check_writable(directory: Path) -> None:
 
 def _check_server(settings: ClusterSettings, needs_port: bool) -> None:
     check_server_options(settings.server_options)
-    if keyring_file := settings.server_options.get("keyring_file"):
+    if keyring_file := KEYRING_FILE.text(settings.server_options):
         from orch.storage.keyring import read_master
 
         read_master(keyring_file)

@@ -14,6 +14,7 @@ from orch.actors.rpc.transport import Peers
 from orch.actors.server import Server
 from orch.agent.disks import check_prepared, prepare
 from orch.agent.settings import ServerSettings
+from orch.options.server import KEYRING_FILE
 from orch.raft.config import RaftConfig, StorageState
 from orch.raft.core import RaftCore
 from orch.raft.messages import Snapshot
@@ -56,7 +57,7 @@ def _serve_from(
     launcher: ServerLauncher | None,
     sources: Sources,
 ) -> Server:
-    keyring = Keyring(read_master(settings.options.get("keyring_file", "")))
+    keyring = Keyring(read_master(KEYRING_FILE.text(settings.options)))
     for note in log.recovered.notes:
         logging.getLogger("orch.storage").warning(note)
     snapshots = SnapshotStore(directory / "snapshots")

@@ -36,6 +36,7 @@ from orch.model.webhook import (
     Webhook,
     webhooks_for,
 )
+from orch.options.server import UI_URL
 
 log: Final = logging.getLogger("orch.server")
 
@@ -130,7 +131,7 @@ class Notifier:
         host = settings["http_advertise"] or settings["http_host"]
         host = settings["host"] or socket.gethostname() if host in ("", "0.0.0.0", "::") else host
         own = f"{'https' if is_tls_on(settings) else 'http'}://{host_port(host, settings['http_port'])}"
-        address = str(settings.get("ui.url") or own).rstrip("/").removesuffix("/ui")
+        address = (UI_URL.text(settings) or own).rstrip("/").removesuffix("/ui")
         return f"{address}/ui/jobs/{quote(notice.job_id, safe='', errors='replace')}@{notice.namespace}"
 
     async def _check_health(self) -> None:

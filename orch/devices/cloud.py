@@ -16,6 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, final
 
+from orch.options import node
+
 METADATA_URL: Final = "http://169.254.169.254"
 TIMEOUT: Final = 2.0
 MAX_RESPONSE: Final = 1 << 20
@@ -62,7 +64,7 @@ Attributes = dict[str, str]
 
 def metadata_urls(options: Mapping[str, str], sysfs: Path = Path("/sys")) -> dict[str, str]:
     """The metadata service of each cloud that this host may contact. Empty off-cloud, or when set to `off`."""
-    configured = options.get("cloud.metadata_url") or os.environ.get("ORCH_CLOUD_METADATA_URL", "")
+    configured = node.METADATA_URL.text(options) or os.environ.get("ORCH_CLOUD_METADATA_URL", "")
     if configured:
         return {} if configured == "off" else dict.fromkeys(FIRMWARE, configured.rstrip("/"))
     return {
@@ -84,7 +86,7 @@ class Cloud:
     """The host's cloud attributes, refreshed by `look`. `url` is one service for all clouds, or a service by cloud."""
 
     def __init__(self, url: str | Mapping[str, str] | None = None) -> None:
-        self._urls = url if isinstance(url, Mapping) else metadata_urls({"cloud.metadata_url": url or ""})
+        self._urls = url if isinstance(url, Mapping) else metadata_urls({node.METADATA_URL.name: url or ""})
         self.attributes: Mapping[str, str] = {}
 
     def look(self) -> bool:

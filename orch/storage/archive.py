@@ -86,7 +86,7 @@ class Archive:
             )
             if isinstance(error, KeyError):
                 reason = f"archive.credentials_file has no {error}"
-            raise SystemFailure(f"the archive {self._options['archive.url']} failed: {reason}") from None
+            raise SystemFailure(f"the archive {ARCHIVE_URL.text(self._options)} failed: {reason}") from None
 
     async def put(self, path: str, data: bytes | AsyncIterator[bytes]) -> None:
         """Write an object."""

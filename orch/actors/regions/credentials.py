@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from orch.actors.server_options import is_tls_on
 from orch.model.errors import UserError
+from orch.options.server import TLS_CA_FILE, TLS_CERT_FILE, TLS_KEY_FILE
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +36,10 @@ def read_credentials(settings: Mapping[str, object]) -> Credentials | None:
     if not is_tls_on(settings):
         return None
     region = settings["region"]
-    if not settings.get("tls.ca_file"):
+    if not TLS_CA_FILE.text(settings):
         raise UserError(f'region "{region}" has no tls.ca_file, which federation needs to verify other regions')
     try:
-        cert, key, ca = (Path(str(settings[f"tls.{name}_file"])).read_bytes() for name in ("cert", "key", "ca"))
+        cert, key, ca = (Path(file.text(settings)).read_bytes() for file in (TLS_CERT_FILE, TLS_KEY_FILE, TLS_CA_FILE))
         certificate = x509.load_pem_x509_certificates(cert)[0]
         x509.load_pem_x509_certificates(ca)
         is_pair = load_pem_private_key(key, None).public_key() == certificate.public_key()

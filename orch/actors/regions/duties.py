@@ -22,6 +22,7 @@ from orch.federation import membership
 from orch.model.errors import OrchError
 from orch.model.federation import Region, ReplicationStop
 from orch.model.record import Record
+from orch.options.server import RETRY_JOIN
 from orch.state.apply_federation import federation_state
 
 log: Final = logging.getLogger("orch.regions")
@@ -124,7 +125,7 @@ class Duties:
 
     def _leader_jobs(self, members: dict[str, Region]) -> dict[str, Job]:
         regions = self._regions
-        listed = str(regions.server.settings.get("retry_join", "")).split(",")
+        listed = RETRY_JOIN.text(regions.server.settings).split(",")
         jobs: dict[str, Job] = {
             f"join {address}": partial(retry_join, regions, address, into=self._join_errors)
             for address in filter(None, map(str.strip, listed))

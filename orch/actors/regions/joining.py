@@ -21,6 +21,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import Conflict, Forbidden, OrchError, Timeout, UserError
 from orch.model.federation import PROTOCOL, Region, RegionUnreachable
 from orch.model.record import Record
+from orch.options.server import REPLICATION_TOKEN
 from orch.requests.federation import CreateRegionKey
 from orch.state.apply_federation import federation_state
 from orch.storage.audit_log import outcome_of
@@ -227,7 +228,7 @@ async def retry_join(regions: LocalRegion, address: str, *, into: dict[str, str]
     while True:
         try:
             if not _is_settled(regions, await regions.links.probe(parse_address(address))):
-                token = str(regions.server.settings.get("acl.replication_token", ""))
+                token = REPLICATION_TOKEN.text(regions.server.settings)
                 for warning in await join(regions, address, token):
                     log.warning("%s", warning)
                 record(regions, address, "retry_join", 200)

@@ -20,6 +20,7 @@ from orch.actors.regions.wire import HELLO_PATH, Hello
 from orch.model.errors import BadRequest, UserError
 from orch.model.federation import PROTOCOL, RegionUnreachable
 from orch.model.values import host_port
+from orch.options.server import TLS_CERT_FILE, TLS_KEY_FILE
 
 PROBE_SECONDS: Final = 10.0
 MAX_RESPONSE: Final = 64 << 10
@@ -90,7 +91,7 @@ def _context(credentials: Credentials, settings: Mapping[str, object]) -> ssl.SS
     context.check_hostname = False  # the expected name depends on the region in the response
     try:
         context.load_verify_locations(cadata=credentials.ca.decode(errors="ignore"))
-        context.load_cert_chain(str(settings["tls.cert_file"]), str(settings["tls.key_file"]), password="")
+        context.load_cert_chain(TLS_CERT_FILE.text(settings), TLS_KEY_FILE.text(settings), password="")
     except OSError as error:
         raise UserError(f"the TLS files of this server cannot be loaded: {error}") from None
     return context

@@ -25,6 +25,7 @@ from orch.federation import membership
 from orch.model.codec import pack, unpack
 from orch.model.errors import Forbidden, NotFound, Timeout
 from orch.model.federation import PROTOCOL, Region, RegionServer, RegionUnreachable, UnknownRegion
+from orch.options.server import AUTHORITATIVE_REGION
 from orch.raft.membership import members
 from orch.requests.federation import MergeRegions, is_unverified
 from orch.state.apply_federation import federation_state, used_by
@@ -40,7 +41,7 @@ class Regions:
     def __init__(self, server: Owner) -> None:
         self.server = server
         self.name = str(server.settings["region"])
-        self.authoritative_option = str(server.settings.get("authoritative_region", ""))
+        self.authoritative_option = AUTHORITATIVE_REGION.text(server.settings)
         self.authoritative = self.authoritative_option or self.name
         self.links = Links(server.settings, self._serve)
         self.duties = Duties(self)
