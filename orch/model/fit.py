@@ -321,3 +321,14 @@ def _volume_conflict(allocs: tuple[Allocation, ...], group_of: Callable[[Allocat
                     alone.add(request.source)
     conflict = any(claims[source] > 1 for source in alone)
     return "conflicting claims for host volume with single-writer" if conflict else ""
+
+
+def holders_by_device(allocs: Iterable[Allocation]) -> dict[str, list[tuple[Allocation, int]]]:
+    """By device ID: each allocation that holds the device, with its share in MiB; 0 is the whole device."""
+    found: dict[str, list[tuple[Allocation, int]]] = {}
+    for alloc in allocs:
+        for task in alloc.allocated_resources.tasks.values() if alloc.allocated_resources else ():
+            for device in task.devices:
+                for device_id in device.device_ids:
+                    found.setdefault(device_id, []).append((alloc, device.memory_mb))
+    return found

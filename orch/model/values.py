@@ -14,8 +14,6 @@ V = TypeVar("V")
 Json = Mapping[str, Any]
 """A JSON object that is only read."""
 
-NANOSECOND: Final = 1
-MICROSECOND: Final = 1_000
 MILLISECOND: Final = 1_000_000
 SECOND: Final = 1_000_000_000
 MINUTE: Final = 60 * SECOND

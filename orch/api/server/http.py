@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
+from collections.abc import Callable, Coroutine, Generator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -89,8 +89,6 @@ EXPENSIVE: Final = frozenset(
 """Routes that work on a thread even for a small request."""
 URL_SAFE: Final = "/!$&'()*+,;=:@"
 READ_LEASE: Final = web.AppKey("read lease", ReadLease)
-
-Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 def make_app(server: Server) -> web.Application:

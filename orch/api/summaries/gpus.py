@@ -9,13 +9,13 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from orch.api.summaries.nodes import accelerators, holders_by_device, load_of, occupants
+from orch.api.summaries.nodes import accelerators, load_of, occupants
 from orch.api.summaries.paging import batches, natural
 from orch.api.summaries.workload import deadline_of
 from orch.broker.demand import gpus_of, missing_count
 from orch.broker.order import waiting_jobs
 from orch.model.alloc import Allocation
-from orch.model.fit import device_memory
+from orch.model.fit import device_memory, holders_by_device
 from orch.model.glob import fits
 from orch.model.job import Job, Task
 from orch.model.node import DISCONNECTED, DOWN, READY, DeviceGroup, Node

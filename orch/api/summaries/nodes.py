@@ -7,13 +7,12 @@ is named only if the caller may read its job.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from orch.api.server.query import Query
 from orch.api.summaries.paging import ListPage, batches, natural, page_of
 from orch.model.alloc import Allocation
-from orch.model.fit import amounts_of, capacity_of, device_memory
+from orch.model.fit import amounts_of, capacity_of, device_memory, holders_by_device
 from orch.model.node import DISCONNECTED, DOWN, ELIGIBLE, READY, DeviceGroup, Node
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
@@ -70,17 +69,6 @@ def occupants(state: Snapshot, node: Node) -> list[Allocation]:
 def accelerators(node: Node) -> list[DeviceGroup]:
     """The node's GPUs and TPUs."""
     return [group for group in node.node_resources.devices if group.type in ACCELERATORS]
-
-
-def holders_by_device(allocs: Iterable[Allocation]) -> dict[str, list[tuple[Allocation, int]]]:
-    """By device ID: each allocation that holds the device, with its share in MiB; 0 is the whole device."""
-    found: dict[str, list[tuple[Allocation, int]]] = {}
-    for alloc in allocs:
-        for task in alloc.allocated_resources.tasks.values() if alloc.allocated_resources else ():
-            for device in task.devices:
-                for device_id in device.device_ids:
-                    found.setdefault(device_id, []).append((alloc, device.memory_mb))
-    return found
 
 
 def load_of(state: Snapshot, node: Node) -> NodeLoad:

@@ -109,7 +109,9 @@ class CollectionParser(TemplateParser):
     def _for(self, opening: int, closer: str) -> Expression:
         """`for key, value in collection : key => value... if condition`, with newlines skipped throughout."""
         self.read()
-        names = self._names(opening)
+        names = self._for_names(
+            lambda problem: self._complain_here(problem, opening), (e.FOR_NAME, e.FOR_VALUE_NAME, e.FOR_IN)
+        )
         if names is None:
             return self._broken_for(opening, closer)
         before = self.errors
@@ -151,24 +153,6 @@ class CollectionParser(TemplateParser):
     def _complain_here(self, problem: e.Problem, opening: int) -> None:
         here = self.mark(self.next())
         self.complain(problem, here, self.range(opening).to(here))
-
-    def _names(self, opening: int) -> tuple[str, str] | None:
-        """Parse `key, value in`; the key is empty if only one name is given."""
-        if self.peek() is not t.IDENT:
-            self._complain_here(e.FOR_NAME, opening)
-            return None
-        key, value = "", self.text(self.read())
-        if self.peek() == ",":
-            self.read()
-            if self.peek() is not t.IDENT:
-                self._complain_here(e.FOR_VALUE_NAME, opening)
-                return None
-            key, value = value, self.text(self.read())
-        if not self.is_keyword("in"):
-            self._complain_here(e.FOR_IN, opening)
-            return None
-        self.read()
-        return key, value
 
     def _check_shape(
         self, whole: Range, closer: str, key: Expression | None, value: Expression, ellipsis: int | None

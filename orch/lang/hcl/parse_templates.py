@@ -5,7 +5,7 @@ The pieces are first read in sequence and trimmed as `~` or `<<-` specify. The d
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, Literal
 
 import msgspec
@@ -149,7 +149,10 @@ class TemplateParser(Cursor):
         name = self.text(word)
         names, expression = ("", ""), None
         if name == "for":
-            given = self._for_names()
+            given = self._for_names(
+                lambda problem: self.complain(problem, self.mark(self.next())),
+                (e.DIRECTIVE_FOR_NAME, e.DIRECTIVE_FOR_VALUE, e.DIRECTIVE_FOR_IN),
+            )
             if given is None:
                 self.recover(t.SEQUENCE_END)
                 return None, False
@@ -169,20 +172,23 @@ class TemplateParser(Cursor):
             return piece, False
         return piece, self.text(self.read()) == "~}"
 
-    def _for_names(self) -> tuple[str, str] | None:
+    def _for_names(
+        self, complain: Callable[[e.Problem], None], problems: tuple[e.Problem, e.Problem, e.Problem]
+    ) -> tuple[str, str] | None:
         """Parse `key, value in`; the key is empty if only one name is given."""
+        no_name, no_value, no_in = problems
         if self.peek() is not t.IDENT:
-            self.complain(e.DIRECTIVE_FOR_NAME, self.mark(self.next()))
+            complain(no_name)
             return None
         key, value = "", self.text(self.read())
         if self.peek() == ",":
             self.read()
             if self.peek() is not t.IDENT:
-                self.complain(e.DIRECTIVE_FOR_VALUE, self.mark(self.next()))
+                complain(no_value)
                 return None
             key, value = value, self.text(self.read())
         if not self.is_keyword("in"):
-            self.complain(e.DIRECTIVE_FOR_IN, self.mark(self.next()))
+            complain(no_in)
             return None
         self.read()
         return key, value

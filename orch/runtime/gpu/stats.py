@@ -12,6 +12,7 @@ from orch.interfaces import Device
 from orch.interfaces.drivers import Measurements
 from orch.model.alloc import Allocation
 from orch.model.errors import OrchError
+from orch.model.fit import holders_by_device
 from orch.model.node import Node
 
 MAX_AGE: Final = 1.0
@@ -56,7 +57,7 @@ class DeviceStats:
 
     def of(self, node: Node, allocs: Iterable[Allocation], only: Collection[str] | None = None) -> list[GroupStats]:
         """One entry for each device group. `allocs` are unfinished allocations; `only` selects device IDs."""
-        holders = _holders(allocs)
+        holders = holders_by_device(allocs)
         now = datetime.now(UTC).isoformat().replace("+00:00", "Z")
         groups: list[GroupStats] = []
         for group in node.node_resources.devices:
@@ -73,7 +74,8 @@ class DeviceStats:
                     Timestamp=now,
                     Healthy=item.healthy,
                     HealthDescription=item.health_description,
-                    Holders=holders.get(item.id, []),
+                    # no job names: a token that may read a node need not read every namespace
+                    Holders=[{"AllocID": alloc.id, "MemoryMB": share} for alloc, share in holders.get(item.id, ())],
                     HeldByRay=item.id in node.ray_devices,
                 )
             groups.append({"Vendor": group.vendor, "Type": group.type, "Name": group.name, "InstanceStats": stats})
@@ -97,17 +99,6 @@ def device_ids(alloc: Allocation, task: str) -> list[str]:
     """The IDs of the devices that a task was given."""
     given = alloc.allocated_resources.tasks.get(task) if alloc.allocated_resources else None
     return [name for device in given.devices for name in device.device_ids] if given else []
-
-
-def _holders(allocs: Iterable[Allocation]) -> dict[str, list[dict[str, str | int]]]:
-    """By device ID. Job names are left out, because a token that may read a node need not read every namespace."""
-    found: dict[str, list[dict[str, str | int]]] = {}
-    for alloc in allocs:
-        for task in alloc.allocated_resources.tasks.values() if alloc.allocated_resources else ():
-            for device in task.devices:
-                for name in device.device_ids:
-                    found.setdefault(name, []).append({"AllocID": alloc.id, "MemoryMB": device.memory_mb})
-    return found
 
 
 def _stat_value(name: str, value: object) -> StatValue:
