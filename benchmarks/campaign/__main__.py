@@ -13,7 +13,8 @@ the second region's host, through which clients also use the first region.
     cut                   drop the packets between the host and Ray's head
     split                 drop the packets between all hosts
     loss                  drop a fifth of the host's packets
-    full                  fill the host's disk
+    full, stall           fill the host's disk; make all writes to the disk wait
+    wipe                  delete the server's data directory, and kill the server
     takeover              kill Ray's head, and isolate the host that starts the next head
     stop-X, kill-X        pause or kill X: server, broker, scheduler, node, raylet, gcs, agent, host, or all hosts.
                           A killed host loses what it has not synced to its disk

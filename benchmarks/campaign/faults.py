@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -17,7 +18,7 @@ from tests.support.network import run
 
 NETWORK_KINDS: Final = ("isolate", "mute", "deaf", "split", "cut", "loss")
 SIGNAL_KINDS: Final = tuple(f"{how}-{what}" for how in ("stop", "kill") for what in (*PROGRAMS, "host", "all"))
-KINDS: Final = (*NETWORK_KINDS, "full", "takeover", *SIGNAL_KINDS)
+KINDS: Final = (*NETWORK_KINDS, "full", "stall", "wipe", "takeover", *SIGNAL_KINDS)
 TARGETS: Final = ("head", "leader", "both", "plain")
 DURATIONS: Final = (5, 20, 45, 70)
 LOSS: Final = ("-m", "statistic", "--mode", "random", "--probability", "0.2")
@@ -40,7 +41,7 @@ class Fault(NamedTuple):
 
 def targets_of(kind: str, regions: int = 1) -> tuple[str, ...]:
     """The hosts on which a kind of fault can happen."""
-    far = ("far",) if regions > 1 and kind != "split" and not kind.endswith("-all") else ()
+    far = ("far",) if regions > 1 and kind not in ("split", "wipe") and not kind.endswith("-all") else ()
     if kind == "takeover":
         return ("head", "both")
     if kind.endswith("-gcs"):
@@ -80,6 +81,13 @@ def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:
         return hosts.net.heal
     if kind == "full":
         return _fill_disk(hosts, host)
+    if kind == "stall":
+        hosts.freeze_disk(host)
+        return lambda: hosts.thaw_disk(host)
+    if kind == "wipe":
+        inject(hosts, "stop-server", host)
+        shutil.rmtree(hosts.disk(host) / f"server-{host}")
+        return inject(hosts, "kill-server", host)
     if kind == "takeover":
         inject(hosts, "kill-gcs", host)
         if not (successors := until(lambda: set(hosts.heads()) - {host}, 60)):

@@ -46,6 +46,7 @@ TRACEBACK: Final = re.compile(r"^Traceback .*\n(?: .*\n)+.*", re.MULTILINE)
 DISK_BYTES: Final = 3 << 30
 LOOP_MAJOR: Final = 7
 EXT4_IOC_SHUTDOWN: Final = 0x8004587D
+FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 NO_LOG_FLUSH: Final = struct.pack("I", 2)
 CONFIG: Final = """
 region    = "{region}"
@@ -163,8 +164,9 @@ class Hosts:
             self.net.signal(host, signal.SIGSTOP)
         try:
             for host in self._inits.keys() & hosts:
+                self.thaw_disk(host)  # a process that waits for a frozen disk cannot be killed
                 self._save_logs(host)
-                self._cut_disk(host)
+                self._control_disk(host, EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH)
         finally:
             for host in hosts:
                 until(lambda host=host: not self.net.signal(host, signal.SIGKILL), 60)
@@ -178,13 +180,22 @@ class Hosts:
         """The data directory of a running host, which is mounted only in the host's own namespace."""
         return Path(f"/proc/{self._inits[host].pid}/root{self.root}/{host}/disk")
 
-    def _cut_disk(self, host: str) -> None:
+    def freeze_disk(self, host: str) -> None:
+        """Make every write to a host's disk wait."""
+        self._control_disk(host, FIFREEZE)
+
+    def thaw_disk(self, host: str) -> None:
+        """Let writes continue, if the disk is frozen."""
+        with suppress(OSError):
+            self._control_disk(host, FITHAW)
+
+    def _control_disk(self, host: str, request: int, argument: bytes | int = 0) -> None:
         directory = os.open(self.disk(host), os.O_RDONLY)
         try:
             device = os.fstat(directory).st_dev
             if os.major(device) != LOOP_MAJOR or device == self.root.stat().st_dev:
-                raise OSError(f"the disk of host {host} is not mounted")  # never shut down another file system
-            fcntl.ioctl(directory, EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH)
+                raise OSError(f"the disk of host {host} is not mounted")  # never touch another file system
+            fcntl.ioctl(directory, request, argument)
         finally:
             os.close(directory)
 
