@@ -130,6 +130,16 @@ class Refresh(Record):
     view_index: int = 0
 
 
+class Stamp(Record):
+    """Orders the writes of one node agent (`rpc/ordering.py`)."""
+
+    leader: str
+    """The epoch of the leader that the agent knows."""
+    number: int
+    concurrent: frozenset[int]
+    """The numbers of the writes that were open when this write began."""
+
+
 class RegisterNode(Record):
     """A node's registration. `epoch` grows with each restart of its agent."""
 
@@ -137,6 +147,7 @@ class RegisterNode(Record):
     epoch: int = 0
     is_back: bool = False
     """The host had left gracefully, and may be made eligible again."""
+    stamp: Stamp | None = None
 
 
 class LeaveHost(Record):
@@ -160,6 +171,8 @@ class NodeResponse(Record):
 
     index: int = 0
     ttl_ms: int = 10_000
+    rejected_by: str = ""
+    """The leader's epoch, if nothing was written because the request's stamp is out of date."""
 
 
 class PollNode(Record):
@@ -194,6 +207,7 @@ class ReportAllocs(Record):
     services_gone: tuple[tuple[str, str], ...] = ()
     """(namespace, id) of each deregistered service instance."""
     after_restore: bool = False
+    stamp: Stamp | None = None
 
 
 class ReportCaches(Record):

@@ -7,6 +7,7 @@ import logging
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -21,13 +22,13 @@ from orch.actors.host.task_rpc import ServersForTasks
 from orch.actors.messages import (
     LeaveHost,
     LeaveNode,
-    NodeResponse,
     NodeWork,
     PollNode,
     RegisterNode,
     ReportAllocs,
     ReportCaches,
 )
+from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.tunnels import TunnelListeners
 from orch.actors.tasks import end_tasks
@@ -105,6 +106,7 @@ class NodeAgent:
         """The agent is stopping without ever having registered."""
         self._changes: set[asyncio.Task[None]] = set()
         self._reports = Reports()
+        self._writes = OrderedWrites()
         self._later: asyncio.Task[None] | None = None
         self._sync_lock = asyncio.Lock()
         self._registering = asyncio.Lock()
@@ -119,7 +121,7 @@ class NodeAgent:
     def for_tasks(self, node_id: str, secret_id: str) -> ServersForTasks:
         """The server RPC client for this node's tasks."""
         proof = ReportAllocs(node_id=node_id, secret_id=secret_id, epoch=self._epoch)
-        return ServersForTasks(self._servers, self._loop, proof, self._tunnel_listeners)
+        return ServersForTasks(self._servers, self._loop, proof, self._tunnel_listeners, self._writes)
 
     def start(self, client: Client, lock: int) -> None:
         """Adopt the tasks that run here, then register and poll for allocations.
@@ -217,7 +219,7 @@ class NodeAgent:
             allocs=allocs,
             after_restore=after_restore,
         )
-        await self._servers.call_until("node.report", pack(request), within=REPORT_SECONDS)
+        await self._writes.send(request, partial(self._servers.call_until, "node.report", within=REPORT_SECONDS))
 
     # --- registration and polling -------------------------------------------------------------------------------------
 
@@ -258,7 +260,7 @@ class NodeAgent:
         node = node if self.health is None else self.health.added_to(node)
         is_back = self.client.has_left
         request = RegisterNode(node=node, epoch=self._epoch, is_back=is_back)
-        response = await self._servers.call("node.register", pack(request))
+        index = await self._writes.send(request, partial(self._servers.call, "node.register"))
         if self.health is not None:
             self.health.reported(node)
             self.health.start()
@@ -266,7 +268,7 @@ class NodeAgent:
             self._loop.call_later(SWEEP_SECONDS, self.record_changed)
         if is_back:
             await asyncio.to_thread(self.client.note_leaving, False)
-        log.info("node %s is registered (index %d)", node.id, unpack(response, NodeResponse).index)
+        log.info("node %s is registered (index %d)", node.id, index)
         self._registered.set()
 
     def _notice_host(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from orch.actors.messages import (
     ReportAllocs,
     SignIdentity,
 )
+from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.streams import Parts
 from orch.actors.rpc.tunnels import TunnelListeners
@@ -43,13 +45,19 @@ class ServersForTasks:
     """Implements `interfaces.Servers` for one node."""
 
     def __init__(
-        self, servers: Servers, loop: asyncio.AbstractEventLoop, proof: ReportAllocs, tunnels: TunnelListeners
+        self,
+        servers: Servers,
+        loop: asyncio.AbstractEventLoop,
+        proof: ReportAllocs,
+        tunnels: TunnelListeners,
+        writes: OrderedWrites,
     ) -> None:
         """`proof` is an empty report of the node: it carries the node's ID, secret and epoch."""
         self._servers = servers
         self._loop = loop
         self._proof = proof
         self._tunnel_listeners = tunnels
+        self._writes = writes
 
     def register_services(self, services: Sequence[ServiceRegistration]) -> None:
         """Register or renew services in the service catalog."""
@@ -171,8 +179,8 @@ class ServersForTasks:
         return unpack(self._run(work), kind)
 
     def _report(self, **parts: Any) -> None:
-        request = pack(replace(self._proof, **parts))
-        self._run(self._servers.call_until("node.report", request, within=TRY_SECONDS))
+        call = partial(self._servers.call_until, "node.report", within=TRY_SECONDS)
+        self._run(self._writes.send(replace(self._proof, **parts), call))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()

@@ -16,6 +16,7 @@ from orch.actors.clock import Clock, Ids
 from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.messages import LeaveNode, NodeResponse, NodeWork, PollNode, RegisterNode, ReportAllocs
+from orch.actors.rpc.ordering import WriteOrder
 from orch.model.alloc import Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.command import (
@@ -81,7 +82,7 @@ class NodeEndpoint:
     """Serves node agents during one leadership term."""
 
     def __init__(
-        self, replica: Replica, heartbeats: Heartbeats, *, clock: Clock, ids: Ids, refusals: PlanRejections
+        self, replica: Replica, heartbeats: Heartbeats, *, clock: Clock, ids: Ids, refusals: PlanRejections, epoch: str
     ) -> None:
         self._replica = replica
         self._heartbeats = heartbeats
@@ -89,6 +90,7 @@ class NodeEndpoint:
         self._ids = ids
         self._rejections = refusals
         self._epochs: dict[str, int] = {}
+        self._order = WriteOrder(epoch)
         self._callers: dict[str, _Caller] = {}
         self._listeners: dict[str, Listener] = {}
         self._successors = Successors()
@@ -120,6 +122,8 @@ class NodeEndpoint:
         self._check_epoch(node.id, request.epoch)
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
         commands = nodes.register(snapshot, node, now=now, ids=self._ids)
+        if not self._order.admit(node.id, request.epoch, request.stamp):
+            return self._order.rejection
         if request.is_back and snapshot.node(node.id) is not None:
             commands += nodes.update_drain(snapshot, node.id, None, now=now, ids=self._ids, mark_eligible=True)
         index = await self._write(commands)
@@ -169,6 +173,8 @@ class NodeEndpoint:
     async def report(self, request: ReportAllocs) -> NodeResponse:
         """Write a node's allocation and service updates."""
         self.check(request.node_id, request.secret_id, request.epoch)
+        if not self._order.admit(request.node_id, request.epoch, request.stamp):
+            return self._order.rejection
         snapshot, now = self._replica.store.snapshot(), self._clock.now()
         if any(alloc.is_server_terminal for alloc in request.allocs):
             if any(isinstance(command, StateRestore) for command in self._replica.unapplied.values()):

@@ -32,7 +32,9 @@ class Term:
     ) -> None:
         clock, ids = sources.clock, sources.ids
         self.leader = leader = Leader(replica, peers, clock=clock, ids=ids, rng=sources.rng, options=settings)
-        self.nodes = NodeEndpoint(replica, leader.heartbeats, clock=clock, ids=ids, refusals=leader.refusals)
+        self.nodes = NodeEndpoint(
+            replica, leader.heartbeats, clock=clock, ids=ids, refusals=leader.refusals, epoch=leader.epoch
+        )
         self.caches = CacheEndpoint(replica, self.nodes, clock)
         self.fake_nodes = FakeNodeEndpoint(self.nodes, epoch=leader.epoch)
         self.membership = Membership(
