@@ -1,8 +1,8 @@
 """The job queue: `python -m benchmarks.job_queue cost` and `python -m benchmarks.job_queue trace`.
 
 `cost` measures the CPU time that the leader and a scheduler spend on each job that finishes and is replaced, with a
-short and a long backlog. `trace` plays a seeded trace of gangs in virtual time, so its figures do not depend on the
-machine. Each figure is one JSON line.
+short and a long backlog; `--deep` adds a backlog of 100,000 jobs, which takes minutes to submit. `trace` plays a seeded
+trace of gangs in virtual time, so its figures do not depend on the machine. Each figure is one JSON line.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ TEAMS: Final = ("a", "b")
 
 COST_NODES: Final = 20
 COST_ROUNDS: Final = 5
+DEEP_BACKLOG: Final = 100_000
 
 GPUS_PER_NODE: Final = 8
 GPU_COUNTS: Final = {1: 25, 2: 15, 4: 15, 8: 20, 16: 12, 32: 9, 64: 4}
@@ -180,6 +181,7 @@ def main() -> None:
     commands = parser.add_subparsers(dest="command", required=True)
     of_cost, of_trace = commands.add_parser("cost"), commands.add_parser("trace")
     of_cost.add_argument("--queued", type=int, nargs="+", default=[1_000, 10_000])
+    of_cost.add_argument("--deep", action="store_true", help=f"also measure {DEEP_BACKLOG:,} queued jobs")
     of_cost.add_argument("--jobs", type=int, default=200, help="job starts that are measured for each backlog")
     of_cost.add_argument("--workload", choices=("mixed", "uniform"), default="mixed")
     of_trace.add_argument("--gpus", type=int, default=512)
@@ -187,7 +189,7 @@ def main() -> None:
     of_trace.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     if options.command == "cost":
-        cost(options.queued, options.jobs, options.workload)
+        cost(options.queued + [DEEP_BACKLOG] * options.deep, options.jobs, options.workload)
     else:
         trace(options.gpus, options.hours, options.seed)
 

@@ -12,6 +12,7 @@ a plan against the latest state, commits the nodes that fit, and tells the sched
 - `job_queue.py`       the waiting service and batch jobs: which is evaluated next, and which holds a reservation
 - `order.py`           queue order, and the queue as the API lists it; `demand.py` totals what a job asks for
 - `backlog.py`         the waiting jobs as columns; `similarity.py` and `wake_conditions.py` say which to skip
+- `vacancy.py`         what a node has free after an allocation ends, which spares most evaluations that would fail
 - `blocked_evals.py`   the other blocked evaluations, mostly of system jobs, and the changes that unblock them
 - `queues.py`          the broker, the job queue and the blocked evaluations, kept in step with the Raft log
 - `plan_queue.py`      plans in priority order

@@ -1,4 +1,4 @@
-"""The waiting jobs as columns, so that marking, skipping and choosing jobs takes microseconds in a long queue.
+"""The waiting jobs as columns, so that marking, skipping and choosing jobs stays cheap in a long queue.
 
 Each row has two state indexes: `seen`, at which the job last failed or was known to fail, and `changed`, at which
 something last happened that might help the job. A row is *due* while `changed` is above `seen`.
@@ -6,8 +6,10 @@ something last happened that might help the job. A row is *due* while `changed` 
 
 from __future__ import annotations
 
+from array import array
+from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Iterable
-from typing import Final, Generic, TypeVar, final
+from typing import Any, Final, Generic, TypeVar, final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,6 +19,7 @@ from orch.model.waiting import Free, Headroom
 
 Mask = NDArray[np.bool_]
 Rows = NDArray[np.int64]
+Column = NDArray[np.signedinteger[Any]]
 K = TypeVar("K", bound=Hashable)
 
 FIRST_ROWS: Final = 64
@@ -28,8 +31,12 @@ UNSEEN: Final = -1
 """`seen` of a job that must be evaluated whatever other jobs have found."""
 MOST_REVISITED: Final = 16
 """Up to this many jobs that waited for another condition are evaluated all the same, which updates their reasons."""
+FIRST_SCAN: Final = 256
+"""Rows at the front of a lane that are searched for a due job before the rest."""
 COLUMNS: Final = 14
 RANK, POOL, SPACE, ORDER, KIND, CONDITION, SEEN, CHANGED, LIMIT, CPU, MEMORY, DEVICES, DISK, TOGETHER = range(COLUMNS)
+WIDE: Final = (CONDITION, SEEN, CHANGED)
+"""These columns have 64 bits. The others are as narrow as their values allow, because memory traffic bounds a scan."""
 
 
 @final
@@ -41,6 +48,9 @@ class Codes(Generic[K]):
         self._values: dict[int, K] = {}
         self._uses: list[int] = []
         self._free: list[int] = []
+
+    def __len__(self) -> int:
+        return len(self._values)
 
     def __getitem__(self, code: int) -> K:
         return self._values[code]
@@ -75,29 +85,45 @@ class Codes(Generic[K]):
 
 @final
 class Backlog:
-    """One row for each waiting job. Pools, namespaces, kinds and wake conditions are the caller's codes."""
+    """One row for each waiting job. Pools, namespaces, kinds and wake conditions are the caller's codes.
+
+    A *lane* has the rows of one rank and namespace in order, so the first due job is found without sorting.
+    """
 
     def __init__(self) -> None:
-        self._table = np.zeros((COLUMNS, FIRST_ROWS), np.int64)
+        self._table: list[Column] = [np.zeros(FIRST_ROWS, np.int64 if at in WIDE else np.int8) for at in range(COLUMNS)]
         self._size = 0
         self._free: list[int] = []
+        self._lanes: dict[int, dict[int, array[int]]] = {}
 
     def add(self, *, rank: int, pool: int, space: int, order: int, kind: int, condition: int, profile: Profile) -> int:
         """Add a job that is not due yet, and return its row."""
         if not self._free:
-            if self._size == self._table.shape[1]:
-                self._table = np.concatenate([self._table, np.zeros_like(self._table)], axis=1)
+            if self._size == len(self._table[SEEN]):
+                self._table = [np.concatenate([column, np.zeros_like(column)]) for column in self._table]
             self._free.append(self._size)
             self._size += 1
         row = self._free.pop()
         amounts = (min(amount, NEVER) for amount in profile.amounts)
-        self._table[:, row] = (rank, pool, space, order, kind, condition, NEVER, 0, profile.time_limit, *amounts)
+        values = (rank, pool, space, order, kind, condition, NEVER, 0, profile.time_limit, *amounts)
+        for column, value in enumerate(values):
+            self._put(column, row, value)
+        self._join_lane(row)
         return row
+
+    def _put(self, column: int, row: int, value: int) -> None:
+        while value.bit_length() >= 8 * (size := self._table[column].itemsize):
+            self._table[column] = self._table[column].astype(f"i{2 * size}")
+        self._table[column][row] = value
+
+    def _in_use(self) -> list[Column]:
+        return [column[: self._size] for column in self._table]
 
     def remove(self, row: int) -> int:
         """Free a row. Returns the row's condition."""
-        condition = int(self._table[CONDITION, row])
-        self._table[[KIND, CONDITION, SEEN], row] = (ALONE, 0, NEVER)
+        condition = int(self._table[CONDITION][row])
+        self._leave_lane(row)
+        self._table[KIND][row], self._table[CONDITION][row], self._table[SEEN][row] = ALONE, 0, NEVER
         self._free.append(row)
         if len(self._free) == self._size:
             self._size, self._free = 0, []
@@ -105,30 +131,66 @@ class Backlog:
 
     def set_indexes(self, row: int, *, seen: int, changed: int = 0) -> None:
         """Set when a job last failed, and when something last happened that might help the job."""
-        self._table[SEEN, row], self._table[CHANGED, row] = seen, changed
+        self._table[SEEN][row], self._table[CHANGED][row] = seen, changed
 
     def set_apart(self, row: int, *, rank: int) -> None:
         """Give a job a new rank, and make sure that the job itself is evaluated when it is due."""
-        self._table[RANK, row], self._table[KIND, row] = rank, ALONE
+        self._leave_lane(row)
+        self._put(RANK, row, rank)
+        self._put(KIND, row, ALONE)
+        self._join_lane(row)
+
+    def _join_lane(self, row: int) -> None:
+        lanes = self._lanes.setdefault(self._table[RANK].item(row), {})
+        insort(lanes.setdefault(self._table[SPACE].item(row), array("q")), row, key=self._place)
+
+    def _leave_lane(self, row: int) -> None:
+        rank, space = self._table[RANK].item(row), self._table[SPACE].item(row)
+        lanes = self._lanes[rank]
+        del lanes[space][bisect_left(lanes[space], self._place(row), key=self._place)]
+        if not lanes[space]:
+            del lanes[space]
+        if not lanes:
+            del self._lanes[rank]
+
+    def _place(self, row: int) -> tuple[int, int]:
+        return self._table[ORDER].item(row), row
+
+    def everything(self) -> Mask:
+        """All rows. Like any mask, this may include free rows, which are never due."""
+        return np.ones(self._size, np.bool_)
 
     def having(self, conditions: Iterable[int], bound: int) -> Mask:
         """The rows that have one of these conditions; all codes are below `bound`."""
         wanted = np.zeros(bound + 1, np.bool_)
         wanted[list(conditions)] = True
-        return wanted.take(self._table[CONDITION, : self._size])
+        return wanted.take(self._table[CONDITION][: self._size])
 
     def mark(self, rows: Mask, index: int) -> None:
-        """Record a change that might help these jobs."""
-        np.copyto(self._table[CHANGED, : self._size], index, where=rows)
+        """Record a change that might help these jobs. No earlier change has a higher index."""
+        _fill(index, rows, into=self._table[CHANGED][: self._size])
 
-    def rule_out_larger(self, rows: Mask, headroom: Headroom, *, seen: int, pool: int, rank: int) -> Mask:
-        """Count a pool's jobs from `rank` on as failed at `seen` if they exceed the headroom. Returns those jobs."""
-        table = self._table[:, : self._size]
-        rows = rows & (table[POOL] == pool) & (table[RANK] >= rank) & (table[SEEN] < seen) & (table[SEEN] != UNSEEN)
+    def from_rank(self, rank: int, *, pool: int) -> Mask:
+        """A pool's rows from this rank on."""
+        rows: Mask = (self._table[POOL][: self._size] == pool) & (self._table[RANK][: self._size] >= rank)
+        return rows
+
+    def narrow(self, free: tuple[int, int, int], index: int, *, into: Mask) -> bool:
+        """Keep the rows last seen below `index` that have an allocation within `free`. Returns whether any is left."""
+        for column, most in zip((CPU, MEMORY, DEVICES, SEEN), (*free, index - 1), strict=True):
+            into &= self._table[column][: len(into)] <= most
+            if not np.count_nonzero(into):
+                return False
+        return True
+
+    def rule_out_larger(self, rows: Mask, headroom: Headroom, *, seen: int) -> Mask:
+        """Count these jobs as failed at `seen` if they exceed the headroom. Returns those jobs."""
+        table = self._in_use()
+        rows = rows & (table[SEEN] < seen) & (table[SEEN] != UNSEEN)
         is_short = table[LIMIT] <= headroom.time_limit
         rows[_fitting(table, rows & is_short, headroom.backfill)] = False
         rows[_fitting(table, rows & ~is_short, headroom.other)] = False
-        np.copyto(table[SEEN], seen, where=rows)
+        _fill(seen, rows, into=table[SEEN])
         return rows
 
     def rule_out(self, row: int, *, by_time_limit: bool, later_only: bool) -> list[tuple[int, int]]:
@@ -136,8 +198,8 @@ class Backlog:
 
         Returns the conditions that were replaced, each with its number of jobs.
         """
-        table = self._table[:, : self._size]
-        own = table[:, row].tolist()
+        table = self._in_use()
+        own = [column.item(row) for column in table]
         if own[KIND] == ALONE:
             return []
         mask = (table[KIND] == own[KIND]) & (table[SEEN] < own[SEEN])
@@ -151,41 +213,60 @@ class Backlog:
         is_few = np.count_nonzero(differing) <= MOST_REVISITED
         if is_few:
             mask &= ~differing
-        np.copyto(table[SEEN], own[SEEN], where=mask)
-        np.copyto(table[CHANGED], own[CHANGED], where=mask)
+        np.putmask(table[SEEN], mask, own[SEEN])
+        np.putmask(table[CHANGED], mask, own[CHANGED])
         if is_few:
             return []
         numbers = np.bincount(table[CONDITION][differing])
         np.copyto(table[CONDITION], own[CONDITION], where=differing)
         return [(condition, int(numbers[condition])) for condition in np.flatnonzero(numbers).tolist()]
 
-    def first_due(self, before: int, share: Callable[[int], float]) -> int | None:
+    def due(self, others: Iterable[Mask]) -> Mask:
+        """The due rows, together with other rows."""
+        due = self._table[SEEN][: self._size] < self._table[CHANGED][: self._size]
+        for more in others:
+            due[: len(more)] |= more[: self._size]
+        return due
+
+    def first_of(self, due: Mask, before: int, share: Callable[[int], float]) -> int | None:
         """The first due job that was last seen below an index: by rank, then by namespace share, then by order."""
-        table = self._table[:, : self._size]
-        due = table[SEEN] < np.minimum(table[CHANGED], before)
-        if not due.any():
+        if not np.count_nonzero(due):
             return None
-        rows = np.flatnonzero(due)
-        ranks = table[RANK].take(rows)
-        rows = rows[ranks == ranks.min()]
-        spaces = table[SPACE].take(rows)
-        numbers = np.bincount(spaces)
-        present = np.flatnonzero(numbers).tolist()
-        if len(present) > 1:
-            shares = np.full(len(numbers), np.inf)
-            shares[present] = [share(space) for space in present]
-            rows = rows[(shares == shares.min()).take(spaces)]
-        return int(rows[table[ORDER].take(rows).argmin()])
+        for rank in sorted(self._lanes):
+            found = ((space, self._first_in(lane, due, before)) for space, lane in self._lanes[rank].items())
+            firsts = {row: space for space, row in found if row is not None}
+            if len(firsts) == 1:
+                return next(iter(firsts))
+            if firsts:
+                return min((share(space), *self._place(row)) for row, space in firsts.items())[-1]
+        return None
+
+    def _first_in(self, lane: array[int], due: Mask, before: int) -> int | None:
+        if due[lane[0]] and self._table[SEEN][lane[0]] < before:
+            return lane[0]
+        start, end = 1, FIRST_SCAN
+        while start < len(lane):
+            rows = np.frombuffer(lane[start:end], np.int64)
+            rows = rows[due[rows]]
+            if len(rows) and len(rows := rows[self._table[SEEN][rows] < before]):
+                return int(rows[0])
+            start, end = end, end * 4
+        return None
 
 
-def _fitting(table: Rows, among: Mask, free: tuple[Free, ...]) -> Rows:
+def _fill(index: int, rows: Mask, *, into: Column) -> None:
+    if np.count_nonzero(rows):
+        np.putmask(into, rows, index)
+
+
+def _fitting(table: list[Column], among: Mask, free: tuple[Free, ...]) -> Rows:
     """The rows whose amounts fit into the free capacity."""
     for place, column in enumerate((CPU, MEMORY, DEVICES)):
         among = among & (table[column] <= max((entry[place] for entry in free), default=-1))
+        if not np.count_nonzero(among):
+            return np.empty(0, np.int64)
     rows = np.flatnonzero(among)
-    if not len(rows):
-        return rows
-    asked = table[CPU : DEVICES + 1].take(rows, axis=1)
+    asked = np.array([column.take(rows) for column in table[CPU : DEVICES + 1]])
     together = table[TOGETHER].take(rows)
     places = np.zeros(len(rows), np.int64)
     is_any_gang = together.max() > 1

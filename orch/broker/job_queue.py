@@ -9,6 +9,9 @@ A pass tries each job once; changes during the pass start another pass.
 In each node pool, the first job whose scheduler finds a reservation becomes the *head*. The head keeps the reservation
 until the head is placed or outranked, even when shares change, because a reservation that moved between jobs would
 never complete. The reservation is stored in the head's blocked evaluation, so a new leader finds it in the state.
+
+An allocation that ends where the head cannot gain from it leaves a *vacancy* (`vacancy.py`). The head is then not
+evaluated, and the jobs behind the head are due only while they fit into what is free on that node.
 """
 
 from __future__ import annotations
@@ -21,12 +24,15 @@ from typing import Final, NamedTuple, final
 from orch.broker.backlog import ALONE, NEVER, UNSEEN, Backlog, Codes, Mask
 from orch.broker.blocked_evals import JobKey, state_seen
 from orch.broker.order import Share, Standing, heads_of, reservation_of, share_nodes, standing_of
-from orch.broker.similarity import profile_of
+from orch.broker.similarity import Amounts, profile_of
+from orch.broker.vacancy import free_on, is_current
 from orch.broker.wake_conditions import Condition, WakeConditions, condition_of
 from orch.model.evaluation import Evaluation
 from orch.model.job import Job
+from orch.model.node import Node
 from orch.model.values import MINUTE, SECOND
 from orch.model.waiting import QUOTA, RESERVED, QueueTerms, Reservation
+from orch.state.quotas import borrowers
 from orch.state.snapshot import Snapshot
 
 MAX_RELEASED: Final = 256
@@ -36,6 +42,8 @@ REVIEW_INTERVAL: Final = 10 * MINUTE
 """How long a reservation lasts without a new evaluation, in case of a change that nothing reports."""
 RESTART_AFTER: Final = 32
 """Placements after which a pass starts again from the front, where jobs may be due again."""
+MAX_VACANCIES: Final = 4
+"""Each vacancy is checked at every step of a pass. With more freed nodes, one evaluation of the head costs less."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +54,7 @@ class _Entry:
     pool: int
     space: int
     kind: int
+    amounts: Amounts
 
 
 class _Head(NamedTuple):
@@ -53,6 +62,12 @@ class _Head(NamedTuple):
     standing: Standing
     reservation: Reservation
     review_at: int
+
+
+class _Vacancy(NamedTuple):
+    rows: Mask
+    priority: int
+    freed_at: int
 
 
 @final
@@ -68,6 +83,8 @@ class JobQueue:
         self._names: Codes[str] = Codes()  # of node pools and namespaces
         self._kinds: Codes[Hashable] = Codes()
         self._heads: dict[str, _Head] = {}
+        self._vacancies: dict[str, _Vacancy] = {}  # by node
+        self._has_skipped = False  # whether there was a vacancy since all jobs were last due
         self._released: set[JobKey] = set()
         self._due_again: set[JobKey] = set()  # released jobs whose evaluation may be out of date already
         self._awaited: dict[JobKey, int] = {}  # the released jobs that hold up the pass, with their deadlines
@@ -77,6 +94,9 @@ class JobQueue:
 
     def __len__(self) -> int:
         return len(self._entries)
+
+    def __contains__(self, key: JobKey) -> bool:
+        return key in self._entries
 
     def tracked(self) -> tuple[Evaluation, ...]:
         """The evaluations that wait here and are not in the eval broker."""
@@ -129,7 +149,8 @@ class JobQueue:
         seen, changed = min(evaluation.snapshot_index, snapshot.index), self._conditions.last_change(condition)
         self._backlog.set_indexes(entry.row, seen=seen, changed=changed)
         self._may_have_work |= changed > seen
-        if evaluation.waiting is not None and job.job_modify_index <= seen:
+        may_have_due_jobs = self._is_in_pass or self._may_have_work
+        if may_have_due_jobs and evaluation.waiting is not None and job.job_modify_index <= seen:
             is_behind = evaluation.waiting.reason == RESERVED
             for replaced, number in self._backlog.rule_out(entry.row, by_time_limit=is_behind, later_only=is_behind):
                 self._conditions.take(condition, number)
@@ -170,7 +191,7 @@ class JobQueue:
             condition=self._conditions.take(condition),
             profile=profile,
         )
-        entry = self._entries[_key(evaluation)] = _Entry(evaluation, standing, row, pool, space, kind)
+        entry = self._entries[_key(evaluation)] = _Entry(evaluation, standing, row, pool, space, kind, profile.amounts)
         self._jobs_by_row[row] = _key(evaluation)
         return entry
 
@@ -230,7 +251,9 @@ class JobQueue:
         if head is None or head.job != key:
             self._backlog.set_apart(entry.row, rank=entry.standing.rank(is_head=False))
             self._make_due(entry)  # if the reservation is rejected, the next evaluation removes it from the state
-            if not (entry.standing.outranks(head.standing) if head else self._first_due(snapshot, now) == entry.row):
+            if head is None and self._first(self._due(snapshot), snapshot, now) != entry.row:
+                return
+            if head is not None and not entry.standing.outranks(head.standing):
                 return
         if head is not None and head.job != key:
             former = self._entries[head.job]
@@ -245,17 +268,28 @@ class JobQueue:
         `moved_at`: the index at which that evaluation changed the reservation, which may help the other jobs.
         """
         headroom = entry.evaluation.waiting.headroom if entry.evaluation.waiting else None
+        if headroom is None and not moved_at:
+            return
         rows = self._waiting_for_capacity()
         if headroom is not None:
-            rank = entry.standing._replace(is_running_service=False).rank(is_head=False)
-            rows &= ~self._backlog.rule_out_larger(rows, headroom, seen=seen, pool=entry.pool, rank=rank)
+            rows &= ~self._backlog.rule_out_larger(rows & self._behind(entry), headroom, seen=seen)
         if moved_at:
             self._conditions.capacity_changed(moved_at)
             self._backlog.mark(rows, moved_at)
             self._may_have_work = True
 
+    def _behind(self, entry: _Entry) -> Mask:
+        """The jobs of the entry's pool with at most its priority, except that priority's head and running services."""
+        rank = entry.standing._replace(is_running_service=False).rank(is_head=False)
+        return self._backlog.from_rank(rank, pool=entry.pool)
+
     def _waiting_for_capacity(self) -> Mask:
-        return self._backlog.having(self._conditions.for_capacity(), self._conditions.bound)
+        return self._having(self._conditions.for_capacity())
+
+    def _having(self, conditions: list[int]) -> Mask:
+        if len(conditions) == len(self._conditions):
+            return self._backlog.everything()
+        return self._backlog.having(conditions, self._conditions.bound)
 
     def _resign(self, key: JobKey, index: int) -> None:
         """End the job's reservation, if it has one. A new pass from the front finds the next head."""
@@ -270,8 +304,33 @@ class JobQueue:
         """A node of this class is new or has free capacity."""
         self._mark(self._conditions.class_changed(computed_class, index), index)
 
+    def allocs_ended(self, node: Node, snapshot: Snapshot, *, now: int) -> None:
+        """Allocations ended on a node that is otherwise unchanged. Their jobs are not in the queue."""
+        head, index = self._heads.get(node.node_pool), snapshot.index
+        if head is None or len(self._vacancies) >= MAX_VACANCIES or self._may_gain(head, node, snapshot, now):
+            self.class_changed(node.computed_class, index)
+            return
+        entry = self._entries[head.job]
+        rows = self._having(self._conditions.class_changed(node.computed_class, index))
+        rows[entry.row] = False
+        behind = self._behind(entry)
+        self._backlog.mark(rows & ~behind, index)
+        self._vacancies[node.id] = _Vacancy(rows & behind, head.standing.priority, index)
+        self._has_skipped = self._may_have_work = True
+
+    def _may_gain(self, head: _Head, node: Node, snapshot: Snapshot, now: int) -> bool:
+        """Whether an evaluation might place the head or change its reservation, after a node has freed capacity."""
+        entry = self._entries[head.job]
+        if entry.kind == ALONE or borrowers(snapshot):
+            return True
+        if not is_current(snapshot, head.reservation, index=entry.evaluation.snapshot_index, now=now):
+            return True
+        free = free_on(snapshot, node, priority=head.standing.priority, at=head.reservation.start)
+        return all(asked <= amount for asked, amount in zip(entry.amounts, free, strict=False))
+
     def capacity_changed(self, index: int) -> None:
         """Capacity may have become usable on any node."""
+        self._vacancies, self._has_skipped = {}, False
         self._conditions.capacity_changed(index)
         self._mark(self._conditions.for_capacity(), index)
 
@@ -304,7 +363,7 @@ class JobQueue:
 
     def _mark(self, conditions: list[int], index: int) -> None:
         if conditions:
-            self._backlog.mark(self._backlog.having(conditions, self._conditions.bound), index)
+            self._backlog.mark(self._having(conditions), index)
             self._may_have_work = True
 
     def _make_due(self, entry: _Entry) -> None:
@@ -328,11 +387,12 @@ class JobQueue:
         while self._may_have_work and len(self._awaited) < self._width():
             if self._placed >= RESTART_AFTER:
                 self._pass_index, self._placed = snapshot.index, 0
-            row = self._first_due(snapshot, now)
+            due = self._due(snapshot)
+            row = self._first(due, snapshot, now)
             if row is None and not self._awaited:
                 self._pass_index = snapshot.index
                 self._streak = self._finished = self._placed = 0
-                row = self._first_due(snapshot, now)
+                row = self._first(due, snapshot, now)
                 self._is_in_pass = False
             if row is None:
                 self._may_have_work = False
@@ -347,20 +407,30 @@ class JobQueue:
     def _width(self) -> int:
         return min(1 + self._streak // 2 + self._finished // 16, MAX_RELEASED)
 
-    def _first_due(self, snapshot: Snapshot, now: int) -> int | None:
-        return self._backlog.first_due(self._pass_index, partial(self._share_of, snapshot, now))
+    def _due(self, snapshot: Snapshot) -> Mask:
+        """The jobs that a change made due, and the jobs that still fit into a vacancy."""
+        for node_id, (rows, priority, index) in list(self._vacancies.items()):
+            node = snapshot.node(node_id)
+            if node is None or not self._backlog.narrow(free_on(snapshot, node, priority=priority), index, into=rows):
+                del self._vacancies[node_id]
+        return self._backlog.due(vacancy.rows for vacancy in self._vacancies.values())
+
+    def _first(self, due: Mask, snapshot: Snapshot, now: int) -> int | None:
+        return self._backlog.first_of(due, self._pass_index, partial(self._share_of, snapshot, now))
 
     def _share_of(self, snapshot: Snapshot, now: int, space: int) -> float:
         return self._share(snapshot, self._names[space], now)
 
-    def tick(self, now: int) -> None:
-        """Stop waiting for slow evaluations, and make the heads due whose reservations are old."""
+    def tick(self, now: int, *, index: int) -> None:
+        """Stop waiting for slow evaluations, and review old reservations and the jobs that vacancies skipped."""
         for key in [key for key, deadline in self._awaited.items() if deadline <= now]:
             del self._awaited[key]
             self._may_have_work = True
         for pool, head in self._heads.items():
             if head.review_at <= now:
                 self._heads[pool] = head._replace(review_at=now + REVIEW_INTERVAL)
+                if self._has_skipped:
+                    self.capacity_changed(index)
                 self._make_due(self._entries[head.job])
 
     def next_wake(self) -> int | None:

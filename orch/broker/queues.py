@@ -124,13 +124,13 @@ class LeaderQueues(Generic[B]):
         if config is not None and config.preemption_config != self._preemption:
             self._preemption = config.preemption_config
             self._all_nodes_have_capacity(snapshot, now)
-        freed: dict[str, None] = {}
+        freed: dict[str, bool] = {}  # by node: whether nothing changed but its free capacity
         keys: dict[str, None] = {}
         has_quotas, has_reservations = bool(snapshot.rows("quota_specs")), self.waiting.has_reservations
         for event in events:
             if event.topic in _PLAIN_TOPICS and not (has_quotas or has_reservations):  # most events; `match` is slow
                 if event.topic == "Allocation" and _has_ended(event.previous, event.payload):
-                    freed[event.payload.node_id] = None
+                    freed[event.payload.node_id] = False
                 continue
             match event.payload:
                 case Evaluation() as evaluation:
@@ -139,11 +139,12 @@ class LeaderQueues(Generic[B]):
                     continue
                 case Node() as node if node.is_ready and not event.deleted:
                     if _may_add_capacity(event):
-                        freed[node.id] = None
+                        freed[node.id] = False
                     if node.id in freed or node.modify_index == snapshot.index:
                         keys[NODES] = None
                 case Allocation() as alloc if _has_ended(event.previous, alloc):
-                    freed[alloc.node_id] = None
+                    is_queued = (alloc.namespace, alloc.job_id) in self.waiting  # such a job may now fit elsewhere
+                    freed[alloc.node_id] = freed.get(alloc.node_id, True) and not is_queued
                 case Allocation() as alloc if has_reservations and event.previous is None:
                     self.waiting.quota_taken(alloc.namespace, snapshot)
                 case CSIVolume() as volume if not event.deleted and _has_free_claims(event.previous, volume):
@@ -156,8 +157,8 @@ class LeaderQueues(Generic[B]):
                 self.waiting.node_lost_capacity(node_id)
             if has_quotas:
                 keys |= dict.fromkeys(released_keys(event, snapshot))
-        for node_id in freed:
-            self._node_has_capacity(node_id, snapshot, now)
+        for node_id, is_vacancy in freed.items():
+            self._node_has_capacity(node_id, snapshot, now, is_vacancy=is_vacancy)
         for key in keys:
             self._release_key(key, snapshot, now)
         self._advance(snapshot, now)
@@ -212,11 +213,14 @@ class LeaderQueues(Generic[B]):
         if key.startswith(QUOTA_KEY):
             self._wake(self.blocked.unblock_key(key, index=snapshot.index), now)
 
-    def _node_has_capacity(self, node_id: str, snapshot: Snapshot, now: int) -> None:
+    def _node_has_capacity(self, node_id: str, snapshot: Snapshot, now: int, *, is_vacancy: bool) -> None:
         node = snapshot.node(node_id)
         if node is None or not node.is_ready:
             return
-        self.waiting.class_changed(node.computed_class, snapshot.index)
+        if is_vacancy:
+            self.waiting.allocs_ended(node, snapshot, now=now)
+        else:
+            self.waiting.class_changed(node.computed_class, snapshot.index)
         self._wake(self.blocked.unblock_class(node.computed_class, index=snapshot.index, now=now), now)
         self._wake(self.blocked.unblock_node(node_id), now)
 
@@ -277,7 +281,7 @@ class LeaderQueues(Generic[B]):
             self._next_retry = now + RETRY_FAILED_INTERVAL
             self._wake(self.blocked.unblock_failed(), now)
             self.waiting.key_changed(RETRY, snapshot.index, now=now)
-        self.waiting.tick(now)
+        self.waiting.tick(now, index=snapshot.index)
         self._retry_unprotected(snapshot, now)
         self._advance(snapshot, now)
         due = self._clean_up_at()

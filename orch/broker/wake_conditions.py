@@ -56,6 +56,9 @@ class WakeConditions:
         self._key_changes: dict[str, tuple[int, int]] = {}  # index and time, the newest last
         self._capacity_change = 0
 
+    def __len__(self) -> int:
+        return len(self._codes)
+
     @property
     def bound(self) -> int:
         """A number above every code."""

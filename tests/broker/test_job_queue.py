@@ -209,7 +209,7 @@ def test_namespaces_share_by_weight_and_usage() -> None:
 @pytest.mark.parametrize("is_mixed", [False, True])
 def test_a_freed_slot_costs_a_few_evaluations(is_mixed: bool) -> None:
     _, evaluations = Backlogged(60, is_mixed=is_mixed).measure(15)
-    assert evaluations < 6
+    assert evaluations < (3.5 if is_mixed else 6)
 
 
 def random_starts(seed: int) -> dict[str, float]:
