@@ -10,6 +10,7 @@ from orch.model.record import Record
 from orch.model.waiting import Waiting
 from orch.reconcile.changes import Reason
 from orch.scheduling.explanation.metrics import Eligibility
+from orch.scheduling.ranking.select import Placer
 
 
 class Attempt(Record):
@@ -30,5 +31,7 @@ class Attempt(Record):
     missing_resources: tuple[str, ...] = ()
     reasons: tuple[Reason, ...] = ()
     """The reconciler's decision about each allocation, if an explanation was requested."""
+    placers: Mapping[str, Placer] = {}
+    """The node selectors of failed groups, where they cover all of the job's nodes."""
     waiting: Waiting | None = None
     """Why a service or batch job waits for what is in `failed`."""

@@ -123,6 +123,7 @@ def _attempt(
         new_ids=frozenset(draft.new_ids),
         queued=_queued(bundle.job, result),
         failed=placing.failed if placing else {},
+        placers=placing.failed_placers() if placing and placing.failed else {},
         eligibility=placing.eligibility if placing else Eligibility(),
         followups=tuple(item for evals in result.followup_evals.values() for item in evals),
         missing_resources=tuple(sorted(placing.missing_resources)) if placing else (),

@@ -34,6 +34,7 @@ from orch.scheduling.job_versions import Version, Versions
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.preemption.borrowed import Borrowed
 from orch.scheduling.preemption.select import Evictions
+from orch.scheduling.preemption.victims import MIN_PRIORITY_GAP
 from orch.scheduling.quota_gate import QuotaGate
 from orch.scheduling.ranking.bulk import can_choose_many, choose_many
 from orch.scheduling.ranking.score_parts import node_scores
@@ -118,6 +119,11 @@ class Placing:
         if self.job.all_at_once:
             for name in self.failed:
                 self._take_back(name)
+
+    def failed_placers(self) -> dict[str, Placer]:
+        """The selectors of the groups that found no node among all nodes of the job's current version."""
+        found = ((name, self._placers.get((name, self.job.version))) for name in self.failed)
+        return {name: placer for name, placer in found if placer is not None and self._only is None}
 
     def _take_back(self, group: str) -> None:
         """Undo all placements of a group, because `all_at_once` is set and one placement failed."""
@@ -237,9 +243,13 @@ class Placing:
         if home is not None:
             choice = placer.select(alloc_name=missing.name, penalty=penalty, only=home if only is None else home & only)
         choice = choice or placer.select(alloc_name=missing.name, penalty=penalty, only=only)
-        if choice is None and may_preempt and self._may_preempt and (self._settings(job).preempts or self._borrowed):
+        if choice is None and may_preempt and self._may_preempt and self._may_have_victims(job):
             choice = self._evictions_for(job, group).select(alloc_name=missing.name, penalty=penalty, only=only)
         return choice
+
+    def _may_have_victims(self, job: Job) -> bool:
+        has_lower = self.view.may_have_below(job.priority - MIN_PRIORITY_GAP + 1)
+        return bool(self._borrowed) or (has_lower and self._settings(job).preempts)
 
     def _evictions_for(self, job: Job, group: TaskGroup) -> Evictions:
         key = (group.name, job.version)

@@ -69,13 +69,21 @@ def expected_end(view: ClusterView, alloc: Allocation, now: int) -> int | None:
     return NO_LIMIT
 
 
-def fits_empty_cluster(bundle: EvalBundle, job: Job, view: ClusterView, needs: Iterable[Need]) -> bool:
+def fits_empty_cluster(
+    bundle: EvalBundle, job: Job, view: ClusterView, needs: Iterable[Need], known: Mapping[str, Placer]
+) -> bool:
     """Whether each group would fit on the ready nodes if nothing ran there. True does not prove that the job fits."""
-    overlay, domains = Overlay(view, job), _domains(view, job)
+
+    def most_of(group: TaskGroup) -> Ints:
+        placer = known.get(group.name) or placer_for(Overlay(view, job), bundle, job, group, draw_from(job.id), None)
+        return _most_per_node(placer)
+
+    if job.orch is None or not job.orch.gang_within:
+        return all(most_of(group).sum() >= number for group, number in needs)
+    domains = _domains(view, job)
     possible = np.ones(int(domains.max(initial=-1)) + 1, np.bool_)
     for group, number in needs:
-        placer = placer_for(overlay, bundle, job, group, draw_from(job.id), None)
-        most = np.where(domains >= 0, _most_per_node(placer), 0)
+        most = np.where(domains >= 0, most_of(group), 0)
         possible &= np.bincount(np.maximum(domains, 0), most, len(possible))[: len(possible)] >= number
     return bool(possible.any())
 
@@ -92,9 +100,10 @@ def _domains(view: ClusterView, job: Job) -> Ints:
 def _most_per_node(placer: Placer) -> Ints:
     """An upper bound of the group's allocations on each empty node."""
     view, ask = placer.overlay.view, placer.ask
-    wanted = np.array([[ask.usage.cpu], [ask.usage.memory], [ask.usage.disk]])
-    by_amount = np.where(wanted > 0, view.capacity[:, : view.size] // np.maximum(wanted, 1), MANY)
-    most = np.minimum(by_amount.min(axis=0), view.max_allocs[: view.size])
+    most = np.minimum(view.max_allocs[: view.size], MANY)
+    for place, wanted in enumerate((ask.usage.cpu, ask.usage.memory, ask.usage.disk)):
+        if wanted > 0:
+            most = np.minimum(most, view.capacity[place, : view.size] // wanted)
     if whole := _whole_devices(ask):
         memo = view.ask_kinds(
             ("devices", ask.devices),

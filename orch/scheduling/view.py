@@ -206,6 +206,9 @@ class ClusterView:
             column = self._fits[size] = FitColumn(size)
         return column.refresh(self)
 
+    def may_have_below(self, priority: int) -> bool:
+        return any(level < priority for level in self._by_priority)
+
     def used_below(self, priority: int) -> Ints:
         """CPU, memory and disk that allocations of jobs below that priority use on every row."""
         total = np.zeros((3, self.size), np.int64)

@@ -7,6 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from orch.model.bundle import EvalBundle
+from orch.model.evaluation import BLOCKED
 from orch.model.job import Job
 from orch.model.waiting import INFEASIBLE, NO_CAPACITY, RESOURCES, Waiting
 from orch.scheduling.attempt import Attempt
@@ -31,7 +32,8 @@ def why_waiting(attempt: Attempt, bundle: EvalBundle, view: ClusterView, now: in
     if job is None or not attempt.failed:
         return None
     waiting = _reason(attempt, bundle, job, view, now)
-    reserved = waiting.reservation or (terms.ahead[0] if terms.ahead and not terms.may_reserve else None)
+    is_in_pass = bundle.eval.status == BLOCKED  # a newly submitted job has no due jobs to rule out
+    reserved = waiting.reservation or (terms.ahead[0] if is_in_pass and terms.ahead and not terms.may_reserve else None)
     return waiting if reserved is None else replace(waiting, headroom=headroom_of(bundle, job, view, reserved, now))
 
 
@@ -40,7 +42,8 @@ def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, n
         return known
     if attempt.missing_resources:
         return Waiting(reason=RESOURCES, message=f"waiting for {', '.join(attempt.missing_resources)}")
-    possible = [needs for needs in _alternatives(job, attempt) if fits_empty_cluster(bundle, job, view, needs)]
+    steps = _alternatives(job, attempt)
+    possible = [needs for needs in steps if fits_empty_cluster(bundle, job, view, needs, attempt.placers)]
     if not possible:
         exhausted = (name for metric in attempt.failed.values() for name in metric.dimension_exhausted)
         if any(name.endswith(HELD_BY_RAY) for name in exhausted):  # Ray's share is missing from a node's capacity

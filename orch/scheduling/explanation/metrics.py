@@ -14,7 +14,7 @@ from orch.model.job import TaskGroup
 from orch.scheduling.arrays import Ints
 from orch.scheduling.ask import NO_RESOURCES, Ask
 from orch.scheduling.explanation.holders import DEVICES_HELD, HELD_BY_RAY, device_holders, with_ray
-from orch.scheduling.ranking.select import Placer
+from orch.scheduling.ranking.select import AMOUNTS, Placer
 
 CLASS_INELIGIBLE: Final = "computed class ineligible"
 
@@ -40,6 +40,9 @@ class Eligibility:
         of_job, own = placer.verdicts
         for row in rows:
             name = view.class_of(row)
+            if placer.static[row]:
+                self._job[name] = of_group[name] = True
+                continue
             fits_job = not of_job.reason(view, row)
             self._job[name] = self._job.get(name, False) or fits_job
             if fits_job:
@@ -72,26 +75,27 @@ def failure(placer: Placer, rows: Iterable[int], known: Eligibility, *, alloc_na
     every = np.fromiter(rows, np.int64)
     blocks = _equivalence_classes(placer, every)
     if repeated:
-        known.observe(placer, (row for row, _ in blocks))
+        known.observe(placer, (row for row, _, _ in blocks))
     filtered, exhausted = Counter[str](), Counter[str]()
     filtered_classes, exhausted_classes = Counter[str](), Counter[str]()
     without_devices: list[tuple[int, int]] = []
-    for row, number in blocks:
+    for row, number, code in blocks:
         node = placer.overlay.view.nodes[row]
         assert node is not None
-        if reason := placer.filter_reason(row, alloc_name):
+        if code < 0 and (reason := placer.filter_reason(row, alloc_name)):
             filtered[_metric_reason(placer, row, reason, known)] += 1
             known.observe(placer, (row,))
             if number > 1:
                 filtered[_metric_reason(placer, row, reason, known)] += number - 1
             filtered_classes[node.node_class] += number
-        elif problem := placer.problem_of(row):
+        elif problem := AMOUNTS[code] if code >= 0 and placer.ask.is_plain else placer.problem_of(row):
             exhausted[with_ray(placer, row, problem)] += number
             exhausted_classes[node.node_class] += number
             without_devices += [(row, number)] if problem == DEVICES_HELD else []
     if without_devices:
         exhausted[device_holders(placer, without_devices)] = exhausted.pop(DEVICES_HELD)
-    known.observe(placer, (row for row, _ in blocks))
+    if not repeated:
+        known.observe(placer, (row for row, _, _ in blocks))
     return AllocMetric(
         nodes_evaluated=len(every),
         nodes_filtered=filtered.total(),
@@ -104,8 +108,8 @@ def failure(placer: Placer, rows: Iterable[int], known: Eligibility, *, alloc_na
     )
 
 
-def _equivalence_classes(placer: Placer, rows: Ints) -> list[tuple[int, int]]:
-    """One representative for the rows with the same kind and problem: (row, number of rows)."""
+def _equivalence_classes(placer: Placer, rows: Ints) -> list[tuple[int, int, int]]:
+    """One representative for the rows with the same kind and problem: (row, number of rows, problem code)."""
     view = placer.overlay.view
     fine = placer.static[rows]
     codes = np.full(len(rows), -2)
@@ -120,8 +124,8 @@ def _equivalence_classes(placer: Placer, rows: Ints) -> list[tuple[int, int]]:
             keys = keys * (len(memo.values) + 1) + memo.codes[rows]
     keys = np.where(codes == -1, -1 - rows, keys)  # these rows are checked individually
     _, first, numbers = np.unique(keys, return_index=True, return_counts=True)
-    order = np.argsort(first)
-    return list(zip(rows[first[order]].tolist(), numbers[order].tolist(), strict=True))
+    found = zip(first.tolist(), rows[first].tolist(), numbers.tolist(), codes[first].tolist(), strict=True)
+    return [block[1:] for block in sorted(found)]
 
 
 def one_more(metric: AllocMetric, ask: Ask) -> AllocMetric:

@@ -74,6 +74,8 @@ def score_capacity(capacity: Ints, used: Ints, free: Ints, size: Size) -> Floats
     is_full |= after[0] > capacity[0]
     is_full |= after[1] > capacity[1]
     is_full |= used[2] + number * size.disk > capacity[2]
+    if np.count_nonzero(is_full) == len(is_full):
+        return np.full(len(is_full), NO_FIT)
     scores = score_fit(capacity, after, spread=size.prefer_empty)
     np.putmask(scores, is_full, NO_FIT)
     return scores

@@ -227,13 +227,14 @@ class Placer:
 
         Rows of one kind with the same code lack the same resources, including ports and devices.
         """
-        view, size = self.overlay.view, self.size
-        after = self.overlay.used_in(rows) + np.array([[size.cpu], [size.memory], [size.disk]])
-        is_short = after > view.capacity[:, rows]
-        is_full = self.overlay.counts_in(rows) >= view.max_allocs[rows]
-        codes = np.select([is_full, *is_short], [1, 2, 3, 4], 0)
         if self.must_ask or not self._feasibility.all_have_ports:
             return np.full(len(rows), -1)
+        view, size = self.overlay.view, self.size
+        free, codes = view.capacity[:, rows] - self.overlay.used_in(rows), np.zeros(len(rows), np.int64)
+        codes[free[2] < size.disk] = 4  # the lowest code is written last, and wins
+        codes[free[1] < size.memory] = 3
+        codes[free[0] < size.cpu] = 2
+        codes[self.overlay.counts_in(rows) >= view.max_allocs[rows]] = 1
         alone = view.special[rows] > 0
         if self.overlay.is_special:
             alone |= np.isin(rows, self.overlay.changed_rows)
