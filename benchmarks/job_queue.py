@@ -24,7 +24,7 @@ HOUR: Final = 3600
 TEAMS: Final = ("a", "b")
 
 COST_NODES: Final = 20
-COST_ROUNDS: Final = 5
+COST_ROUNDS: Final = 20
 DEEP_BACKLOG: Final = 100_000
 
 GPUS_PER_NODE: Final = 8
@@ -79,7 +79,8 @@ def cost(sizes: list[int], jobs: int, workload: str) -> None:
     backlogs = {size: Backlogged(size, is_mixed=workload == "mixed") for size in sizes}
     gc.collect()
     gc.freeze()
-    rounds = [{size: one.measure(jobs // COST_ROUNDS) for size, one in backlogs.items()} for _ in range(COST_ROUNDS)]
+    each = max(jobs // COST_ROUNDS, 1)
+    rounds = [{size: one.measure(each) for size, one in backlogs.items()} for _ in range(COST_ROUNDS)]
     seconds = {size: statistics.mean(one[size][0] for one in rounds) for size in sizes}
     for size in sizes:
         evaluations = statistics.mean(one[size][1] for one in rounds)

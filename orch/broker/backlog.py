@@ -35,7 +35,7 @@ FIRST_SCAN: Final = 256
 """Rows at the front of a lane that are searched for a due job before the rest."""
 COLUMNS: Final = 14
 RANK, POOL, SPACE, ORDER, KIND, CONDITION, SEEN, CHANGED, LIMIT, CPU, MEMORY, DEVICES, DISK, TOGETHER = range(COLUMNS)
-WIDE: Final = (CONDITION, SEEN, CHANGED)
+WIDE: Final = (SEEN, CHANGED)
 """These columns have 64 bits. The others are as narrow as their values allow, because memory traffic bounds a scan."""
 
 

@@ -42,7 +42,7 @@ def is_current(snapshot: Snapshot, reservation: Reservation, *, index: int, now:
     if reservation.is_open_ended or reservation.start <= now:
         return False
     for claim in reservation.claims:
-        node = snapshot.node(claim.node_id)
-        if node is None or max([one.modify_index for one in (node, *snapshot.allocs_by_node(node.id))]) > index:
+        node, allocs = snapshot.node(claim.node_id), snapshot.allocs_by_node(claim.node_id)
+        if node is None or node.modify_index > index or any(alloc.modify_index > index for alloc in allocs):
             return False
     return True

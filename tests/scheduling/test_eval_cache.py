@@ -63,8 +63,8 @@ def story(seed: int) -> int:
 
 
 def comparable(attempt: Attempt) -> Attempt:
-    """The attempt without its eligibility, which has no equality and matters only for failed placements."""
-    return replace(attempt, eligibility=NO_ELIGIBILITY) if not attempt.failed else replace(attempt, eligibility=None)
+    """The attempt without its eligibility and selectors, which have no equality and matter only after a failure."""
+    return replace(attempt, eligibility=None if attempt.failed else NO_ELIGIBILITY, placers={})
 
 
 NO_ELIGIBILITY = Eligibility()
