@@ -2,12 +2,12 @@
 
 A job whose `max_run_duration` ends before a reservation starts may use the reserved capacity. For any other job,
 placeholder allocations occupy the part of each claim that is free now and that no time limit will free in time. The
-rest of a reserved node stays available.
+rest of a reserved node stays available. The capacity of an allocation that the job would preempt counts as free now.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Final
 
 from msgspec.structs import replace
@@ -36,8 +36,7 @@ def attempt_behind(attempt: Callable[[], Attempt], bundle: EvalBundle, view: Clu
     binding = [one for one in bundle.terms.ahead if limit is None or now + limit > one.start]
     if not any(claim.node_id in first.plan.node_allocation for one in binding for claim in one.claims):
         return first
-    with view.occupied_by(tuple(placeholders(view, binding, now))):
-        second = attempt()
+    second = _attempt_around(attempt, view, binding, now)
     if not second.failed or len(second.new_ids) >= len(first.new_ids):
         return second
     failed = {
@@ -50,31 +49,52 @@ def attempt_behind(attempt: Callable[[], Attempt], bundle: EvalBundle, view: Clu
     return replace(second, failed=failed, waiting=Waiting(reason=RESERVED, message=message))
 
 
+def _attempt_around(attempt: Callable[[], Attempt], view: ClusterView, binding: list[Reservation], now: int) -> Attempt:
+    """An attempt with placeholders, repeated while its plan finds new victims on reserved nodes.
+
+    The job would otherwise take the place of an allocation whose end a reservation counts on, and stay longer.
+    """
+    nodes = {claim.node_id for one in binding for claim in one.claims}
+    victims: set[str] = set()
+    while True:
+        with view.occupied_by(tuple(placeholders(view, binding, now, victims))):
+            result = attempt()
+        found = {one.id for node_id, here in result.plan.node_preemptions.items() if node_id in nodes for one in here}
+        if found <= victims:
+            return result
+        victims |= found
+
+
 def _time_limit(job: Job) -> int | None:
     """The longest time that an allocation of the job may run; None if a group has no limit."""
     limits = [group.max_run_duration or 0 for group in job.task_groups if group.count]
     return max(limits) if limits and all(limits) else None
 
 
-def placeholders(view: ClusterView, reservations: list[Reservation], now: int) -> Iterator[Allocation]:
+def placeholders(
+    view: ClusterView, reservations: list[Reservation], now: int, victims: Container[str] = ()
+) -> Iterator[Allocation]:
     """One allocation for each claim, which holds what other jobs must leave free."""
     for number, reservation in enumerate(reservations):
         for claim in reservation.claims:
             row = view.rows.get(claim.node_id)
             if row is not None:
-                resources = _held(view, row, claim, start=max(reservation.start, now), now=now)
+                resources = _held(view, row, claim, victims, start=max(reservation.start, now), now=now)
                 name = f"reserved/{number}/{row}"
                 yield Allocation(id=name, node_id=claim.node_id, allocated_resources=resources)
 
 
-def _held(view: ClusterView, row: int, claim: Claim, *, start: int, now: int) -> AllocatedResources:
+def _held(
+    view: ClusterView, row: int, claim: Claim, victims: Container[str], *, start: int, now: int
+) -> AllocatedResources:
     """The part of a claim that must stay free."""
     freed = [
         amounts_of(alloc.allocated_resources)
         for alloc in view.allocs_on(row).values()
-        if (end := expected_end(view, alloc, now)) is not None and end <= start
+        if alloc.id not in victims and (end := expected_end(view, alloc, now)) is not None and end <= start
     ]
-    free = (view.capacity[:, row] - view.used[:, row]).tolist()
+    preempted = (amounts_of(one.allocated_resources) for one in view.allocs_on(row).values() if one.id in victims)
+    free = [sum(parts) for parts in zip((view.capacity[:, row] - view.used[:, row]).tolist(), *preempted, strict=True)]
     cpu, memory, disk = (
         max(min(wanted - sum(amounts[place] for amounts in freed), free[place]), 0)
         for place, wanted in enumerate((claim.cpu, claim.memory_mb, claim.disk_mb))

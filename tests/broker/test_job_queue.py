@@ -66,6 +66,17 @@ def test_only_a_job_that_finishes_in_time_backfills() -> None:
     assert cluster.started == {"running": 0, "short": 0, "large": 100, "long": 110}
 
 
+@pytest.mark.parametrize("victims", [1, 3])
+@pytest.mark.parametrize(("cpu", "start"), [(100, 0), (200, 110), (600, 110)])
+def test_preempting_a_backfill_does_not_delay_the_head(victims: int, cpu: int, start: int) -> None:
+    cluster = VirtualCluster([machine(1)])
+    cluster.submit(job("running", cpu=400, seconds=100, limit=100), job("large", cpu=900, seconds=10))
+    cluster.submit(job("backfill", cpu=600 // victims, count=victims, seconds=90, limit=90, Priority=20))
+    cluster.submit(job("long", cpu=cpu, seconds=1000))
+    cluster.run(2000)
+    assert (cluster.started["large"], cluster.started["long"]) == (100, start)
+
+
 def test_capacity_that_the_head_does_not_need_stays_available() -> None:
     cluster = with_head()
     cluster.submit(job("spare", cpu=100), job("too-much", cpu=100))

@@ -108,7 +108,7 @@ def drained(seed: int, *, is_checked: bool) -> VirtualCluster:
 def test_jobs_start_at_the_same_times_without_vacancies(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ids = (f"{number:036}" for number in count())  # IDs break ties, and would depend on the number of evaluations
     monkeypatch.setattr(placing, "many_ids", lambda seed: ids)
-    fast = drained(seed, is_checked=seed % 2 == 0)  # a new victim makes no waiting job due
+    fast = drained(seed, is_checked=True)
     monkeypatch.setattr(job_queue, "MAX_VACANCIES", 0)
     plain = drained(seed, is_checked=False)
     assert fast.started == plain.started
