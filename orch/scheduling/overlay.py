@@ -46,6 +46,8 @@ class Overlay:
         self._placed: dict[int, dict[str, Allocation]] = {}
         self._unsorted: list[tuple[Sequence[Allocation], Sequence[int]]] = []
         self._use: dict[int, NodeUse] = {}
+        self._scored: tuple[Size, int, Floats] | None = None  # the last `fit`, with the view's change count
+        self._unscored: set[int] = set()  # the rows that have changed since
 
     def follow_weakly(self, method: Follower) -> None:
         """Add a follower that refers to this overlay. A cycle would keep its arrays until a garbage collection."""
@@ -113,13 +115,19 @@ class Overlay:
     def fit(self, size: Size) -> Floats:
         """The fit score of more allocations of this size on every row, as a new array."""
         view = self.view
-        scores = view.fit(size)[: view.size].copy()
-        if self._changes:
-            rows = np.fromiter(self._changes, np.int64, len(self._changes))
-            changes = np.array(list(self._changes.values()), np.int64).T
+        if not self._changes:
+            return view.fit(size)[: view.size].copy()
+        if self._scored is None or self._scored[:2] != (size, view.change_count):
+            self._scored = (size, view.change_count, view.fit(size)[: view.size].copy())
+            self._unscored = set(self._changes)
+        scores = self._scored[2]
+        if self._unscored:
+            rows = np.fromiter(self._unscored, np.int64, len(self._unscored))
+            changes = np.array([self._changes[row] for row in self._unscored], np.int64).T
             free = view.max_allocs[rows] - view.counts[rows] - changes[3]
             scores[rows] = score_capacity(view.capacity[:, rows], view.used[:, rows] + changes[:3], free, size)
-        return scores
+            self._unscored = set()
+        return scores.copy()
 
     def holds_special(self, row: int) -> bool:
         """Whether an allocation on the row holds ports, devices or cores."""
@@ -209,6 +217,8 @@ class Overlay:
             for row in rows:
                 before = changes.get(row)
                 changes[row] = change if before is None else _sum(before, change)
+        if self._scored is not None:
+            self._unscored.update(rows)
         for follower in self.followers:
             follower(alloc, rows, sign)
 

@@ -148,9 +148,16 @@ class Neighbours:
     def __init__(self, overlay: Overlay, group: str | None = None, *, any_namespace: bool = False) -> None:
         self._job, self._group, self._any_namespace = overlay.job, group, any_namespace
         self.counts: Counter[int] = Counter()
+        self._column: Ints | None = None
         for alloc, row in overlay.own_allocs():
             self.count(alloc, (row,), 1)
         overlay.followers.append(self.count)
+
+    def column(self, size: int) -> Ints:
+        """The counts of all rows. Read-only."""
+        if self._column is None:
+            self._column = as_column(self.counts, size)
+        return self._column
 
     def count(self, alloc: Allocation, rows: Sequence[int], sign: int) -> None:
         """Record that such allocations are added (1) or removed (-1), one on each row."""
@@ -159,6 +166,9 @@ class Neighbours:
             return
         if not self._any_namespace and alloc.namespace != job.namespace:
             return
+        if self._column is not None:
+            for row in rows:
+                self._column[row] += sign
         if sign > 0:
             counts = self.counts
             for row in rows:

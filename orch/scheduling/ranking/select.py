@@ -30,7 +30,7 @@ from orch.scheduling.feasibility.feasible import feasibility_for
 from orch.scheduling.feasibility.volumes import NO_VOLUMES, VolumeCheck
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.ranking.fit_column import NO_FIT, Size
-from orch.scheduling.ranking.score import Neighbours, affinity_scores, as_column, spread_rules
+from orch.scheduling.ranking.score import Neighbours, affinity_scores, spread_rules
 from orch.scheduling.ranking.score_columns import ScoreColumns
 from orch.scheduling.ranking.shard import preferred_rows
 from orch.scheduling.view import ClusterView
@@ -283,7 +283,7 @@ class Placer:
         if self.is_system:
             return parts
         if self.neighbours.counts:
-            same = as_column(self.neighbours.counts, size)
+            same = self.neighbours.column(size)
             has_same = same > 0
             values = np.where(has_same, -(same + 1.0) / max(self.ask.group.count, 1), 0.0)
             parts[ANTI_AFFINITY] = Part(values, has_same)
