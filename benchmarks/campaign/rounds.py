@@ -31,6 +31,8 @@ def cluster_problem(hosts: Hosts) -> str:
                 return f"host {host} runs {len(found)} {program} processes"
             if found[0].create_time() < heads[0].create_time():
                 return f"the {program} of host {host} belongs to an earlier Ray"
+        if missing := [program for program in ("broker", "scheduler") if not programs[host][program]]:
+            return f"host {host} runs no {missing[0]}"
         if hosts.request(host, "var/probe", {"Items": {"v": "1"}}, timeout=2).status != 200:
             return f"host {host} accepts no write"
         status, body = hosts.request(host, "agent/members", timeout=2)
