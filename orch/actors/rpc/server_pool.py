@@ -7,8 +7,8 @@ import random
 from contextlib import suppress
 from typing import Final
 
-from orch.actors.rpc.transport import Peers
-from orch.model.errors import NoLeader, NotFound, SystemFailure, Timeout
+from orch.actors.rpc.transport import NoActor, Peers
+from orch.model.errors import NoLeader, SystemFailure, Timeout
 
 PAUSE: Final = 0.1
 """Seconds before trying the next server after a failure. The backoff grows to ten times this value."""
@@ -20,7 +20,7 @@ class Servers:
     def __init__(self, names: tuple[str, ...], peers: Peers, *, rng: random.Random | None = None) -> None:
         assert names, "a cluster has at least one server"
         self._names = list(names)
-        self._failures = 0
+        self._failed: set[str] = set()
         self._has_met = False
         self.peers = peers
         (rng or random.Random()).shuffle(self._names)
@@ -42,18 +42,19 @@ class Servers:
 
         Raises: the server's error. NoLeader and Timeout may be retried if the call is idempotent.
         """
+        name = self._names[0]
         try:
-            response = await self.peers.call(self._names[0], method, payload, timeout=timeout)
-        except (SystemFailure, NotFound):  # also a server that runs but cannot open its disk
-            self._names.append(self._names.pop(0))
-            self._failures += 1
+            response = await self.peers.call(name, method, payload, timeout=timeout)
+        except (SystemFailure, NoActor):  # also a server that runs but cannot open its disk
+            self._names.sort(key=lambda other: other == name)  # by name: concurrent calls fail on the same server
+            self._failed.add(name)
             self._has_met = False
-            if self._failures >= len(self._names):
-                self._failures = 0
+            if self._failed.issuperset(self._names):
+                self._failed.clear()
                 with suppress(Timeout):
                     self._names = list(await self.peers.servers()) or self._names
             raise
-        self._failures = 0
+        self._failed.clear()
         if not self._has_met:
             self.peers.meet(self._names)  # resolve all servers now, since the next call may need any of them
             self._has_met = True
