@@ -21,12 +21,12 @@ from orch.agent.config.layers import to_settings
 from orch.agent.host_calls import on_hosts
 from orch.agent.ledger.attach import asks_for_parking
 from orch.agent.ledger.autoscaler import watch_ray
-from orch.agent.ray_errors import is_outage
+from orch.agent.ray_errors import is_outage, log_retry
 from orch.agent.running import ask_actor, describe
 from orch.agent.settings import ClusterSettings, NodeSettings
 from orch.agent.stored import remember_data_dir
 from orch.model.codec import pack, unpack
-from orch.model.errors import OrchError, Timeout
+from orch.model.errors import Timeout
 from orch.model.node import AGENT_ATTRIBUTE, Node
 from orch.model.values import SECOND
 from orch.state.snapshot import Snapshot
@@ -110,7 +110,7 @@ class HostWatcher:
             try:
                 hosts = await asyncio.to_thread(supervisor.hosts)
             except Exception as error:
-                log.exception("cannot list the hosts of the Ray cluster; retrying")
+                log_retry(log, "cannot list the hosts of the Ray cluster", error)
                 self._on_error(error)
                 continue
             for host in hosts:
@@ -133,7 +133,7 @@ class HostWatcher:
                 log.info("ending %s: its host has left Ray, and its node is garbage-collected", name)
                 await asyncio.to_thread(supervisor.end_actor, name)
         except Exception as error:
-            log.exception("cannot end the node agents of lost hosts; retrying")
+            log_retry(log, "cannot end the node agents of lost hosts", error)
             self._on_error(error)
             return
         runs = {host.run for host in hosts}
@@ -155,7 +155,7 @@ class HostWatcher:
             self._on_error(error)
             if self._errors.get(host.run) != str(error):
                 self._errors[host.run] = str(error)
-                is_bug = not isinstance(error, OrchError)
+                is_bug = not is_outage(error)
                 log.error("cannot start or update the node agent of %s: %s", host.label, error, exc_info=is_bug)
 
     def _ensure_agent(self, host: Host, hosts: tuple[Host, ...], servers: tuple[str, ...]) -> None:

@@ -13,6 +13,7 @@ from orch.agent.ledger import groups
 from orch.agent.ledger.demand import Demand, Need, blocked_needs
 from orch.agent.ledger.layout import ACCELERATORS, CPU
 from orch.agent.ledger.scaling import Scaling, ScalingCache
+from orch.agent.ray_errors import log_retry
 from orch.model.node import AGENT_ATTRIBUTE, PARKED_ATTRIBUTE
 from orch.state.snapshot import Snapshot
 
@@ -45,7 +46,7 @@ async def watch_ray(
             problem = ""
         except Exception as error:  # Ray's errors have no common base class
             if repr(error) != problem:
-                log.warning("cannot update autoscaler demand in Ray; retrying", exc_info=True)
+                log_retry(log, "cannot update autoscaler demand in Ray", error)
             problem = repr(error)
             on_error(error)
 

@@ -20,7 +20,7 @@ from orch.agent.ledger.blocks import Group
 from orch.agent.ledger.core import Claim, Ledger
 from orch.agent.ledger.groups import HostGroups
 from orch.agent.ledger.layout import ACCELERATORS, Layout, Slot, layout_of
-from orch.agent.ray_errors import is_outage
+from orch.agent.ray_errors import is_outage, log_retry
 from orch.model.alloc import TaskEvent
 from orch.model.fit import amounts_of
 from orch.model.job import SYSBATCH, SYSTEM
@@ -190,7 +190,7 @@ class Keeper:
                 pause, problem = self._sync(is_last), ""
             except Exception as error:  # Ray's errors have no common base class
                 if repr(error) != problem:
-                    log.warning("cannot update this node's reservations in Ray; retrying", exc_info=True)
+                    log_retry(log, "cannot update this node's reservations in Ray", error)
                 if not is_outage(error):
                     fault("ledger", is_logged=True)
                 pause, problem = 2 * TICK, repr(error)

@@ -169,7 +169,8 @@ async def serve(server: Server, host: str, port: int, *, on_open: Callable[[], N
         async with open_port(limiter, new_connection, host, port, files_of(server.settings), relays) as way_in:
             background.append(asyncio.create_task(server.regions.run(gateway.serve)))
             background.append(asyncio.create_task(watch_lag(server.replica.telemetry)))
-            tasks = partial(loop.connect_accepted_socket, partial(TaskConnection, runner.server, loop=loop))
+            task_connection = partial(TaskConnection, runner.server, loop=loop, access_log=None)
+            tasks = partial(loop.connect_accepted_socket, task_connection)
             server.tunnels.entry_points = {TASKS: tasks, CLIENTS: way_in}
             on_open()
             while not server.replica.is_left_behind:
