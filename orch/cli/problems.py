@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from orch.cli.command import Call
-from orch.client import api
+from orch.client import api, objects
 from orch.model.errors import OrchError
 
 
@@ -22,13 +22,24 @@ def _broker_problems(call: Call) -> list[str]:
     return ["the eval broker's actor is down, so the leader does its work; if this lasts, run `orch up`"]
 
 
+def server_health(call: Call) -> objects.OperatorHealthReply:
+    """Autopilot's report, which an unhealthy cluster sends with status 429. Raises: OrchError."""
+    try:
+        return call.send(api.get_operator_autopilot_health())
+    except OrchError as error:
+        try:
+            report: objects.OperatorHealthReply = json.loads(str(error))
+        except ValueError:
+            raise error from None
+        if not isinstance(report, dict) or "Healthy" not in report:
+            raise
+        return report
+
+
 def _server_problems(call: Call) -> list[str]:
     """One line for each degraded server, from autopilot's health report; empty if the report is unavailable."""
     try:
-        health = call.send(api.get_operator_autopilot_health())
-    except OrchError as error:
-        try:
-            health = json.loads(str(error))  # an unhealthy cluster responds with status 429
-        except ValueError:
-            return []
+        health = server_health(call)
+    except OrchError:
+        return []
     return [f"server {one['ID']}: {one['Trouble']}" for one in health.get("Servers") or () if one.get("Trouble")]

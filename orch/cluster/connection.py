@@ -66,7 +66,7 @@ def _explained(address: str, error: Exception) -> UserError:
         return UserError(
             f"no Ray cluster responds at {address!r}: run `ray start --head` on one host and "
             "`ray start --address=<that host>:6379` on the others, then `orch up` again; "
-            "or try orch on this machine alone with `orch dev`"
+            "or try orch on this machine alone with `orch dev`. If the head has moved, set RAY_ADDRESS to its address"
         )
     return UserError(f"cannot join the Ray cluster at {address}: {text}")
 

@@ -77,9 +77,12 @@ def check_health_limits(reports: Mapping[Host, Report]) -> Iterator[RayCheck]:
         return any(_number(ray.get(name, "")) < limit for name, limit in LONG_LIMITS.items())
 
     if unset := _hosts_with(settings, lambda ray: not SHORT_LIMITS.keys() <= ray.keys()):
+        missing = [f"RAY_{name}" for name in SHORT_LIMITS if any(name not in ray for ray in settings.values())]
         yield RayCheck(
-            f"Ray's health-check limits are not set on {unset}: raylets exit after a partition of about a minute",
-            'restart Ray there after `eval "$(orch ray-env)"`; -short-health-checks keeps the short limits',
+            f"Ray's health-check limits are not set on {unset} ({', '.join(missing)}): "
+            "raylets may exit after a partition of about a minute",
+            'restart Ray there after `eval "$(orch ray-env)"`; for the head, restart Ray on all hosts and run '
+            "`orch up`. `orch ray-env -short-health-checks` keeps the short limits",
         )
     elif short := _hosts_with(settings, is_short):
         yield RayCheck(f"Ray's health-check limits are set short on {short}: raylets exit after a long partition")

@@ -149,6 +149,7 @@ def _wait(plan: Plan, progress: Callable[[str], None], warn: Callable[[str], Non
     elif failed := readiness.wait_for_nodes([f"node-{host.label}" for host in plan.nodes], progress):
         reasons = "".join(f"\n{name}: {reason}" for name, reason in failed.items())
         raise SystemFailure(f"the servers are running, but {len(failed)} of {len(plan.nodes)} nodes are not:{reasons}")
+    serving = tuple(name for name in names if name in serving or readiness.ping(name).get("is_open"))  # late starters
     servers = [host for name, (_, host) in zip(names, plan.places, strict=True) if name in serving]
     first = plan.settings[servers[0]]
     return Running(

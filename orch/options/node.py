@@ -48,7 +48,8 @@ NETWORK_INTERFACE = Option(
     "network_interface",
     str,
     "",
-    "Interface whose address tasks get, or a go-sockaddr template for its name; default: that of the default route",
+    "Interface whose address tasks get, or a go-sockaddr template for its name; default: that of the default route, "
+    "or loopback on a host without a default route",
 )
 ADDRESS_FAMILY = Option(
     "preferred_address_family",

@@ -37,6 +37,7 @@ def test_either_choice_passes_the_checks(limits: str, text: str) -> None:
 def test_a_long_check_timeout_without_the_keepalive_limits_is_reported() -> None:
     (check,) = check_health_limits(reports({"RAY_health_check_timeout_ms": str(LONG_MS)}))
     assert "not set on a" in check.text
+    assert "RAY_subscriber_timeout_ms" in check.text and "RAY_health_check_timeout_ms" not in check.text
     assert "orch ray-env" in check.fix
 
 

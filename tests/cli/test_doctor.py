@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import socketserver
 import threading
+from functools import partial
 
 import pytest
 
 from orch.cli.commands import doctor
 from tests.cli.conftest import Run
+from tests.support.cluster import local_cluster
+from tests.support.ports import refusing_address
+from tests.support.wait import wait_until
 
 
 def test_a_port_that_another_program_holds_is_named(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -42,3 +47,20 @@ def test_the_host_is_checked_even_without_a_cluster(run: Run) -> None:
     ran = run("doctor")
     assert "no server responds at http://127.0.0.1:9" in ran.out
     assert "GiB are free" in ran.out or "MiB are free" in ran.out
+
+
+async def test_a_lost_head_and_loopback_nodes_of_a_running_cluster_are_named(run, tmp_path) -> None:
+    async with local_cluster(tmp_path, nodes=2, http=True, options={"network_interface": "lo"}) as cluster:
+        ran = await asyncio.to_thread(run, "doctor", "-address", cluster.address, "-ray-address", refusing_address())
+    assert "the head is lost" in ran.out and "ray start --head" not in ran.out
+    assert "which get a loopback address" in ran.out
+    assert ran.code == 1
+
+
+async def test_the_health_report_is_printed_while_a_server_is_down(run, tmp_path) -> None:
+    async with local_cluster(tmp_path, servers=3, nodes=0, http=True) as cluster:
+        await cluster.end_server(2 if cluster.server.id == 3 else 3)
+        health = partial(run, "operator", "autopilot", "health", "-address", cluster.address)
+        ran = await asyncio.to_thread(wait_until, lambda: (one := health()).code and one, "an unhealthy server")
+    assert (ran.code, ran.err) == (1, "")
+    assert ran.out.startswith("Healthy: false\nFailureTolerance: 0")

@@ -98,7 +98,14 @@ def _ray_cluster(call: Call) -> Iterator[Finding]:
     try:
         connect(address)
     except OrchError as error:
-        yield Finding(BAD if call.has("ray-address") else DOUBTFUL, str(error))
+        state = BAD if call.has("ray-address") else DOUBTFUL
+        if isinstance(error.__cause__, OSError) and _is_responding(call):
+            yield Finding(state, f"no Ray cluster responds at {address!r}. If orch runs on that Ray, the head is lost: "
+                          "crashed actors are not restarted, and orch stops at Ray's reconnect timeout",
+                          "`orch agent` recovers by itself; otherwise stop and start Ray on all hosts, then run "
+                          "`orch up`. If the head has moved, pass -ray-address")  # fmt: skip
+        else:
+            yield Finding(state, str(error))
         return
     yield from _hosts()
 
@@ -260,6 +267,9 @@ def _nodes(call: Call) -> Iterator[Finding]:
                       "see why with `orch node status ID`")  # fmt: skip
     else:
         yield Finding(GOOD if nodes else BAD, f"{len(nodes)} node(s), all ready" if nodes else "there are no nodes")
+    if len(nodes) > 1 and (local := [one["Name"] for one in nodes if one["Address"] in ("127.0.0.1", "::1")]):
+        yield Finding(DOUBTFUL, f"other hosts cannot reach the tasks on {', '.join(local[:5])}, which get a loopback "
+                      "address", "set the node option network_interface there, then run `orch up`")  # fmt: skip
 
 
 def _hardening(call: Call) -> Iterator[Finding]:

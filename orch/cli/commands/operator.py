@@ -12,6 +12,7 @@ from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, op
 from orch.cli.commands.snapshots import bare_stale
 from orch.cli.failure import Failure
 from orch.cli.flags import boolean, integer
+from orch.cli.problems import server_health
 from orch.cli.render import as_json, go_duration, moment, short, table
 from orch.client import api, objects
 from orch.options.kinds import DURATION
@@ -149,19 +150,24 @@ def autopilot_set(call: Call) -> None:
 
 
 @command("[options]", JSON)
-def autopilot_health(call: Call) -> None:
-    """Show server health and failure tolerance."""
-    with call.trying("Error: cannot get the Autopilot configuration"):
-        found = call.send(api.get_operator_autopilot_health())
+def autopilot_health(call: Call) -> int:
+    """Show server health and failure tolerance.
+
+    The exit code is 1 if a server is unhealthy.
+    """
+    with call.trying("Error: cannot get the servers' health"):
+        found = server_health(call)
+    code = int(not found["Healthy"])
     if call.on("json"):
         call.say(as_json(found))
-        return
+        return code
     names: Final = ("ID", "Name", "Address", "SerfStatus", "Version", "Leader", "Voter", "Healthy", "LastContact",
                     "LastTerm", "LastIndex", "StableSince")  # fmt: skip
     rows = [names, *(tuple(_fact(one[name]) for name in names) for one in found["Servers"] or ())]
     voters = "\n\t".join(found["Voters"] or ())
     call.say(f"Healthy: {str(found['Healthy']).lower()}\nFailureTolerance: {found['FailureTolerance']}")
     call.say(f"Leader: {found['Leader']}\nVoters: \n\t{voters}\nServers: \n{table(rows)}\n")
+    return code
 
 
 def _fact(value: object) -> object:
