@@ -82,7 +82,14 @@ class NodeEndpoint:
     """Serves node agents during one leadership term."""
 
     def __init__(
-        self, replica: Replica, heartbeats: Heartbeats, *, clock: Clock, ids: Ids, refusals: PlanRejections, epoch: str
+        self,
+        replica: Replica,
+        heartbeats: Heartbeats,
+        *,
+        clock: Clock,
+        ids: Ids,
+        refusals: PlanRejections,
+        epoch: str = "",
     ) -> None:
         self._replica = replica
         self._heartbeats = heartbeats
@@ -90,7 +97,7 @@ class NodeEndpoint:
         self._ids = ids
         self._rejections = refusals
         self._epochs: dict[str, int] = {}
-        self._order = WriteOrder(epoch)
+        self._order = WriteOrder(epoch or ids())
         self._callers: dict[str, _Caller] = {}
         self._listeners: dict[str, Listener] = {}
         self._successors = Successors()
