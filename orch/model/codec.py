@@ -18,7 +18,8 @@ from orch.model.blocks import from_blocks, to_blocks
 from orch.model.command import CODES, ApplyPlanResults, Command, JobRegister, Together
 from orch.model.document import Document
 from orch.model.errors import StorageError
-from orch.model.job import Job, TaskGroup
+from orch.model.job import Job, Task, TaskGroup
+from orch.model.task_states import PackedStates
 
 T = TypeVar("T")
 
@@ -39,6 +40,8 @@ def _to_plain(value: Any) -> Any:
     """Documents are encoded as their JSON form, without default values."""
     if isinstance(value, Document):
         return value.to_short_json()
+    if type(value) is PackedStates:
+        return dict(value.items())
     raise NotImplementedError(f"{type(value).__name__} has no encoded form")
 
 
@@ -79,6 +82,8 @@ _forms: Final = _RecentForms()
 
 
 def _to_bytes(value: Any) -> Any:
+    if type(value) is PackedStates:
+        return msgspec.Raw(value.encoded())
     if not isinstance(value, Job) or not (groups := value.task_groups):
         return _to_plain(value)
     plain = value.to_short_json(without="TaskGroups")
@@ -102,10 +107,16 @@ def _read_groups(plain: list[Any]) -> _DecodedGroups:
     form = msgspec.msgpack.encode(plain)
     known = _groups_with(form) if len(form) <= MAX_SHARED else []
     if not known:
-        groups = _DecodedGroups(map(TaskGroup.trusted, plain))
+        groups = _DecodedGroups(map(_small_group if len(form) <= MAX_SHARED else TaskGroup.trusted, plain))
         groups.form = bytes(memoryview(form))  # without the encoder's spare capacity
         known.append(groups)
     return known[0]
+
+
+def _small_group(plain: dict[str, Any]) -> TaskGroup:
+    """The tasks of a large job are decoded at once instead: their first reader would hold the event loop."""
+    group = TaskGroup.trusted(plain | {"Tasks": None})
+    return group if plain.get("Tasks") is None else group.changed(tasks=tuple(map(Task.lazy, plain["Tasks"])))
 
 
 @lru_cache(maxsize=256)

@@ -5,6 +5,7 @@ from orch.model.document import FreeMap, Items, StrMap
 from orch.model.job_fields import Duration, JobBlock, about
 from orch.model.job_options import TaskOptions
 from orch.model.job_policies import RestartPolicy, ScalingPolicy
+from orch.model.lazy_block import LazyBlock
 from orch.model.resources import Resources
 from orch.model.service import Identity, LogConfig, Service
 from orch.model.volume import VolumeMount
@@ -164,9 +165,10 @@ class CSIPluginConfig(JobBlock):
     health_timeout: Duration = about(if_empty="30s")
 
 
-class Task(JobBlock):
+class Task(LazyBlock):
     """One process, container or virtual machine, started by a task driver."""
 
+    PROBED = ("scaling_policies", "csi_plugin_config", "vault", "orch")
     INPUT_ORDER = """
         name driver user lifecycle config constraints affinities env services resources restart_policy meta kill_timeout
         log_config artifacts vault consul templates dispatch_payload volume_mounts csi_plugin_config leader

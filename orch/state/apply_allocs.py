@@ -10,6 +10,7 @@ from orch.model import alloc as states
 from orch.model.alloc import Allocation, AllocDeploymentStatus
 from orch.model.command import AllocClientUpdate, AllocUpdateDesiredTransition
 from orch.model.errors import UserError
+from orch.model.task_states import packed
 from orch.model.termination import with_reason
 from orch.state.apply_evals import cancel_eval, write_evals
 from orch.state.deployments import count_progress
@@ -59,7 +60,7 @@ def _reported(existing: Allocation, report: Allocation, index: int) -> Allocatio
         existing,
         client_status=intern(report.client_status),  # share one string object
         client_description=intern(report.client_description),
-        task_states=report.task_states,
+        task_states=packed(report.task_states),
         checks=report.checks,
         network_status=report.network_status,
         deployment_status=_reported_health(existing.deployment_status, report.deployment_status, index),

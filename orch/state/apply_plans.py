@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import groupby
 from operator import attrgetter
+from sys import intern
 from typing import Final
 
 from msgspec.structs import replace
@@ -81,7 +82,7 @@ def _stop(change: Allocation, view: Snapshot) -> Allocation:
     return replace(
         existing,
         desired_status=states.STOP,
-        desired_description=change.desired_description,
+        desired_description=intern(change.desired_description),
         client_status=change.client_status or existing.client_status,
         followup_eval_id=change.followup_eval_id or existing.followup_eval_id,
         alloc_states=change.alloc_states,

@@ -46,6 +46,7 @@ from orch.model.security import (
     StoredVariable,
 )
 from orch.model.service import ServiceRegistration
+from orch.model.task_states import packed
 from orch.model.usage import DailyUsage, NamespaceUsage
 from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 from orch.model.webhook import DegradedJob, Notification, Webhook
@@ -181,6 +182,10 @@ def _share(
     return replace(
         alloc,
         allocated_resources=held,
+        task_states=packed(alloc.task_states),
+        desired_status=same(alloc.desired_status, alloc.desired_status),
+        desired_description=same(alloc.desired_description, alloc.desired_description),
+        termination_reason=same(alloc.termination_reason, alloc.termination_reason),
         metrics=in_common(alloc.metrics, model) if alloc.metrics and model else alloc.metrics,
         client_status=same(alloc.client_status, alloc.client_status),
         client_description=same(alloc.client_description, alloc.client_description),

@@ -1,0 +1,78 @@
+"""Tasks and task states that are kept as bytes cannot be told from the objects."""
+
+import copy
+import pickle
+
+import pytest
+from msgspec.structs import replace
+
+from benchmarks.workload import mixed_job
+from orch.api.encoding.wire import full
+from orch.lifecycle import events
+from orch.lifecycle.restart import ExitResult
+from orch.model.alloc import Allocation, TaskState
+from orch.model.codec import decode_command, encode_command, pack, to_json, unpack
+from orch.model.command import JobRegister
+from orch.model.job import Task, TaskGroup
+from orch.model.task_states import packed
+from orch.spec.prepare import prepare
+from orch.state.archive import dump, load
+from orch.state.store import StateStore
+
+READS = {
+    "field": lambda task: task.resources,
+    "probed fields": lambda task: [getattr(task, name) for name in Task.PROBED],
+    "type": type,
+    "equality": lambda task: task,
+    "hash": hash,
+    "repr": repr,
+    "vars": vars,
+    "items": dict,
+    "json": Task.to_json,
+    "bytes": pack,
+    "changed": lambda task: task.changed(name="other"),
+    "given": lambda task: task.model_fields_set,
+    "copy": copy.copy,
+    "deep copy": copy.deepcopy,
+    "pickle": lambda task: pickle.loads(pickle.dumps(task)),
+    "dump": lambda task: TaskGroup(tasks=(task,)).model_dump(warnings=False),
+    "missing": lambda task: hasattr(task, "nothing"),
+}
+
+
+@pytest.mark.parametrize("more", [{}, {"Vault": {"Role": "reader"}, "ScalingPolicies": [{"Max": 3}]}])
+@pytest.mark.parametrize("read", READS.values(), ids=READS)
+def test_any_first_read_of_a_lazy_task_sees_the_whole_task(read, more):
+    plain = prepare(mixed_job("web", 1, 3)).job.task_groups[0].tasks[0].to_short_json() | more
+    assert read(Task.lazy(plain)) == read(Task.trusted(plain))
+
+
+def test_a_replica_stores_and_restores_a_job_without_decoding_a_task(monkeypatch):
+    job = prepare(mixed_job("undecoded", 1, 4)).job
+    store, entry = StateStore(), encode_command(JobRegister(job=job))
+    Task.lazy({})  # looks up the defaults
+    with monkeypatch.context() as patch:
+        patch.setattr(Task, "trusted", lambda *_: pytest.fail("a task was decoded"))
+        store.apply(1, decode_command(entry))
+        store = load(dump(store)())
+    assert store.snapshot().job("default", job.id).asks_same(job)
+
+
+LIFE = (events.received(), events.setup(), events.started(), events.terminated(ExitResult()))
+FINISHED = TaskState(state="dead", events=tuple(replace(one, time=10**18 + 7**n) for n, one in enumerate(LIFE, 9)))
+
+
+@pytest.mark.parametrize("tasks", [0, 1, 3, 500])
+@pytest.mark.parametrize("state", [TaskState(state="running"), FINISHED])
+def test_packed_states_read_and_encode_like_the_objects(state, tasks):
+    plain = Allocation(task_states={f"tâche-{-number}": state for number in range(tasks)})
+    stored = replace(plain, task_states=packed(plain.task_states))
+    assert stored == plain == unpack(pack(stored), Allocation)
+    for read in (pack, to_json, full, repr):
+        assert read(stored) == read(plain)
+    for read in (len, bool, list, dict, lambda states: states.get("other")):
+        assert read(stored.task_states) == read(plain.task_states)
+
+
+def test_the_preset_dictionary_has_the_events_that_nodes_send():
+    assert len(packed({"main": FINISHED})._data) * 5 < len(pack(FINISHED))
