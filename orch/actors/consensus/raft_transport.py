@@ -29,6 +29,9 @@ log: Final = logging.getLogger("orch.links")
 MAX_BATCH_BYTES: Final = 512 * 1024
 MAX_IN_FLIGHT: Final = 2
 """Calls per peer. More calls would only make the batches smaller."""
+LINGER_SECONDS: Final = 0.03
+"""The longest wait of an append for other messages that can share its call. An append with entries waits only while a
+call is in flight. No write waits for an append without entries, and the response to a read barrier takes it along."""
 MAX_WAITING: Final = 10_000
 CALL_SECONDS: Final = 2.0
 HOLD_SECONDS: Final = 0.05
@@ -56,12 +59,56 @@ class SnapshotChunk(Record):
     message: bytes = b""
 
 
+@dataclass(slots=True, eq=False)
+class _Held:
+    """The response to a call, which waits for one reply to each of the call's requests."""
+
+    requests: int
+    replies: list[bytes] = field(default_factory=list)
+    is_ready: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def add(self, reply: bytes) -> None:
+        self.replies.append(reply)
+        if len(self.replies) == self.requests:
+            self.is_ready.set()
+
+
 @dataclass(slots=True)
 class _Peer:
-    queue: deque[bytes] = field(default_factory=deque)
+    queue: deque[Message] = field(default_factory=deque)
     senders: int = 0
-    held: deque[asyncio.Future[list[bytes]]] = field(default_factory=deque)
+    is_due: bool = False
+    """Whether the queue holds a message that is worth a call."""
+    linger: asyncio.TimerHandle | None = None
+    held: deque[_Held] = field(default_factory=deque)
     """The responses to this peer's calls that wait for acknowledgements, oldest first."""
+
+    def take(self) -> list[Message]:
+        """The messages of the next call. Consecutive appends become one append, which gets one acknowledgement."""
+        batch: list[Message] = []
+        size = 0
+        while self.queue:
+            size += sum([len(entry.data) for entry in self.queue[0].entries])
+            if batch and size > MAX_BATCH_BYTES:
+                return batch
+            message = self.queue.popleft()
+            if batch and _continues(batch[-1], message):
+                batch[-1] = replace(batch[-1], entries=batch[-1].entries + message.entries, commit=message.commit)
+            else:
+                batch.append(message)
+        self.is_due = False
+        self.stop_lingering()
+        return batch
+
+    def stop_lingering(self) -> None:
+        if self.linger is not None:
+            self.linger.cancel()
+            self.linger = None
+
+
+def _continues(first: Message, second: Message) -> bool:
+    are_appends = first.kind is second.kind is MessageKind.APPEND
+    return are_appends and first.term == second.term and first.index + len(first.entries) == second.index
 
 
 class RaftTransport:
@@ -91,42 +138,58 @@ class RaftTransport:
 
     def send(self, messages: Iterable[Message]) -> None:
         """Queue messages without blocking. Messages that overflow the queue are dropped, as on a network."""
-        replies: dict[int, list[bytes]] = {}
-        queued: dict[int, _Peer] = {}
+        is_urgent: defaultdict[int, bool] = defaultdict(bool)
         for message in messages:
             peer = self._by_id[message.to]
             if message.kind is MessageKind.INSTALL_SNAPSHOT:
                 self._run(self._send_snapshot(message))
-            elif message.kind in _REPLIES and any(not response.done() for response in peer.held):
-                replies.setdefault(message.to, []).append(encode_message(message))
+            elif message.kind in _REPLIES and peer.held:
+                response = next((one for one in peer.held if not one.is_ready.is_set()), peer.held[-1])
+                response.add(encode_message(message))
             elif len(peer.queue) < MAX_WAITING:
-                peer.queue.append(encode_message(message))
-                queued[message.to] = peer
-        for server, batch in replies.items():
-            self._respond(self._by_id[server], batch)
-        for server, peer in queued.items():
-            if peer.senders < MAX_IN_FLIGHT:
-                peer.senders += 1
-                self._run(self._drain(server, peer))
+                peer.queue.append(message)
+                peer.is_due |= bool(message.entries)
+                is_urgent[message.to] |= message.kind is not MessageKind.APPEND
+        for server in is_urgent:
+            peer = self._by_id[server]
+            if is_urgent[server] or (peer.is_due and not peer.senders):
+                self._flush(server, peer)
+            elif peer.linger is None:
+                peer.linger = asyncio.get_running_loop().call_later(LINGER_SECONDS, self._flush, server, peer)
+
+    def flush(self) -> None:
+        """Send the appends that wait for other messages."""
+        for server, peer in self._by_id.items():
+            if peer.queue:
+                self._flush(server, peer)
+
+    def _flush(self, server: int, peer: _Peer) -> None:
+        peer.stop_lingering()
+        peer.is_due = bool(peer.queue)
+        if peer.senders < MAX_IN_FLIGHT:
+            peer.senders += 1
+            self._run(self._drain(server, peer))
 
     async def serve(self, payload: bytes) -> bytes:
         """Process the messages of a peer's call. The response carries the next acknowledgements for that peer."""
         messages = read_batch(payload)
         self.step(messages)
-        if not any(message.kind in _REQUESTS for message in messages):
+        if not (requests := sum([message.kind in _REQUESTS for message in messages])):
             return b""
-        loop, held = asyncio.get_running_loop(), self._by_id[messages[0].sender].held
-        response: asyncio.Future[list[bytes]] = loop.create_future()
-        held.append(response)
-        timer = loop.call_later(HOLD_SECONDS, lambda: None if response.done() else response.set_result([]))
+        held = self._by_id[messages[0].sender].held
+        held.append(response := _Held(requests))
+        timer = asyncio.get_running_loop().call_later(HOLD_SECONDS, response.is_ready.set)
         try:
-            return pack(await response)
+            await response.is_ready.wait()
+            return pack(response.replies)
         finally:
             timer.cancel()
             held.remove(response)
 
     async def close(self) -> None:
         """Stop sending."""
+        for peer in self._by_id.values():
+            peer.stop_lingering()
         await end_tasks(self._tasks)
 
     def _run(self, work: Coroutine[None, None, None]) -> None:
@@ -134,18 +197,10 @@ class RaftTransport:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _respond(self, peer: _Peer, batch: list[bytes]) -> None:
-        """Complete the oldest held response."""
-        next(response for response in peer.held if not response.done()).set_result(batch)
-
     async def _drain(self, server: int, peer: _Peer) -> None:
         queue = peer.queue
-        while queue:
-            batch: list[bytes] = []
-            size = 0
-            while queue and (not batch or size + len(queue[0]) <= MAX_BATCH_BYTES):
-                size += len(queue[0])
-                batch.append(queue.popleft())
+        while queue and peer.is_due:
+            batch = list(map(encode_message, peer.take()))
             try:
                 response = await self._peers.call(self._address(server), "raft", pack(batch), timeout=CALL_SECONDS)
                 if response and (replies := read_batch(response)):

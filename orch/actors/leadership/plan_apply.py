@@ -35,6 +35,8 @@ log: Final = logging.getLogger("orch.leader")
 
 MAX_AHEAD: Final = 64
 """The maximum number of in-flight plans."""
+TURN_SECONDS: Final = 0.01
+"""How long plans are checked before yielding to the event loop. The plans of one turn share an append and an fsync."""
 
 ApiResponse = asyncio.Future[PlanResponse]
 Waiting = tuple[Evaluation | None, ApiResponse]
@@ -128,6 +130,8 @@ class PlanApplier:
         return found
 
     async def _run(self) -> None:
+        clock = asyncio.get_running_loop().time
+        began = clock()
         while True:
             if len(self._ahead) >= MAX_AHEAD:
                 self._has_capacity.clear()
@@ -136,6 +140,7 @@ class PlanApplier:
             if item is None:
                 self._work.clear()
                 await self._work.wait()
+                began = clock()
                 continue
             await self._let_nodes_change(*item)
             try:
@@ -148,7 +153,9 @@ class PlanApplier:
                     response.set_exception(
                         SystemFailure("the leader failed to check the plan; its log has the details")
                     )
-            await asyncio.sleep(0)  # yield to other tasks between plans
+            if clock() - began > TURN_SECONDS:
+                await asyncio.sleep(0)
+                began = clock()
 
     async def _let_nodes_change(self, plan: Plan, waiting: Waiting) -> None:
         """Wait until pending writes to the plan's nodes are applied.

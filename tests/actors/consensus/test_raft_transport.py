@@ -13,7 +13,7 @@ from orch.actors.consensus.raft_transport import CHUNK_BYTES, IncomingSnapshots,
 from orch.actors.rpc.transport import LocalPeers
 from orch.model.codec import pack, unpack
 from orch.model.errors import Timeout
-from orch.raft.messages import Message, MessageKind, Snapshot, SnapshotMeta
+from orch.raft.messages import Entry, Message, MessageKind, Snapshot, SnapshotMeta
 from tests.support.cluster import until
 
 DATA = bytes(range(256)) * (CHUNK_BYTES // 64)
@@ -119,7 +119,8 @@ class Pair:
         return transport
 
 
-APPEND = Message(MessageKind.APPEND, to=2, sender=1)
+APPEND = Message(MessageKind.APPEND, to=2, sender=1, index=9)
+WITH_ENTRY = Message(MessageKind.APPEND, to=2, sender=1, entries=(Entry(term=1, index=1),))
 ACKNOWLEDGEMENT = Message(MessageKind.APPEND_REPLY, to=1, sender=2)
 
 
@@ -127,11 +128,11 @@ async def test_an_acknowledgement_returns_in_the_response(monkeypatch: pytest.Mo
     monkeypatch.setattr(raft_transport, "HOLD_SECONDS", 60.0)
     monkeypatch.setattr(raft_transport, "CALL_SECONDS", 60.0)
     pair = Pair()
-    pair.transports[1].send([APPEND, APPEND, Message(MessageKind.UNREACHABLE, to=2, sender=1)])
+    pair.transports[1].send([APPEND, WITH_ENTRY, Message(MessageKind.UNREACHABLE, to=2, sender=1)])
     await until(lambda: pair.received[2])
     pair.transports[2].send([ACKNOWLEDGEMENT, ACKNOWLEDGEMENT])
     await until(lambda: pair.received[1])
-    assert pair.received == {1: [ACKNOWLEDGEMENT] * 2, 2: [APPEND] * 2}
+    assert pair.received == {1: [ACKNOWLEDGEMENT] * 2, 2: [APPEND, WITH_ENTRY]}
     assert pair.calls == [2]
 
 
@@ -144,3 +145,54 @@ async def test_a_slow_disk_blocks_no_heartbeat_and_loses_no_acknowledgement(monk
         await until(lambda number=number: len(pair.received[2]) == number)
     pair.transports[2].send([ACKNOWLEDGEMENT])
     await until(lambda: pair.received[1] == [ACKNOWLEDGEMENT])
+
+
+@pytest.fixture
+def patient(monkeypatch):
+    """A pair in which no timer sends anything."""
+    for name in ("HOLD_SECONDS", "CALL_SECONDS", "LINGER_SECONDS"):
+        monkeypatch.setattr(raft_transport, name, 3600.0)
+    return Pair()
+
+
+async def send_in_turns(pair, messages):
+    for message in messages:
+        pair.transports[1].send([message])
+        for _ in range(10):
+            await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("later", [WITH_ENTRY, Message(MessageKind.HEARTBEAT, to=2, sender=1)])
+async def test_a_commit_notice_travels_with_the_next_message(patient, later):
+    await send_in_turns(patient, [APPEND, later])
+    await until(lambda: patient.received[2] == [APPEND, later])
+    assert patient.calls == [2]
+
+
+async def test_entries_that_arrive_during_a_call_share_the_next_call(patient):
+    await send_in_turns(patient, [WITH_ENTRY] * 4)
+    assert patient.received[2] == [WITH_ENTRY]
+    patient.transports[2].send([ACKNOWLEDGEMENT])
+    await until(lambda: patient.received[2] == [WITH_ENTRY] * 4)
+    assert patient.calls == [2, 2]
+
+
+async def test_one_fsync_ends_every_call_that_it_covers(patient):
+    await send_in_turns(patient, [WITH_ENTRY] * 2)
+    patient.transports[1].flush()
+    await until(lambda: patient.calls == [2, 2])
+    patient.transports[2].send([ACKNOWLEDGEMENT] * 2)
+    await until(lambda: len(patient.received[1]) == 2)
+    patient.transports[1].send([WITH_ENTRY])  # would wait behind a call that is still in flight
+    await until(lambda: patient.calls == [2, 2, 2])
+
+
+async def test_only_consecutive_appends_of_one_term_are_merged(patient):
+    def append(after, count, term=1, commit=0):
+        entries = tuple(Entry(term=term, index=after + 1 + number) for number in range(count))
+        return Message(MessageKind.APPEND, to=2, sender=1, term=term, index=after, entries=entries, commit=commit)
+
+    apart = [append(4, 1), append(5, 1, term=2)]
+    patient.transports[1].send([append(0, 1), append(1, 2), append(3, 0, commit=1), *apart])
+    await until(lambda: patient.received[2])
+    assert patient.received[2] == [append(0, 3, commit=1), *apart]
