@@ -84,7 +84,7 @@ def drained(seed: int, *, is_checked: bool) -> VirtualCluster:
         report(alloc_id, status)
         cluster.schedule()
 
-    cluster.report = report_and_schedule  # type: ignore[method-assign]
+    cluster.report = report_and_schedule
     for number in range(40):
         limit = rng.uniform(50, 200)
         asked = {"cpu": rng.choice((200, 300, 900)), "gpus": rng.choice((0, 0, 1, 3)), "count": rng.choice((1, 1, 2))}

@@ -89,7 +89,7 @@ class NodeEndpoint:
         clock: Clock,
         ids: Ids,
         refusals: PlanRejections,
-        epoch: str = "",
+        leader_epoch: str = "",
     ) -> None:
         self._replica = replica
         self._heartbeats = heartbeats
@@ -97,7 +97,7 @@ class NodeEndpoint:
         self._ids = ids
         self._rejections = refusals
         self._epochs: dict[str, int] = {}
-        self._order = WriteOrder(epoch or ids())
+        self._order = WriteOrder(leader_epoch or ids())
         self._callers: dict[str, _Caller] = {}
         self._listeners: dict[str, Listener] = {}
         self._successors = Successors()

@@ -33,7 +33,7 @@ class Term:
         clock, ids = sources.clock, sources.ids
         self.leader = leader = Leader(replica, peers, clock=clock, ids=ids, rng=sources.rng, options=settings)
         self.nodes = NodeEndpoint(
-            replica, leader.heartbeats, clock=clock, ids=ids, refusals=leader.refusals, epoch=leader.epoch
+            replica, leader.heartbeats, clock=clock, ids=ids, refusals=leader.refusals, leader_epoch=leader.epoch
         )
         self.caches = CacheEndpoint(replica, self.nodes, clock)
         self.fake_nodes = FakeNodeEndpoint(self.nodes, epoch=leader.epoch)

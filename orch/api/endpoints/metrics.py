@@ -72,16 +72,16 @@ async def metrics(server: Server, query: Query, request: web.Request) -> web.Str
 async def server_metrics(server: Server, *, connections: int = 0, with_leader: bool = False) -> list[Measure]:
     """The server's own series, and on the leader or `with_leader` those of the cluster."""
     host = server.settings.get("name") or socket.gethostname()
-    own = await in_time_slices(_labelled(server_measures(server.replica, connections=connections), host))
+    labelled = await in_time_slices(_labelled(server_measures(server.replica, connections=connections), host))
     found = list(federation_measures(server.regions))
     if server.replica.is_leader or with_leader:
         with suppress(NoLeader, Timeout):  # a scrape during an election must still show the rest
             found += unpack(await server.handle("leader.operate", pack(LeaderOperation(what="metrics"))), list[Measure])
             found += autopilot_measures(await server.group_health())
-            own += await in_time_slices(
+            labelled += await in_time_slices(
                 _labelled(cluster_measures(server.replica.store.lasting(), server.clock.now()), host)
             )
-    return own + await in_time_slices(_labelled(found, host))
+    return labelled + await in_time_slices(_labelled(found, host))
 
 
 def _labelled(found: Iterable[Measure | None], host: str) -> Steps[list[Measure]]:
