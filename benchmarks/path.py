@@ -45,14 +45,14 @@ STEPS: Final = (
     Step("request", "orch.api.server.http:_dispatch", "begins"),
     Step("check_the_job", "orch.actors.server:execute", "ends"),
     Step("write_the_job", "orch.storage.wal:WriteAheadLog.sync", "ends"),
-    Step("apply_the_job", "orch.state.store:StateStore.apply", "ends"),
+    Step("apply_the_job", "orch.state.store:StateStore.write", "ends"),
     Step("give_out_the_evaluation", "orch.actors.leadership.leader:Leader.dequeue", "ends"),
     Step("ray_to_scheduler", f"{SCHEDULER}:Scheduler._learn", "begins"),
     Step("evaluate", f"{SCHEDULER}:Scheduler._propose", "ends"),
     Step("ray_to_server", "orch.actors.leadership.plan_apply:PlanApplier.submit", "begins"),
     Step("check_the_plan", "orch.actors.leadership.plan_apply:PlanApplier._check", "ends"),
     Step("write_the_plan", "orch.storage.wal:WriteAheadLog.sync", "ends"),
-    Step("apply_the_plan", "orch.state.store:StateStore.apply", "ends"),
+    Step("apply_the_plan", "orch.state.store:StateStore.write", "ends"),
     Step("tell_listeners", "orch.api.endpoints.event_stream:Hub._publish", "begins"),
 )
 

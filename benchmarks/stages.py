@@ -54,7 +54,7 @@ STAGES: Final[dict[str, tuple[tuple[Any, str], ...]]] = {
         *((RaftCore, name) for name in ("ready", "advance", "propose")),
         (WriteAheadLog, "append"),
     ),
-    "server: apply to the state": ((StateStore, "apply"),),
+    "server: apply to the state": ((StateStore, "write"),),
     "server: usage accounting": ((store, "account"), (Reservations, "add"), (Reservations, "exchange")),
     "server: job queue": tuple((JobQueue, name) for name in ("terms", "untrack", "release", "tick")),
     "server: watchers and event fan-out": ((server.Server, "on_applied"),),

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from orch.actors.job_intake import checked_job
 from orch.actors.messages import Ask
 from orch.model.codec import pack, unpack, unpack_in_pieces
 from orch.model.command import Command, JobRegister
@@ -32,8 +33,10 @@ async def request_of(message: Ask) -> Operation[Any]:
     return await asyncio.to_thread(lambda: msgspec.convert(unpack_in_pieces(message.arguments), kind))
 
 
-async def with_checked_job(request: Operation[Any], state: Snapshot, context: Context) -> Context:
-    """The context with the validation of the large job that the operation stores, if there is such a job."""
+async def with_checked_job(request: Operation[Any], state: Snapshot, context: Context, validated: bytes) -> Context:
+    """The context with the validation of the operation's job, if that job is large or a follower has `validated` it."""
+    if isinstance(request, RegisterJob) and validated:
+        return replace(context, checked=checked_job(validated, request.job, context.job_settings(state)))
     if isinstance(request, RegisterJob) and is_heavy(request.job):
         check = partial(check_large, request.job)
     elif isinstance(request, RevertJob) and (old := request.target(state)) is not None and is_large(old):

@@ -277,6 +277,8 @@ class Ask(Record):
     operation: str
     arguments: bytes = b""
     request_id: str = ""
+    validated: bytes = b""
+    """The operation's job, if a follower has validated it (`job_intake.py`)."""
 
 
 class Nothing(Record):

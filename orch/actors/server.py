@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -16,6 +16,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from orch.acl.principals import is_on
+from orch.actors import job_intake
 from orch.actors.blobs import Blobs
 from orch.actors.broker import broker_name
 from orch.actors.catalog import CATALOG
@@ -70,6 +71,7 @@ from orch.raft.membership import members
 from orch.requests import Context, Operation, Settings
 from orch.requests.base import R, from_arguments, operation_type
 from orch.requests.bootstrap import bootstrap
+from orch.requests.jobs import RegisterJob
 from orch.requests.multiregion.messages import Message
 from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import open_audit_log
@@ -124,7 +126,8 @@ class Server:
         self._snapshots = IncomingSnapshots()
         self._tasks: list[asyncio.Task[None]] = []
         self._writes = Writes(self.context)
-        self._observers: list[Callable[[int, tuple[Event, ...]], None]] = []
+        self._delegation = job_intake.Delegation(self.ask_server)
+        self._observers: list[Callable[[int, Iterable[Event]], None]] = []
         self._lead: Final[Mapping[str, tuple[type, Handler]]] = {
             "eval.dequeue": (Dequeue, lambda m: self._leader_state.dequeue(m)),
             "eval.refresh": (Refresh, lambda m: _done(self._leader_state.refresh(m))),
@@ -212,7 +215,7 @@ class Server:
         """This server's local state; valid until the next await."""
         return self.replica.store.snapshot()
 
-    def observe(self, observer: Callable[[int, tuple[Event, ...]], None]) -> None:
+    def observe(self, observer: Callable[[int, Iterable[Event]], None]) -> None:
         """Subscribe to every applied command: its index and events."""
         self._observers.append(observer)
 
@@ -230,7 +233,17 @@ class Server:
 
     async def _send(self, request: Operation[R], request_id: str) -> bytes:
         message = Ask(operation=request.NAME, arguments=pack(request), request_id=request_id or self.ids())
+        if isinstance(request, RegisterJob):
+            message = replace(message, validated=await self._validate_on_follower(request.job))
         return await self.handle("ask", pack(message))
+
+    async def _validate_on_follower(self, document: object) -> bytes:
+        if not self.replica.is_leader:
+            return job_intake.validate(document, self.context().job_settings(self.state()))
+        if len(self.replica.unapplied) < job_intake.BUSY_ENTRIES:
+            return b""
+        here, peers = self._hosts.get(self.id), members(self.replica.core.status().conf)
+        return await self._delegation.validate(document, [one for one in peers if self._hosts.get(one, here) != here])
 
     async def ask_server(self, server_id: int, method: str, payload: bytes = b"", *, timeout: float = 2.0) -> bytes:
         """Call one server, possibly this server.
@@ -280,6 +293,8 @@ class Server:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self.replica.loss_of(unpack(payload, int)), WATCH_SECONDS)
             return pack(self.replica.leader)
+        if method == job_intake.VALIDATE:
+            return job_intake.validate(unpack(payload, Any), self.context().job_settings(self.state()))
         if method in CATALOG:
             return pack(CATALOG[method](self.state(), payload))
         if method == ENCRYPTED and (call := unpack(payload, EncryptedCall)).method != "volume.claim":
@@ -426,9 +441,10 @@ class Server:
 
     # --- replica callbacks --------------------------------------------------------------------------------------------
 
-    def on_applied(self, index: int, command: Command | None, events: tuple[Event, ...]) -> None:
+    def on_applied(self, index: int, command: Command | None, events: Iterable[Event]) -> None:
         """Called after this server has applied a command."""
         if self._term is not None and command is not None:
+            events = tuple(events)
             self._term.leader.applied(events)
             self._leading.nodes.applied(events)
             self.multiregion.applied()

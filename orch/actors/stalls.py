@@ -6,7 +6,7 @@ import asyncio
 import logging
 import time
 import types
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Iterable
 from typing import Any, Final, TypeVar
 
 from orch.actors.messages import Ask
@@ -68,7 +68,7 @@ class _Named(Record):
     submitter: Any = ""
 
 
-def applied_entry(index: int, command: Command, events: tuple[Event, ...]) -> str:
+def applied_entry(index: int, command: Command, events: Iterable[Event]) -> str:
     """Names a log entry, with the first object that it changed."""
     objects = (f' for {one.topic} "{one.key:.200}" in namespace "{one.namespace}"' for one in events if one.namespace)
     return f"log entry {index} ({type(command).__name__}){next(objects, '')}"

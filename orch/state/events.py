@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, final
 
 from orch.model import command as commands
 from orch.model.alloc import Allocation
@@ -94,7 +94,35 @@ PAIRED: Final[Mapping[str, tuple[str, str]]] = {
 """Tables whose event type depends on whether the row was upserted or deleted, not on the command."""
 
 
-def events_of(command: Command, index: int, changes: list[Change]) -> tuple[Event, ...]:
+@final
+class Events:
+    """The events of one log entry, built at their first use. A follower without subscribers never builds them."""
+
+    __slots__ = ("_built", "_index", "_parts", "most")
+
+    def __init__(self, index: int, parts: list[tuple[type[Command], list[Change]]]) -> None:
+        """`parts` has the type and the changes of each command in the entry."""
+        self._index, self._parts = index, parts
+        self._built: tuple[Event, ...] = ()
+        self.most = sum([len(changes) for _, changes in parts])
+        """An upper bound of the number of events."""
+
+    def __iter__(self) -> Iterator[Event]:
+        for kind, changes in self._parts:
+            self._built += events_of(kind, self._index, changes)
+        self._parts = []
+        return iter(self._built)
+
+    def has_public(self) -> bool:
+        """Whether the event stream shows any event. The last written row that has a topic usually tells."""
+        for kind, changes in self._parts:
+            last = next((change for change in reversed(changes) if change.table.name in TOPICS), None)
+            if last is not None and any(not event.internal for event in events_of(kind, self._index, [last])):
+                return True
+        return any(not event.internal for event in self)
+
+
+def events_of(kind: type[Command], index: int, changes: list[Change]) -> tuple[Event, ...]:
     """One event per changed row, with the row's final value; tables without a topic produce no events."""
     latest: dict[tuple[Table[Any, Any], Any], Change] = {}
     for change in changes:
@@ -102,10 +130,10 @@ def events_of(command: Command, index: int, changes: list[Change]) -> tuple[Even
             place = change[:2]
             first = latest.pop(place, None)
             latest[place] = change if first is None else change._replace(before=first.before)
-    public = TYPES.get(type(command))
+    public = TYPES.get(kind)
     events: list[Event] = []
     for table, run in groupby(latest.values(), key=itemgetter(0)):
-        events += _events(table.name, run, public or type(command).__name__, public is None, index)
+        events += _events(table.name, run, public or kind.__name__, public is None, index)
     return tuple(events)
 
 

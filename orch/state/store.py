@@ -42,7 +42,7 @@ from orch.state import (
 )
 from orch.state.accounting import account
 from orch.state.changes import IN_VIEWS, ChangeLog, mark_of, view_delta, view_parts
-from orch.state.events import events_of
+from orch.state.events import Events, events_of
 from orch.state.holding import Hold
 from orch.state.invariants import check_state
 from orch.state.purged_allocs import release_purged
@@ -172,6 +172,10 @@ class StateStore:
         exception is a bug; it also changes nothing, on every server alike, so the log can continue. A retry of a
         recently applied request changes nothing.
         """
+        return tuple(self.write(index, command))
+
+    def write(self, index: int, command: Command) -> Iterable[Event]:
+        """`apply` for a caller that may not need the events."""
         assert index > self._view.index, f"index {index} was already applied: the state is at {self._view.index}"
         if isinstance(command, restore.StateRestore) and command.parts:
             self._become(self.after_restore(index, command))
@@ -179,7 +183,7 @@ class StateStore:
         self._view.expire()
         self._view = Snapshot(self._tables, index)
         marks = self._tables.begin(index)
-        events: tuple[Event, ...] = ()
+        events: Iterable[Event] = ()
         try:
             if command.receipt is None:
                 events = self._execute(command, index)
@@ -189,7 +193,7 @@ class StateStore:
                 self._tables.receipts.put(record, quiet=True)
         except UserError as error:
             self._tables.undo(marks, everything=isinstance(command, Together))
-            error.events = events_of(command, index, self._tables.journal.changes)
+            error.events = events_of(type(command), index, self._tables.journal.changes)
             raise
         except Exception:
             self._tables.undo(marks, everything=True)
@@ -198,9 +202,9 @@ class StateStore:
             self._changes.record(index, self._tables.journal.changes)
         return events
 
-    def _execute(self, command: Command, index: int) -> tuple[Event, ...]:
+    def _execute(self, command: Command, index: int) -> Events:
         changes = self._tables.journal.changes
-        events: tuple[Event, ...] = ()
+        parts = []
         for part in parts_of(command):
             before = len(changes)
             HANDLERS[type(part)](part, self._view, into=self._tables)
@@ -209,8 +213,8 @@ class StateStore:
             account(part, into=self._tables)
             job_history.follow_purges(part, into=self._tables)
             notifications.notify(self._view, before, into=self._tables)
-            events += events_of(part, index, changes[before:])
-        return events
+            parts.append((type(part), changes[before:]))
+        return Events(index, parts)
 
     def after_restore(self, index: int, command: restore.StateRestore) -> StateStore:
         """The store that replaces this store when the uploaded snapshot is restored at `index`. Changes nothing.

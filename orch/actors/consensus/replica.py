@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from orch.actors.consensus.large_entries import read_command
 from orch.actors.consensus.raft_metrics import RaftMetrics
@@ -25,7 +25,7 @@ from orch.actors.stalls import applied_entry, note_stall
 from orch.actors.tasks import end_tasks
 from orch.actors.telemetry import Telemetry
 from orch.model.codec import encode_command
-from orch.model.command import AllocClientUpdate, ApplyPlanResults, Command, Event
+from orch.model.command import AllocClientUpdate, ApplyPlanResults, Command, EvalUpdate, Event, JobRegister
 from orch.model.command_restore import StateRestore
 from orch.model.errors import Conflict, DiskFull, NoLeader, OrchError, StorageError, Timeout, UserError
 from orch.raft.core import RaftCore
@@ -57,6 +57,8 @@ APPLY_SECONDS: Final = 0.01
 """How long commands are applied before yielding to the event loop; a command may place a thousand allocations."""
 KEPT: Final = frozenset({ApplyPlanResults, AllocClientUpdate})
 """Large commands that the proposer keeps until they are applied, so that it need not decode them again."""
+ROUTINE: Final = KEPT | {JobRegister, EvalUpdate}
+"""Commands whose commit followers may learn with the next append. Others, such as a revoked token, must not wait."""
 FULL_DISK_SECONDS: Final = 1.0
 SLOW_DISK_SECONDS: Final = 5.0
 """A leader that waits longer for its disk stops sending heartbeats, so that another server is elected."""
@@ -86,7 +88,7 @@ class Replica:
         log: WriteAheadLog,
         snapshots: SnapshotStore,
         links: RaftTransport,
-        on_applied: Callable[[int, Command | None, tuple[Event, ...]], None],
+        on_applied: Callable[[int, Command | None, Iterable[Event]], None],
         on_role: Callable[[bool], None],
         on_fatal: Callable[[str], None],
         tick_seconds: float = TICK_SECONDS,
@@ -376,7 +378,7 @@ class Replica:
         else:
             self.telemetry.since("nomad.raft.commitTime", offered)
         began, cpu = time.perf_counter(), time.thread_time()
-        events: tuple[Any, ...] = ()
+        events: Iterable[Event] = ()
         rejection: UserError | None = None
         if entry.kind is EntryKind.NORMAL and entry.data:
             if command is None:
@@ -386,13 +388,16 @@ class Replica:
                 if isinstance(command, StateRestore) and command.parts:
                     await self._restore(entry, command)
                 else:
-                    events = self.store.apply(entry.index + self.store.offset, command)
+                    events = self.store.write(entry.index + self.store.offset, command)
+                    events = tuple(events) if self._leads else events  # the watchers need them
             except UserError as error:  # every server rejects the command in the same way
                 rejection, events = error, error.events
             except Exception:  # a bug hits every server, and must not crash them all at every start
                 log.exception("entry %d (%s) could not be applied", entry.index, type(command).__name__)
                 rejection = UserError("the write failed because of a bug in orch; the server's log has the details")
         self.telemetry.since("nomad.raft.fsm.apply", began)
+        if type(command) not in ROUTINE:
+            self._links.flush()
         self.node_writes.applied(entry.index, command)
         self.unapplied.pop(entry.index, None)
         if waiter is not None and not waiter.done():
@@ -401,7 +406,7 @@ class Replica:
             elif rejection is not None:
                 waiter.set_exception(rejection)
             else:
-                waiter.set_result(Applied(self.store.index, events))
+                waiter.set_result(Applied(self.store.index, tuple(events)))
         if command is not None:
             self.entry_bytes = len(entry.data)
             self._on_applied(self.store.index, command, events)

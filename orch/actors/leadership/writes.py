@@ -36,7 +36,9 @@ class Writes:
         async with self._locks.take(subject) if any(subject) else nullcontext():
             if (known := replica.store.snapshot().receipt(message.request_id)) is not None:
                 return Raw(recorded_response(known))
-            context = await large_writes.with_checked_job(request, replica.store.snapshot(), self._context())
+            context = await large_writes.with_checked_job(
+                request, replica.store.snapshot(), self._context(), message.validated
+            )
             await settle(replica, request.guarded_object())
             commands, respond = request.execute(replica.store.snapshot(), context)
             if not commands:

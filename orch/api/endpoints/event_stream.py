@@ -12,9 +12,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from dataclasses import dataclass
+from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, final
 from weakref import WeakKeyDictionary
 
@@ -46,6 +47,7 @@ from orch.model.node import Node
 from orch.model.security import ACLAuthMethod
 from orch.model.sized_cache import SizedCache
 from orch.requests.weight import is_large
+from orch.state.events import Events
 
 log: Final = logging.getLogger("orch.api")
 
@@ -91,12 +93,17 @@ class Subscription(NamedTuple):
     acl: ACL = MANAGEMENT
 
 
-class Batch(NamedTuple):
+@dataclass
+class Batch:
     """The public events of one command, and the estimated bytes of their records."""
 
     raft_index: int
-    events: tuple[Event, ...]
+    source: Iterable[Event]
     size: int
+
+    @cached_property
+    def events(self) -> tuple[Event, ...]:
+        return tuple([event for event in self.source if not event.internal])
 
 
 Write = Callable[[bytes], bool]
@@ -128,12 +135,16 @@ class Hub:
         self._pause = FIRST_PAUSE
         self._heartbeat: asyncio.TimerHandle | None = None
 
-    def add(self, index: int, events: tuple[Event, ...], command_bytes: int = 0) -> None:
+    def add(self, index: int, events: Iterable[Event], command_bytes: int = 0) -> None:
         """Buffer the events of a command, whose log entry has `command_bytes`."""
-        public = tuple([event for event in events if not event.internal])
-        if public:
+        if isinstance(events, Events):
+            count = events.most if events.has_public() else 0
+        else:
+            events = [event for event in events if not event.internal]
+            count = len(events)
+        if count:
             self.newest += 1
-            batch = self._batches[self.newest] = Batch(index, public, 2 * command_bytes + EVENT_BYTES * len(public))
+            batch = self._batches[self.newest] = Batch(index, events, 2 * command_bytes + EVENT_BYTES * count)
             self.size += batch.size
             if self._timer is None:
                 self._pause = FIRST_PAUSE

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from dataclasses import dataclass
 from random import Random
 from typing import Final, final
@@ -175,13 +176,13 @@ class ClusterRun:
                 raise Violation("idle work", f"an evaluation of {job} has been in no queue for {now - since:.0f} s")
 
     def _watch(self, server: Server) -> None:
-        def applied(index: int, events: tuple[Event, ...]) -> None:
+        def applied(index: int, events: Iterable[Event]) -> None:
             if self._violation is None:
                 if self._story is not None and index > self.checkers.index:
                     for text in (text for event in events for text in describe(event)):
                         self._story.trace(self.cluster.loop.time(), f"#{index} {text}")
                 try:
-                    self.checkers.on_applied(server.id, index, events, server.state(), now=server.clock.now())
+                    self.checkers.on_applied(server.id, index, tuple(events), server.state(), now=server.clock.now())
                 except Violation as violation:
                     self._violation = violation
 
