@@ -118,8 +118,11 @@ def fill(run: Run, others: Others, allocs: int, kind: str) -> None:
 
 def _held(number: int, kind: str) -> dict[str, Any]:
     document = job(f"held-{number}", count=COUNT, kind=kind, NodePool=POOL)
+    (group,) = document["TaskGroups"]
+    group["EphemeralDisk"] = {"SizeMB": 10}  # small enough for over 100 allocations on a node
+    group["Tasks"][0] |= {"Resources": {"CPU": 10, "MemoryMB": 16}, "LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1}}
     if kind == "batch":
-        document["TaskGroups"][0]["Tasks"][0] |= {"Driver": "mock_driver", "Config": {"run_for": "1000h"}}
+        group["Tasks"][0] |= {"Driver": "mock_driver", "Config": {"run_for": "1000h"}}
     return document
 
 
@@ -255,6 +258,7 @@ def measure(wanted: argparse.Namespace) -> None:
             actors = add_fake_nodes(client, wanted.nodes, agents=wanted.agents)
         size = Size(wanted.nodes, wanted.schedulers, 1, wanted.allocs)
         run = Run(size, wanted, (client,), actors, [])
+        memory("start")
         fill(run, others, wanted.allocs, wanted.kind)
         memory("filled")
         for name in wanted.only:
