@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import os
 import pkgutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from orch.model.errors import SystemFailure
+
+NODE_ID_LABEL: Final = "ray.io/node-id"
+KEY_NAMESPACE: Final = b"orch-group-ids"
+GCS_SECONDS: Final = 60.0
 
 
 class Private(Enum):
@@ -23,7 +27,12 @@ class Private(Enum):
     ACTORS = "ray._private.state:actors"
     GCS_ACCESSOR = "ray._private.state:state._connect_and_get_accessor"
     GCS_CLIENT = "ray.experimental.internal_kv:internal_kv_get_gcs_client"
-    RESOURCE_USAGE = "ray._raylet:InnerGcsClient.get_all_resource_usage"
+    GCS_CHANNEL = "ray._private.gcs_utils:create_gcs_channel"
+    PUT_KEY = "ray.experimental.internal_kv:_internal_kv_put"
+    LIST_KEYS = "ray.experimental.internal_kv:_internal_kv_list"
+    DELETE_KEY = "ray.experimental.internal_kv:_internal_kv_del"
+    GROUP_SERVICE = "ray.core.generated.gcs_service_pb2_grpc:PlacementGroupInfoGcsServiceStub"
+    GROUP_REQUEST = "ray.core.generated.gcs_service_pb2:CreatePlacementGroupRequest"
     ACTOR_RECORD = "ray.core.generated.gcs_pb2:ActorTableData"
     GROUP_RECORD = "ray.core.generated.gcs_pb2:PlacementGroupTableData"
     DASHBOARD_ADDRESS = "ray._private.services:get_webui_url_from_internal_kv"
@@ -57,6 +66,14 @@ class LiveGroup(NamedTuple):
     job_id: str
     created_ms: int
     resources: Mapping[str, float]
+
+
+class RemovedGroup(NamedTuple):
+    """`node_id` is empty unless the group was pinned. `generation` differs between groups with the same ID."""
+
+    node_id: str
+    bundles: Sequence[Mapping[str, float]]
+    generation: int
 
 
 @cache
@@ -95,18 +112,72 @@ def available_by_node() -> dict[str, dict[str, float]]:
     return dict(require(Private.AVAILABLE_RESOURCES)())
 
 
-def pending_requests() -> list[tuple[str, tuple[str, ...]]] | None:
-    """The resources that each queued kind of task or actor and each pending bundle asks for.
+def put_key(key: str) -> None:
+    """Store a key in Ray's head. Raises: SystemFailure."""
+    require(Private.PUT_KEY)(key, b"", namespace=KEY_NAMESPACE)
 
-    A bundle comes with the name of its placement group. Falls back to None.
+
+def list_keys(prefix: str) -> list[str]:
+    """The stored keys with this prefix. Raises: SystemFailure."""
+    return [key.decode() for key in require(Private.LIST_KEYS)(prefix, namespace=KEY_NAMESPACE)]
+
+
+def delete_key(key: str) -> bool:
+    """Whether this call deleted the key. Raises: SystemFailure."""
+    return bool(require(Private.DELETE_KEY)(key, namespace=KEY_NAMESPACE))
+
+
+def reusable_group(group_id: str) -> RemovedGroup | None:
+    """The removed group with this ID, if the head can schedule the ID again. Raises: SystemFailure.
+
+    After a removal between the prepare and commit phases, the head may still track the attempt, and would abort on a
+    second attempt with the same ID.
     """
-    client = find(Private.GCS_CLIENT)
-    if client is None or find(Private.RESOURCE_USAGE) is None:
+    import ray
+
+    data = require(Private.GCS_ACCESSOR)().get_placement_group_info(ray.PlacementGroupID(bytes.fromhex(group_id)))
+    group = require(Private.GROUP_RECORD).FromString(data or b"")
+    received = group.stats.creation_request_received_ns
+    committed = received + 1000 * group.stats.end_to_end_creation_latency_us
+    is_prepared = all(bundle.node_id for bundle in group.bundles)
+    if group.state != group.REMOVED or (is_prepared and committed <= group.stats.scheduling_started_time_ns):
         return None
-    usage = client().get_all_resource_usage().resource_usage_data
-    queued = [("", tuple(demand.shape)) for demand in usage.resource_load_by_shape.resource_demands]
-    groups = usage.placement_group_load.placement_group_data
-    return queued + [(group.name, tuple(bundle.unit_resources)) for group in groups for bundle in group.bundles]
+    node_id = group.bundles[0].label_selector.get(NODE_ID_LABEL, "")
+    return RemovedGroup(node_id, [dict(bundle.unit_resources) for bundle in group.bundles], received)
+
+
+def create_group(group_id: str, name: str, bundles: Sequence[Mapping[str, float]], node_id: str, strategy: str) -> None:
+    """Request a detached group with a chosen ID. The head ignores the request if a live group has the ID.
+
+    Raises: SystemFailure, and gRPC's errors.
+    """
+    import ray
+
+    context, identity = ray.get_runtime_context(), {"placement_group_id": bytes.fromhex(group_id)}
+    spec = {
+        **identity,
+        "name": name,
+        "strategy": strategy,
+        "is_detached": True,
+        "creator_job_id": bytes.fromhex(context.get_job_id()),  # the job determines the namespace
+        "creator_actor_id": ray.ActorID.nil().binary(),
+        "creator_actor_dead": True,
+        "soft_target_node_id": ray.NodeID.nil().binary(),
+        "bundles": [
+            {
+                "bundle_id": {**identity, "bundle_index": index},
+                "unit_resources": {resource: amount for resource, amount in bundle.items() if amount},
+                "label_selector": {NODE_ID_LABEL: node_id} if node_id else {},
+            }
+            for index, bundle in enumerate(bundles)
+        ],
+    }
+    request, client = require(Private.GROUP_REQUEST)(placement_group_spec=spec), require(Private.GCS_CLIENT)()
+    with require(Private.GCS_CHANNEL)(client.address) as channel:  # the channel adds Ray's token and TLS
+        call = require(Private.GROUP_SERVICE)(channel).CreatePlacementGroup
+        status = call(request, timeout=GCS_SECONDS, metadata=[("ray_cluster_id", client.cluster_id.hex())]).status
+    if status.code:
+        raise SystemFailure(f"Ray's head rejected the placement group {name}: {status.message}")
 
 
 def original_mask(resource: str) -> list[str]:

@@ -122,6 +122,7 @@ class Shell:
     def __init__(self, entry: str, config: bytes) -> None:
         if USER_HOME in os.environ:
             os.environ["USERPROFILE" if os.name == "nt" else "HOME"] = os.environ.pop(USER_HOME)
+        os.environ["RAY_WARN_BLOCKING_GET_INSIDE_ASYNC"] = "0"  # Ray also warns of calls on other threads
         module, _, function = entry.partition(":")
         self._make: Callable[[bytes], Receiver] = getattr(importlib.import_module(module), function)
         self._config = config

@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import json
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -68,17 +69,30 @@ class Calls:
 
         return ask_head(worker_type).value
 
-    def demanded(self) -> list[str]:
-        from orch.agent.ledger.groups import HostGroups
+    def records(self) -> int:
+        return len(ray.util.placement_group_table())
 
-        return sorted(HostGroups().demanded())
+    def end_quarantine(self) -> bool:
+        """Backdate the free IDs whose removal Ray has had time to finish. Returns whether those are all free IDs."""
+        from orch.actors import ray_internals
 
-    def ask_for_memory(self, is_wanted: bool) -> None:
-        """A placement group that stays pending."""
-        if is_wanted:
-            ray.util.placement_group([{"memory": 2.0**45}], name="large")
-        else:
-            ray.util.remove_placement_group(ray.util.get_placement_group("large"))
+        keys = [key.split("/") for key in ray_internals.list_keys("")]
+        settled = [parts for parts in keys if int(parts[2]) < time.time() - 2]
+        for parts in settled:
+            if ray_internals.delete_key("/".join(parts)):
+                ray_internals.put_key("/".join([*parts[:2], "0", *parts[3:]]))
+        return settled == keys
+
+    def pending_group(self, name: str, node_id: str, gpus: list[int]) -> dict[str, Any]:
+        """Create and remove a group as orch does. Returns the record of the live group."""
+        from orch.agent.ledger import groups
+
+        group = groups.create(name, [{"GPU": count} for count in gpus], node_id, is_spread=True)
+        record = {**ray.util.placement_group_table(group), "stats": None}
+        assert (groups.state_of(name, group), groups.state_of("earlier", group)) == ("PENDING", "REMOVED")
+        groups.remove(name)
+        groups.release_ids_of_dead_nodes()
+        return record
 
     def orch_actors(self) -> list[str]:
         return [actor["name"] for actor in ray.util.list_named_actors(all_namespaces=True)]

@@ -9,6 +9,7 @@ that the scheduler places around it; an allocation that loses a race with Ray is
     core.py                      which allocations start, wait or are declined             pure
     demand.py                    which blocked jobs become autoscaler demand               pure
     groups.py                    the calls to Ray
+    free_ids.py                  the IDs of removed groups, for reuse
     scaling.py                   whether an autoscaler really runs
     holders.py                   which of Ray's actors and tasks hold the GPUs
     keeper.py                    runs the core on a node agent

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import logging
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import cache
 from typing import Any, Final, final
 
 from orch.actors import ray_internals
 from orch.actors.supervisor import PIN
-from orch.agent.ledger.layout import ACCELERATORS, ANCHOR, CPU, MEMORY, MIB, Slot, layout_of
+from orch.agent.ledger import free_ids
+from orch.agent.ledger.layout import ANCHOR, MEMORY, MIB, Slot, layout_of
 from orch.model.node import Node
+
+log: Final = logging.getLogger("orch.ledger")
 
 PREFIX: Final = "orch/"
 DEMAND: Final = f"{PREFIX}demand/"
@@ -21,6 +26,9 @@ MASKS: Final = {
     "GPU": ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ZE_AFFINITY_MASK"),
     "TPU": ("TPU_VISIBLE_CHIPS",),
 }
+
+
+_warned: Final[set[type[Exception]]] = set()
 
 
 def _ray() -> Any:
@@ -43,27 +51,53 @@ def find(name: str) -> Any | None:
         return None
 
 
+@contextmanager
+def _reusing_ids() -> Iterator[None]:
+    """Reuse depends on Ray's private API, and reservations must work without reuse. Warns once per kind of error."""
+    try:
+        yield
+    except Exception as error:  # Ray's errors have no common base class
+        if type(error) not in _warned:
+            _warned.add(type(error))
+            log.warning("cannot reuse a placement group's ID, so Ray's head keeps one more record: %s", error)
+
+
 def create(name: str, bundles: Sequence[Mapping[str, float]], node_id: str = "", *, is_spread: bool = False) -> Any:
     """A detached group, on one node or on any. An existing group with this name is reused."""
-    selector = [{"ray.io/node-id": node_id}] * len(bundles) if node_id else None
+    if (group := find(name)) is not None:
+        return group
+    strategy = "STRICT_SPREAD" if is_spread else "PACK"
+    with _reusing_ids():
+        if group_id := free_ids.take(node_id, bundles):
+            ray_internals.create_group(group_id, name, bundles, node_id, strategy)
+    selector = [{ray_internals.NODE_ID_LABEL: node_id}] * len(bundles) if node_id else None
     return find(name) or _ray().util.placement_group(
         [dict(bundle) for bundle in bundles],
-        strategy="STRICT_SPREAD" if is_spread else "PACK",
+        strategy=strategy,
         name=name,
         lifetime="detached",
         bundle_label_selector=selector,
     )
 
 
-def state_of(group: Any) -> str:
-    """PENDING, PREPARED, CREATED, RESCHEDULING or REMOVED."""
-    return str(_ray().util.placement_group_table(group).get("state", "REMOVED"))
+def state_of(name: str, group: Any) -> str:
+    """PENDING, PREPARED, CREATED, RESCHEDULING or REMOVED. A group whose ID has passed to another group is REMOVED."""
+    record = _ray().util.placement_group_table(group)
+    return str(record["state"]) if record.get("name") == name else "REMOVED"
 
 
 def remove(name: str) -> None:
     """Remove a group if it exists."""
     if (group := find(name)) is not None:
         _ray().util.remove_placement_group(group)
+        with _reusing_ids():
+            free_ids.add(group.id.hex())
+
+
+def release_ids_of_dead_nodes() -> None:
+    """Let other nodes reuse the IDs of dead nodes' groups."""
+    with _reusing_ids():
+        free_ids.unbind_from_dead_nodes(alive_nodes)
 
 
 def existing() -> list[str]:
@@ -87,7 +121,7 @@ def name_of(node_id: str, slot: Slot) -> str:
 
 
 def remove_all_of(node: Mapping[str, Any]) -> None:
-    """Remove a Ray node's groups by their names: a listing would include every group that was ever removed."""
+    """Remove a Ray node's groups by their names: a listing would include the records of removed groups."""
     for slot in layout_of(Node(), node["Resources"], {}).slots():
         remove(name_of(node["NodeID"], slot))
 
@@ -141,14 +175,6 @@ class HostGroups:
         self.cluster_size = len(nodes)
         return {**nodes[self._node_id], MEMORY: nodes[self._node_id].get(MEMORY, 0) / MIB}
 
-    def demanded(self) -> set[str]:
-        """The resources for which anything in the cluster waits, except the nodes' own groups."""
-        requests = ray_internals.pending_requests()
-        if requests is None:
-            return {CPU, MEMORY, *ACCELERATORS}
-        others = (names for group, names in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
-        return {name for names in others for name in names}
-
     def actors(self) -> list[ray_internals.LiveActor]:
         """The actors on this node."""
         return ray_internals.live_actors(self._node_id)
@@ -173,7 +199,7 @@ class HostGroups:
 
     def state(self, slot: Slot) -> str:
         """Ray's state of a group that `create` has returned for."""
-        return state_of(self._handles[slot])
+        return state_of(self._name(slot), self._handles[slot])
 
     def remove(self, slot: Slot) -> None:
         """Remove a group. Idempotent."""
