@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 
+from orch.actors.rpc import reconnect, transport
+from orch.model.errors import Timeout
 from orch.platform.stalled import stalled_in
+from tests.support.cluster import until
 from tests.support.network import network, run
 from tests.support.wait import wait_until
 
@@ -44,17 +49,13 @@ async def main():
     print(flush=True)
     input()
     writer.write(b"lost")
-    probe = reconnect._reset_if_back
-
-    async def report(ip, port, *, into):
-        await probe(ip, port, into=into)
-        print(sorted(into), flush=True)
-
-    reconnect._reset_if_back = report
-    reconnector, end = reconnect.Reconnector(), asyncio.create_task(stalled.read())
-    while not end.done():
+    returned = asyncio.Event()
+    reconnector, end = reconnect.Reconnector(returned.set), asyncio.create_task(stalled.read())
+    while not reconnector._away:
         reconnector.watch()
-        await asyncio.wait([end], timeout=0.1)
+        await asyncio.sleep(0.1)
+    print(sorted(reconnector._away), flush=True)
+    await asyncio.gather(end, returned.wait())
     print(end.result(), idle.is_closing())
 
 asyncio.run(main())
@@ -79,6 +80,51 @@ def test_only_established_stalled_connections_are_chosen() -> None:
     assert stalled_in(HEADER + "".join(rows)) == [(inode, ip, 6379, True) for inode, ip in peers.items()]
     listener = row("00000000", "0A", 0, 7)
     assert [one.is_outgoing for one in stalled_in(HEADER + rows[0] + listener)] == [False]
+
+
+async def test_probes_overlap_and_an_older_failed_probe_does_not_undo_the_return(monkeypatch) -> None:
+    targets, probes, returned = {"127.0.0.1": 1}, [], Mock()
+
+    async def connect(ip, port):
+        probes.append(result := asyncio.get_running_loop().create_future())
+        return await result
+
+    monkeypatch.setattr(reconnect, "PROBE_SECONDS", 0.04)
+    monkeypatch.setattr(reconnect, "stalled_targets", lambda pid: dict(targets))
+    monkeypatch.setattr(reconnect, "reset_stalled", reset := Mock(return_value=1))
+    untimed = Mock(wraps=asyncio, open_connection=connect, timeout=lambda _: asyncio.timeout(None))
+    monkeypatch.setattr(reconnect, "asyncio", untimed)
+    reconnector = reconnect.Reconnector(returned)
+    watch = asyncio.create_task(reconnector._reset_when_back())
+    await until(lambda: probes)
+    probes[0].set_exception(TimeoutError())
+    count = len(probes)
+    await until(lambda: len(probes) >= count + reconnect.OVERLAP)
+    targets.clear()
+    *_, older, newer = probes
+    newer.set_result((None, Mock()))
+    older.set_exception(TimeoutError())
+    await until(lambda: returned.called)
+    assert (reset.call_count, reconnector._away) == (1, set())
+    watch.cancel()
+    await asyncio.wait([watch])
+
+
+async def test_a_reset_fails_only_the_calls_to_actors_that_have_stopped_responding(monkeypatch) -> None:
+    monkeypatch.setattr(transport, "_exchange", exchange := Mock())
+    monkeypatch.setattr(transport, "Reconnector", reconnector := Mock())
+    peers = transport.RayPeers(str)
+    peers._handles |= {"cut": "cut", "slow": "slow"}
+    with pytest.raises(Timeout):
+        await peers.call("cut", "ping", timeout=0.01)
+    exchange.reset_mock()
+    cut, slow = (asyncio.create_task(peers.call(name, "ping", timeout=60)) for name in ("cut", "slow"))
+    await until(lambda: exchange.call_count == 2)
+    (on_return,) = reconnector.call_args.args
+    on_return()
+    with pytest.raises(Timeout, match="disconnected"):
+        await cut
+    assert slow.cancel()
 
 
 def start(net, host, *arguments):

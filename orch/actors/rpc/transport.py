@@ -155,7 +155,7 @@ class RayPeers:
         self._head = ThreadPoolExecutor(HEAD_THREADS, "ray-head")
         self._links: dict[str, Link] = {}
         self._exit_check: asyncio.TimerHandle | None = None
-        self._reconnector = Reconnector()
+        self._reconnector = Reconnector(self._fail_stalled_calls)
         self._head_probe: asyncio.Task[None] | None = None
 
     async def call(self, target: str, method: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
@@ -187,6 +187,15 @@ class RayPeers:
         if self._head_probe is None or self._head_probe.done():
             self._head_probe = asyncio.create_task(self._probe_head())
 
+    def _fail_stalled_calls(self) -> None:
+        """Let callers retry at once: Ray reports a reset only after it has waited for news of the actor's death.
+
+        Only Ray's head knows an actor's host, so this fails the calls to all actors that have stopped responding.
+        """
+        for link in self._links.values():
+            if link.follows_failure and not link.has_connected:
+                link.fail(ConnectionResetError("the stalled connection was reset"))
+
     async def _probe_head(self) -> None:
         """Send anything to Ray's head, which closes its side of a connection during a partition.
 
@@ -199,7 +208,7 @@ class RayPeers:
     def _link(self, target: str, handle: Any) -> Link:
         link = self._links.get(target)
         if link is None or not link.is_usable:
-            link = self._links[target] = Link(partial(_exchange, handle))
+            link = self._links[target] = Link(partial(_exchange, handle), follows_failure=link is not None)
         if self._exit_check is None:
             self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
         return link
