@@ -10,8 +10,21 @@ from orch.model.errors import OrchError
 
 
 def cluster_problems(call: Call) -> list[str]:
-    """One line for each problem of the servers and the eval broker."""
-    return [*_server_problems(call), *_broker_problems(call)]
+    """One line for each problem of the servers, the eval broker and Ray's head."""
+    return [*_server_problems(call), *_broker_problems(call), *_ray_problems(call)]
+
+
+def _ray_problems(call: Call) -> list[str]:
+    try:
+        found = call.client.get("/v1/ui/ray").data
+    except OrchError:  # a missing permission, or a server of an earlier release
+        return []
+    if not isinstance(found, dict) or "Problem" not in found:
+        return []
+    return [
+        "Ray's head does not respond, so crashed actors are not restarted; `orch agent` recovers by itself, "
+        "otherwise restart Ray on all hosts and run `orch up`"
+    ]
 
 
 def _broker_problems(call: Call) -> list[str]:

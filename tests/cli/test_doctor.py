@@ -7,9 +7,11 @@ import socket
 import socketserver
 import threading
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
+from orch.actors import ray_report
 from orch.cli.commands import doctor
 from tests.cli.conftest import Run
 from tests.support.cluster import local_cluster
@@ -55,6 +57,17 @@ async def test_a_lost_head_and_loopback_nodes_of_a_running_cluster_are_named(run
     assert "the head is lost" in ran.out and "ray start --head" not in ran.out
     assert "which get a loopback address" in ran.out
     assert ran.code == 1
+
+
+async def test_status_and_doctor_report_a_head_that_the_server_cannot_reach(run, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(doctor, "CHECKS", (doctor._cluster,))
+    async with local_cluster(tmp_path, nodes=1, http=True) as cluster:
+        for query, is_lost in ((lambda: None, False), (Mock(side_effect=ConnectionError), True)):
+            monkeypatch.setattr(ray_report, "REPORT", ray_report.HeadQuery(query))
+            status = await asyncio.to_thread(run, "status", "-address", cluster.address)
+            checked = await asyncio.to_thread(run, "doctor", "-address", cluster.address)
+            assert ["Ray's head does not respond" in text for text in (status.err, checked.out)] == [is_lost] * 2
+            assert (status.code, checked.code) == (0, is_lost)
 
 
 async def test_the_health_report_is_printed_while_a_server_is_down(run, tmp_path) -> None:
