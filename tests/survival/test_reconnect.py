@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -110,21 +110,25 @@ async def test_probes_overlap_and_an_older_failed_probe_does_not_undo_the_return
     await asyncio.wait([watch])
 
 
-async def test_a_reset_fails_only_the_calls_to_actors_that_have_stopped_responding(monkeypatch) -> None:
-    monkeypatch.setattr(transport, "_exchange", exchange := Mock())
+async def test_a_reset_fails_only_the_calls_to_servers_that_have_stopped_responding(monkeypatch) -> None:
+    monkeypatch.setattr(transport, "_exchange", Mock())
     monkeypatch.setattr(transport, "Reconnector", reconnector := Mock())
+    monkeypatch.setattr(transport, "open_envelope", bytes)
+    handle = Mock(**{"pulse.options.return_value.remote": AsyncMock(return_value=b"")})
     peers = transport.RayPeers(str)
-    peers._handles |= {"cut": "cut", "slow": "slow"}
-    with pytest.raises(Timeout):
-        await peers.call("cut", "ping", timeout=0.01)
-    exchange.reset_mock()
-    cut, slow = (asyncio.create_task(peers.call(name, "ping", timeout=60)) for name in ("cut", "slow"))
-    await until(lambda: exchange.call_count == 2)
+    calls = {"server-1": [], "server-2": [], "scheduler-1-1": []}
+    for name in (*calls, *calls, *calls):  # each timeout replaces the link
+        peers._handles[name] = handle
+        calls[name].append(asyncio.create_task(peers.call(name, "poll", timeout=60)))
+        with pytest.raises(Timeout):
+            await peers.call(name, "ping", timeout=0.01)
+    await peers.call("server-2", transport.LIVENESS_METHOD)
     (on_return,) = reconnector.call_args.args
     on_return()
-    with pytest.raises(Timeout, match="disconnected"):
-        await cut
-    assert slow.cancel()
+    for call in calls.pop("server-1"):
+        with pytest.raises(Timeout, match="disconnected"):
+            await call
+    assert [call.cancel() for others in calls.values() for call in others] == [True] * 6
 
 
 def start(net, host, *arguments):

@@ -143,10 +143,8 @@ class _Inbox:
 class Link:
     """The calls of one process to one actor."""
 
-    def __init__(self, send: Send, *, follows_failure: bool = False) -> None:
+    def __init__(self, send: Send) -> None:
         self._send = send
-        self.follows_failure = follows_failure
-        """Whether this link replaces a link that became unusable."""
         self._loop = asyncio.get_running_loop()
         self._id = os.urandom(12)
         self._calls: dict[int, asyncio.Future[bytes]] = {}

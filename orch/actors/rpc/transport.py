@@ -154,6 +154,8 @@ class RayPeers:
         self._greetings: set[asyncio.Task[None]] = set()
         self._head = ThreadPoolExecutor(HEAD_THREADS, "ray-head")
         self._links: dict[str, Link] = {}
+        self._stalled: dict[str, list[Link]] = {}
+        """The links, including replaced links, to each server that has not responded since a call timed out."""
         self._exit_check: asyncio.TimerHandle | None = None
         self._reconnector = Reconnector(self._fail_stalled_calls)
         self._head_probe: asyncio.Task[None] | None = None
@@ -168,6 +170,8 @@ class RayPeers:
             else:
                 response = await self._link(target, handle).call(method, payload, deadline=deadline)
         except TimeoutError as error:
+            if target.startswith("server-") and (link := self._links.get(target)) and not link.is_usable:
+                self._stalled.setdefault(target, [link])
             self._after_failure()
             raise Timeout(f"{target} did not respond to {method} within {timeout:g} s") from error
         except Exception as error:
@@ -180,6 +184,7 @@ class RayPeers:
                 self._links.pop(target, None)
             self._after_failure()
             raise Timeout(f"{target} disconnected during {method}; the outcome is unknown") from error
+        self._stalled.pop(target, None)
         return open_envelope(response)
 
     def _after_failure(self) -> None:
@@ -190,10 +195,11 @@ class RayPeers:
     def _fail_stalled_calls(self) -> None:
         """Let callers retry at once: Ray reports a reset only after it has waited for news of the actor's death.
 
-        Only Ray's head knows an actor's host, so this fails the calls to all actors that have stopped responding.
+        Only Ray's head knows an actor's host, so this covers all unresponsive servers. Other actors are left out,
+        because a healthy scheduler may have only a long poll open, whose failure counts as the scheduler's death.
         """
-        for link in self._links.values():
-            if link.follows_failure and not link.has_connected:
+        for links in self._stalled.values():
+            for link in links:
                 link.fail(ConnectionResetError("the stalled connection was reset"))
 
     async def _probe_head(self) -> None:
@@ -208,7 +214,9 @@ class RayPeers:
     def _link(self, target: str, handle: Any) -> Link:
         link = self._links.get(target)
         if link is None or not link.is_usable:
-            link = self._links[target] = Link(partial(_exchange, handle), follows_failure=link is not None)
+            link = self._links[target] = Link(partial(_exchange, handle))
+            if target in self._stalled:
+                self._stalled[target] = [*(old for old in self._stalled[target] if old.is_waiting), link]
         if self._exit_check is None:
             self._exit_check = asyncio.get_running_loop().call_later(EXIT_CHECK_SECONDS, self._check_for_exits)
         return link
