@@ -33,6 +33,7 @@ class Private(Enum):
     DELETE_KEY = "ray.experimental.internal_kv:_internal_kv_del"
     GROUP_SERVICE = "ray.core.generated.gcs_service_pb2_grpc:PlacementGroupInfoGcsServiceStub"
     GROUP_REQUEST = "ray.core.generated.gcs_service_pb2:CreatePlacementGroupRequest"
+    RESOURCE_USAGE = "ray._raylet:InnerGcsClient.get_all_resource_usage"
     ACTOR_RECORD = "ray.core.generated.gcs_pb2:ActorTableData"
     GROUP_RECORD = "ray.core.generated.gcs_pb2:PlacementGroupTableData"
     DASHBOARD_ADDRESS = "ray._private.services:get_webui_url_from_internal_kv"
@@ -178,6 +179,20 @@ def create_group(group_id: str, name: str, bundles: Sequence[Mapping[str, float]
         status = call(request, timeout=GCS_SECONDS, metadata=[("ray_cluster_id", client.cluster_id.hex())]).status
     if status.code:
         raise SystemFailure(f"Ray's head rejected the placement group {name}: {status.message}")
+
+
+def pending_requests() -> list[tuple[str, tuple[str, ...]]] | None:
+    """The resources that each queued kind of task or actor and each pending bundle asks for.
+
+    A bundle comes with the name of its placement group. Falls back to None.
+    """
+    client = find(Private.GCS_CLIENT)
+    if client is None or find(Private.RESOURCE_USAGE) is None:
+        return None
+    usage = client().get_all_resource_usage().resource_usage_data
+    queued = [("", tuple(demand.shape)) for demand in usage.resource_load_by_shape.resource_demands]
+    groups = usage.placement_group_load.placement_group_data
+    return queued + [(group.name, tuple(bundle.unit_resources)) for group in groups for bundle in group.bundles]
 
 
 def original_mask(resource: str) -> list[str]:

@@ -94,6 +94,18 @@ class Calls:
         groups.release_ids_of_dead_nodes()
         return record
 
+    def demanded(self) -> list[str]:
+        from orch.agent.ledger.groups import HostGroups
+
+        return sorted(HostGroups().demanded())
+
+    def ask_for_memory(self, is_wanted: bool) -> None:
+        """A placement group that stays pending."""
+        if is_wanted:
+            ray.util.placement_group([{"memory": 2.0**45}], name="large")
+        else:
+            ray.util.remove_placement_group(ray.util.get_placement_group("large"))
+
     def orch_actors(self) -> list[str]:
         return [actor["name"] for actor in ray.util.list_named_actors(all_namespaces=True)]
 

@@ -212,6 +212,7 @@ def test_nothing_is_reserved_twice_and_nothing_leaks(seed: int) -> None:
     assert {name for name, claim in host.waiting.items() if claim.is_movable} == set(usage.declined_allocs)
     for name in (*host.running, *host.waiting):
         host.stop(name)
+    host.ledger.demanded = {CPU, MEMORY, "GPU"}
     host.run(20)
     assert host.granted == {}
     assert set((host.ledger.ray_usage() or RayUsage()).device_ids) == host.cards(host.work)

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from orch.agent.ledger.core import Claim
-from orch.agent.ledger.layout import CPU, Slot
+from orch.agent.ledger.core import LINGER, MAX_DOUBLINGS, Claim
+from orch.agent.ledger.layout import CPU, MEMORY, Slot
 from tests.ledger.test_core import TOTALS, Host, gpus
 
 ALL_GPUS = gpus(0, 1, 2, 3).devices
@@ -27,6 +27,7 @@ def test_any_amount_takes_a_handful_of_groups_and_less_than_a_spare_block(cores:
             host.stop(str(used + 1))
         else:
             host.submit(str(used), Claim(cpu_mhz=1_000))
+        host.ledger.demanded = {CPU}
         for _ in range(12):
             host.run(0.25)
             assert cores - host.free(CPU) >= len(host.running) - 1
@@ -87,8 +88,30 @@ def test_the_single_blocks_of_release_0_2_0_stay_until_large_groups_replace_them
     assert (host.free(CPU), count(host, CPU), count(host, "GPU")) == (20, 3, 4)
 
 
-def test_a_job_removes_only_its_own_groups() -> None:
+def test_removals_become_rare_until_rays_own_work_waits() -> None:
     host, rng = Host(), random.Random(1)
+    removed = []
+    for _ in range(200):  # a job every quarter of an hour
+        host.submit("job", Claim(rng.randint(1, 35_000), rng.randint(1, 7_000), gpus(rng.randrange(4)).devices))
+        host.run(2.5)
+        assert "job" in host.running
+        host.stop("job")
+        host.now += 1_000
+        host.run(0.25)
+        removed.append(host.removed)
+    assert removed[-1] - removed[150] < 50 < removed[50] / 5, "less than one removal for each job"
+    assert len(host.granted) <= 14 and host.ledger.keeps_unused(host.now)
+    host.ledger.demanded, memory = {"GPU"}, host.free(MEMORY)
+    host.run(2.5)
+    assert (host.free("GPU"), host.free(MEMORY)) == (4, memory) != (4, 6_000)
+    host.now += LINGER * 2**MAX_DOUBLINGS
+    host.run(2.5)
+    assert host.free(MEMORY) == 6_000, "without any demand too, Ray gets everything back in the end"
+
+
+def test_while_rays_own_work_waits_a_job_leaves_only_the_records_of_its_groups() -> None:
+    host, rng = Host(), random.Random(1)
+    host.ledger.demanded = {CPU, MEMORY, "GPU"}
     for _ in range(50):
         before = host.removed
         host.submit("job", Claim(rng.randint(1, 35_000), rng.randint(1, 7_000), gpus(rng.randrange(4)).devices))
@@ -103,6 +126,7 @@ def test_a_job_removes_only_its_own_groups() -> None:
 )
 def test_a_job_that_keeps_running_or_waiting_removes_no_group(claim: Claim) -> None:
     host = Host()
+    host.ledger.demanded = {CPU, MEMORY, "GPU"}
     assert host.take("actor", "GPU", 1, host.work) and host.take("task", CPU, 10, host.work)
     host.submit("job", claim)
     host.run(30)

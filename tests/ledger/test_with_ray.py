@@ -29,7 +29,12 @@ def host(cluster: SharedHost) -> Iterator[SharedHost]:
     yield cluster
     for job in cluster.api.jobs():
         cluster.api.stop_job(job["ID"], purge=True)
+    cluster.user("start", "greedy", 100, 100)  # once many groups were removed, only waiting work frees unused groups
+    cluster.user("ask_for_memory", True)
+    eventually(lambda: cluster.user("demanded") == ["CPU", "GPU", "memory"], "the demand")
     cluster.wait_for_groups()
+    cluster.user("stop", "greedy")
+    cluster.user("ask_for_memory", False)
     cluster.user("end_quarantine")  # later scenarios run on reused IDs
     assert cluster.double_bookings() == []
 

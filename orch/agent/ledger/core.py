@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from math import ceil
 from typing import Final, final
@@ -15,7 +15,12 @@ from orch.model.node import RayUsage
 RESERVATION_TIMEOUT: Final = 3.0
 """How long an allocation waits for CPU or memory that Ray's work holds before it is declined."""
 LINGER: Final = 2.0
-"""Seconds for which a granted group is kept after it was last needed."""
+"""Seconds for which a granted group is kept after it was last needed, at least."""
+REMOVALS_PER_DOUBLING: Final = 32
+"""Ray's head keeps a record of a removed group for hours. Unless Ray's own work waits for a resource, the time for
+which its unused groups are kept therefore doubles again and again."""
+MAX_DOUBLINGS: Final = 11
+"""About an hour, because a program that polls `ray.available_resources()` creates no demand that orch could see."""
 NOTICE_AFTER: Final = 1.0
 FAIL_OPEN_AFTER: Final = 10.0
 """How long an allocation waits for CPU or memory when Ray does not respond. It never starts without its GPUs."""
@@ -56,6 +61,9 @@ class Ledger:
         self._declined: dict[str, None] = {}
         self._notes: dict[str, str] = {}
         self._is_failing_open = False
+        self._removals = 0
+        self.demanded: Set[str] = frozenset()
+        """The resources for which Ray's own work waits, anywhere in the cluster. The caller updates the set."""
 
     # --- allocations ---------------------------------------------------------------------------------------
 
@@ -146,23 +154,32 @@ class Ledger:
         for name, owner in owners.items():
             owner.observe(available.get(name, 0), now)
 
-    def plan(self, now: float, linger: float = LINGER) -> None:
+    def keeps_unused(self, now: float) -> bool:
+        """Whether `demanded` matters: a group is unused, and would be removed sooner if Ray's own work waited."""
+        is_unused = (group.is_granted and group.needed_at < now for group in self.groups().values())
+        return self._removals >= REMOVALS_PER_DOUBLING and any(is_unused)
+
+    def plan(self, now: float, linger: float | None = None) -> None:
         """Bring `groups` in line with the allocations."""
         if self.layout is None:
             return
-        used = self._used(claim for claim, _ in self._waiting.values())
+        if linger is None:
+            linger = LINGER * (1 << min(self._removals // REMOVALS_PER_DOUBLING, MAX_DOUBLINGS))
+        lingers = dict.fromkeys(self.demanded, min(linger, LINGER))
+        before, used = self.groups(), self._used(claim for claim, _ in self._waiting.values())
         for name, blocks in self._blocks.items():
-            blocks.plan(used[name], now, linger)
+            blocks.plan(used[name], now, lingers.get(name, linger))
         for name, cards in self._cards.items():
             wanted = self._to_hold(name, self._claims())
             wants_all = any(self._has_all_cards(name, claim) for claim in self._claims())
             is_in_use = bool(self._to_hold(name, self._running.values()))
-            cards.plan_whole(wanted, now, linger, wants_all=wants_all, is_in_use=is_in_use)
-            cards.plan(wanted, now, linger)
+            cards.plan_whole(wanted, now, lingers.get(name, linger), wants_all=wants_all, is_in_use=is_in_use)
+            cards.plan(wanted, now, lingers.get(name, linger))
         if self.layout.needs_anchor and self.has_work:
             self._anchor.setdefault(0, Group()).needed_at = now
         elif self._anchor and now - self._anchor[0].needed_at >= linger:
             self._anchor.clear()
+        self._removals += len(before.keys() - self.groups().keys())
 
     def wind_down(self, now: float) -> None:
         """The agent is stopping: keep only the groups that running allocations need."""

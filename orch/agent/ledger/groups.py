@@ -12,7 +12,7 @@ from typing import Any, Final, final
 from orch.actors import ray_internals
 from orch.actors.supervisor import PIN
 from orch.agent.ledger import free_ids
-from orch.agent.ledger.layout import ANCHOR, MEMORY, MIB, Slot, layout_of
+from orch.agent.ledger.layout import ACCELERATORS, ANCHOR, CPU, MEMORY, MIB, Slot, layout_of
 from orch.model.node import Node
 
 log: Final = logging.getLogger("orch.ledger")
@@ -174,6 +174,14 @@ class HostGroups:
         nodes = ray_internals.available_by_node()
         self.cluster_size = len(nodes)
         return {**nodes[self._node_id], MEMORY: nodes[self._node_id].get(MEMORY, 0) / MIB}
+
+    def demanded(self) -> set[str]:
+        """The resources for which anything in the cluster waits, except the nodes' own groups."""
+        requests = ray_internals.pending_requests()
+        if requests is None:
+            return {CPU, MEMORY, *ACCELERATORS}
+        others = (names for group, names in requests if group.startswith(DEMAND) or not group.startswith(PREFIX))
+        return {name for names in others for name in names}
 
     def actors(self) -> list[ray_internals.LiveActor]:
         """The actors on this node."""

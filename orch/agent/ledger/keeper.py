@@ -98,7 +98,7 @@ class Keeper:
         """The groups that may exist in Ray; False: the outcome of the last call is unknown."""
         self._identifying: dict[Slot, Callable[[], str | None]] = {}
         self._busy_at = self._changed_at = self._verified_at = time.monotonic()
-        self._observed_at = -inf
+        self._observed_at = self._demand_read_at = -inf
 
     # --- for the runtime and the agent ---------------------------------------------------------------------
 
@@ -207,6 +207,7 @@ class Keeper:
                 self._core.wind_down(now)
             else:
                 self._core.plan(now)
+            keeps_unused = self._core.keeps_unused(now)
             wanted, has_waiting = self._core.groups(), self._core.has_waiting
         for slot in self._in_ray.keys() - wanted.keys():
             self._in_ray[slot] = False
@@ -227,6 +228,10 @@ class Keeper:
         advanced = [self._advance(slot, group, layout, must_verify) for slot, group in wanted.items()]
         if now - self._observed_at >= (period / 2 if has_waiting else period):
             self._observe()
+        if not keeps_unused:
+            self._core.demanded = frozenset()
+        elif now - self._demand_read_at >= period:
+            self._demand_read_at, self._core.demanded = now, self._groups.demanded()
         if any(advanced):
             self._changed_at = time.monotonic()
             if not self._closing.is_set():
