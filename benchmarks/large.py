@@ -212,6 +212,7 @@ def collect(run: Run, others: Others) -> None:
     with others.during("collect"):
         run.clients[0].put("/v1/system/gc", {})
         _wait(lambda: not run.clients[0].get("/v1/jobs", prefix="held-").data)
+    time.sleep(15)  # the server compacts its log, and returns free pages
     memory("collected")
 
 

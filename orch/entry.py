@@ -73,6 +73,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
     from orch.agent.fast_failover import tie
     from orch.agent.host_watcher import watch_hosts
     from orch.agent.ray_launcher import RayLauncher
+    from orch.agent.reclaim import shrink_server
     from orch.agent.server import open_server
 
     importlib.import_module("orch.api.server.http")  # a server that waits for its directory is then ready to serve
@@ -90,6 +91,8 @@ def _open_server(settings: ServerSettings) -> Receiver:
         )
     )
     start_background(server)
+    shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
+    server.keep([asyncio.create_task(shrinking)])
     server.keep([api, keeper, *tie(server, ray.util.get_node_ip_address())])  # type: ignore[no-untyped-call]
     return server
 

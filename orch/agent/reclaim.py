@@ -1,4 +1,4 @@
-"""Frees the memory of the allocations that a node agent has removed.
+"""Frees the memory of the allocations that a node agent or a server has removed.
 
 An allocation's runner contains reference cycles and lives long, so only a full garbage collection frees the runner.
 With the actors' thresholds, Python would start a full collection after many thousands of allocations.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import gc
-from collections.abc import Callable, Set
+from collections.abc import Awaitable, Callable, Set
 from contextlib import suppress
 from typing import Final
 
@@ -17,6 +17,7 @@ from orch.platform import LINUX
 
 PERIOD: Final = 2.0
 MIN_REMOVED: Final = 100
+MANY_REMOVED: Final = 5_000
 GARBAGE_SHARE: Final = 0.25
 """Python's allocator rarely returns memory, so the process keeps the size of its peak, garbage included."""
 
@@ -32,6 +33,21 @@ async def reclaim(alloc_ids: Callable[[], Set[str]], period: float = PERIOD) -> 
             removed = 0
             gc.collect()
             _trim_heap()
+
+
+async def shrink_server(
+    count: Callable[[], int], compact_log: Callable[[], Awaitable[None]], period: float = PERIOD
+) -> None:
+    """Once most allocations are removed and their `count` no longer falls, drop their log entries and free pages."""
+    peak = now = count()
+    while True:
+        await asyncio.sleep(period)
+        before, now = now, count()
+        peak = max(peak, now)
+        if now >= before and peak - now >= max(MANY_REMOVED, now):
+            peak = now
+            await compact_log()
+            await asyncio.to_thread(_trim_heap)
 
 
 def _trim_heap() -> None:

@@ -4,7 +4,9 @@ import asyncio
 import gc
 import weakref
 
-from orch.agent.reclaim import MIN_REMOVED, reclaim
+import pytest
+
+from orch.agent.reclaim import MIN_REMOVED, reclaim, shrink_server
 from tests.support.cluster import until
 
 
@@ -26,3 +28,14 @@ async def test_removed_runners_are_freed() -> None:
     finally:
         task.cancel()
         gc.enable()
+
+
+async def test_a_server_compacts_its_log_once_after_a_large_collection():
+    counts, compacted_at = [0, 90_000, 80_000, 80_000, 30_000, 100, 100, 0, 0], []
+
+    async def compact():
+        compacted_at.append(list(counts))
+
+    with pytest.raises(IndexError):
+        await shrink_server(lambda: counts.pop(0), compact, period=0)
+    assert compacted_at == [[0, 0]]

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from orch.actors.consensus.large_entries import read_command
 from orch.actors.consensus.raft_metrics import RaftMetrics
@@ -378,7 +378,7 @@ class Replica:
         else:
             self.telemetry.since("nomad.raft.commitTime", offered)
         began, cpu = time.perf_counter(), time.thread_time()
-        events: Iterable[Event] = ()
+        events: Iterable[Any] = ()
         rejection: UserError | None = None
         if entry.kind is EntryKind.NORMAL and entry.data:
             if command is None:
