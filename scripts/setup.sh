@@ -78,6 +78,22 @@ install_prometheus() {
     rm -rf "$download"
 }
 
+pip_install() {
+    # Byte code is written at install time, whatever the environment says: without it every start is slow.
+    env -u PYTHONDONTWRITEBYTECODE .venv/bin/python -m pip install --quiet --disable-pip-version-check "$@"
+}
+
+install_locked_packages() {
+    # uv downloads and compiles in parallel, but does not read pip's configuration, which may name the only mirror.
+    sed -n '/^uv==/,/[^\\]$/p' requirements.lock >.venv/uv-requirement.txt
+    pip_install --require-hashes --requirement .venv/uv-requirement.txt
+    if ! UV_SYSTEM_CERTS=1 .venv/bin/uv pip install --quiet --python .venv/bin/python --no-cache --compile-bytecode \
+        --require-hashes --requirement requirements.lock; then
+        say "uv could not install the packages: trying pip"
+        pip_install --require-hashes --requirement requirements.lock
+    fi
+}
+
 tier=${1:-}
 if [ "${1:-}" = --extended ]; then
     install_packages "debootstrap debootstrap
@@ -130,11 +146,8 @@ fi
 wanted=$(cat requirements.lock pyproject.toml | sha256sum | cut -d' ' -f1)
 if [ "$(cat .venv/orch-installed 2>/dev/null)" != "$wanted" ]; then
     say "installing Python packages (Ray is large: a minute or two)"
-    # Byte code is written at install time, whatever the environment says: without it every start is slow.
-    env -u PYTHONDONTWRITEBYTECODE .venv/bin/python -m pip install --quiet --disable-pip-version-check \
-        --require-hashes -r requirements.lock
-    env -u PYTHONDONTWRITEBYTECODE .venv/bin/python -m pip install --quiet --disable-pip-version-check \
-        --no-deps --no-build-isolation --editable .
+    install_locked_packages
+    pip_install --no-deps --no-build-isolation --editable .
     echo "$wanted" >.venv/orch-installed
 fi
 if [ "${1:-}" = --test ]; then
