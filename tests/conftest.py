@@ -9,6 +9,8 @@ import signal
 import pytest
 from hypothesis import HealthCheck, settings
 
+from orch.storage.wal import WriteAheadLog
+from tests.support import wait
 from tests.support.metadata import serve_no_cloud
 from tests.support.ports import refusing_address
 
@@ -34,6 +36,9 @@ if os.name == "posix" and signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
 gc.set_threshold(50_000, 20, 20)  # as in orch's own processes
+wait.max_backoff = 0.05  # many conditions send a request, and take CPU time from the work that they wait for
+# A server reads a whole log segment when it starts. Servers in other processes keep the real segment size.
+WriteAheadLog.__init__.__kwdefaults__["segment_bytes"] = 4 << 20
 
 _SHARED_LANES = {
     "ray": (

@@ -37,7 +37,10 @@ def test_an_invalid_public_key_is_rejected(key: bytes) -> None:
 
 
 @pytest.mark.slow
-async def test_a_node_with_a_data_directory_of_the_first_release_gets_its_variables(tmp_path: Path) -> None:
+async def test_a_node_with_a_data_directory_of_the_first_release_gets_its_variables(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("orch.runtime.csi.volumes.UNMOUNT_TIMEOUT", 0.0)  # the fixture's CSI plugin never returns
     released = Path(__file__).parents[1] / "compat/v1"
     unpack(released / "node.tar.zst", tmp_path / "n1")
     template = {"EmbeddedTmpl": '{{with nomadVar "nomad/jobs"}}{{.k}}{{end}}', "DestPath": "local/k"}

@@ -29,6 +29,12 @@ def fixtures(request):
     return request.param
 
 
+@pytest.fixture(autouse=True)
+def no_unmount_retries(monkeypatch):
+    """A fixture's node has a volume whose CSI plugin never returns, and its shutdown would wait for that plugin."""
+    monkeypatch.setattr("orch.runtime.csi.volumes.UNMOUNT_TIMEOUT", 0.0)
+
+
 @pytest.fixture
 def expected(fixtures):
     return read_expected(fixtures)

@@ -86,7 +86,13 @@ def test_packages_are_installed_once_and_a_failed_install_reports_why(remote, tm
         wheel.writestr("tiny-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
         wheel.writestr("tiny-1.0.dist-info/RECORD", "")
     offline = {"working_dir": tmp_path, "env": {"UV_FIND_LINKS": ".", "UV_OFFLINE": "1"}}
-    response = remote(lambda: __import__("tiny").ANSWER).options(pip=["tiny"], **offline)
+
+    def read_constant():
+        import tiny  # with `__import__`, every module of this repository would be uploaded
+
+        return tiny.ANSWER
+
+    response = remote(read_constant).options(pip=["tiny"], **offline)
     for installs in (True, False):
         run = response.submit()
         assert run.result(TIMEOUT) == 42

@@ -30,6 +30,8 @@ QUICK = {
     },
 }  # fmt: skip
 """Planted bugs, with options under which a few runs find them; `orch sim -mutants` measures all, with any options."""
+FIRST_SEEDS = {"consistent reads skip the read barrier": 5}
+"""Starting seeds for mutants that the earlier seeds do not find."""
 TRACE = "from orch.sim.worlds import CLUSTER as C; print(C.run(C.draw({}), None).trace)"
 
 
@@ -58,7 +60,7 @@ def test_cluster_invariants_hold_for_seeds_of_this_commit() -> None:
 @pytest.mark.parametrize("mutant", [m for m in CLUSTER_MUTANTS if m.name in QUICK], ids=lambda mutant: mutant.name)
 def test_quick_injected_bug_is_found(mutant: Mutant) -> None:
     aimed = replace(CLUSTER, draw=lambda seed: replace(CLUSTER.draw(seed), **QUICK[mutant.name]))
-    assert hunt(aimed, range(30), mutant=mutant).seed is not None
+    assert hunt(aimed, range(FIRST_SEEDS.get(mutant.name, 0), 30), mutant=mutant).seed is not None
 
 
 @pytest.mark.slow

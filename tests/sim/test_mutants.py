@@ -25,6 +25,15 @@ FIRST_SEEDS = {
     "old heartbeat replies confirm new reads (R12)": 5_900,
     "membership changes before own entry (R16)": 480,
     "campaigns with old members (R17)": 2_050,
+    "deposed leader cuts its log (R2)": 176,
+    "snapshot cuts a longer log (R5)": 299,
+    "snapshot keeps a conflicting tail (R5)": 96,
+    "learners count (R15)": 88,
+    "membership changes overlap (R18)": 96,
+    "joint membership is never left (R18)": 96,
+    "joint commits ignore outgoing voters": 88,
+    "joint elections ignore outgoing voters": 96,
+    "commit index is saved before its entries": 46,
 }
 """Starting seeds for mutants that show only under rarely drawn options, such as a very slow network."""
 

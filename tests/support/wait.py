@@ -10,16 +10,19 @@ T = TypeVar("T")
 
 TIMEOUT = 120.0
 """Timeout in seconds for steps that should take about one second; generous, so that a busy machine fails no test."""
+max_backoff = 0.0
+"""Seconds up to which a long wait extends its polling interval. Only tests set this, since benchmarks time waits."""
 
 
 def wait_until(
     condition: Callable[[], T], what: str = "the condition", timeout: float = TIMEOUT, interval: float = 0.005
 ) -> T:
     """Poll until `condition` returns a truthy value, and return that value; fail after `timeout` seconds."""
-    deadline = time.monotonic() + timeout
+    started = time.monotonic()
     while True:
         value = condition()
         if value:
             return value
-        assert time.monotonic() < deadline, f"waited {timeout} s in vain for {what}"
-        time.sleep(interval)
+        elapsed = time.monotonic() - started
+        assert elapsed < timeout, f"waited {timeout} s in vain for {what}"
+        time.sleep(max(interval, min(elapsed / 10, max_backoff)))
