@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh              static checks, the manual, the fast tests and the slow tests
 #   scripts/test.sh --fast       without the slow tests, which need Ray, docker or other daemons
-#   scripts/test.sh --extended   only the extended tests: a qemu guest, wine, peers, torch, long runs and new simulation seeds
+#   scripts/test.sh --extended   only the extended tests: a qemu guest, wine, peers, torch, long runs, whole grids and new simulation seeds
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tier=${1:-}
@@ -36,9 +36,9 @@ pytest -m "not slow and not extended" -n 2 --junitxml=.venv/fast-tests.xml
 # These start three whole hosts, which need both cores: beside other tests, `orch up` takes minutes.
 alone=(tests/cluster/test_readme.py tests/campaign/test_runs.py)
 
-# Slow tests wait about half of their time, so two cores serve four workers; tests/conftest.py defines their lanes.
+# Slow tests wait for much of their time, so two cores serve five workers; tests/conftest.py defines their lanes.
 # A line for each slow test, so that a run that hangs or fails says where; a broken machine ends the run early.
-[ "$tier" = --fast ] || pytest -m "slow and not extended" -n 4 --dist loadgroup --no-loadscope-reorder \
+[ "$tier" = --fast ] || pytest -m "slow and not extended" -n 5 --dist loadgroup --no-loadscope-reorder \
     "${alone[@]/#/--ignore=}" --verbose --verbose --durations=20 --maxfail=10 --junitxml=.venv/slow-tests.xml
 wait $static_checks
 [ "$tier" = --fast ] || pytest -m "not extended" "${alone[@]}" --verbose --verbose --durations=3

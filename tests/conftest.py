@@ -45,10 +45,16 @@ _SHARED_LANES = {
         "tests/actors/rpc/test_on_ray.py", "tests/campaign/", "tests/cluster/", "tests/ledger/", "tests/survival/",
         "tests/test_ray_tls.py", "tests/test_tls.py",
     ),
-    "docker": ("tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/"),
+    "docker": (
+        "tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
+        "tests/runtime/csi/", "tests/runtime/networking/", "tests/runtime/test_",
+    ),
 }  # fmt: skip
 """The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""
-_FIRST_LANES = ("ray", "docker", "metrics", "sim", "sdk", "api", "vectors", "ui", "actors", "cli", "compat")
+_FIRST_LANES = (
+    "ray", "docker", "metrics", "sim", "sdk", "vectors", "api", "ui", "actors", "runtime", "cli", "manual",
+    "federation", "multiregion", "scenarios", "history",
+)  # fmt: skip
 """The long lanes start first, so that the run does not end with one busy worker.
 
 `metrics` and `sim` patch orch's classes, so they get workers in which no session's cluster runs yet.
