@@ -17,7 +17,6 @@ schemathesis = pytest.importorskip("schemathesis", reason="the tests' extra pack
 
 pytestmark = pytest.mark.slow
 
-EXAMPLES: Final = 6
 ENDLESS: Final = ("/v1/event/stream", "/v1/agent/monitor", "/v1/client/fs/{verb}/{alloc_id}")
 """Streaming endpoints, which have no complete response to validate."""
 LEFT_ALONE: Final = (
@@ -45,7 +44,7 @@ JOB: Final[Mapping[str, Any]] = {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def client() -> Iterator[Client]:
     with plain_cluster() as address:
         yield Client(address)
@@ -75,7 +74,8 @@ def _runs(client: Client) -> bool:
 
 
 @pytest.mark.timeout(240)
-def test_responses_conform_to_the_openapi_document(client: Client) -> None:
+@pytest.mark.parametrize("examples", [2, pytest.param(6, marks=pytest.mark.extended)])
+def test_responses_conform_to_the_openapi_document(client: Client, examples: int) -> None:
     known = _known(client)
     schema = schemathesis.openapi.from_url(f"{client.address}/v1/openapi.json")
     checks = [
@@ -90,20 +90,20 @@ def test_responses_conform_to_the_openapi_document(client: Client) -> None:
             continue
         played += 1
         try:
-            _play(operation, known, checks)
+            _play(operation, known, checks, examples)
         except (Exception, ExceptionGroup) as error:
             wrong.append(f"{operation.label}: {str(error)[:600]} {getattr(error, 'exceptions', '')!r:.600}")
     assert played > 80
     assert not wrong, "\n\n".join(wrong)
 
 
-def _play(operation: Any, known: Mapping[str, str], checks: list[Any]) -> None:
+def _play(operation: Any, known: Mapping[str, str], checks: list[Any], examples: int) -> None:
     """Call the operation once with existing IDs, then with generated input."""
     says = "content" in operation.definition.raw["responses"]["200"]
 
     @settings(
         phases=[Phase.generate],
-        max_examples=EXAMPLES,
+        max_examples=examples,
         deadline=None,
         database=None,
         derandomize=True,

@@ -104,7 +104,7 @@ def drained(seed: int, *, is_checked: bool) -> VirtualCluster:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.extended)])
 def test_jobs_start_at_the_same_times_without_vacancies(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     ids = (f"{number:036}" for number in count())  # IDs break ties, and would depend on the number of evaluations
     monkeypatch.setattr(placing, "many_ids", lambda seed: ids)

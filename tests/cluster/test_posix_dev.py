@@ -20,7 +20,7 @@ from tests.platform.support import without_linux
 from tests.support.ports import free_port
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 ORCH = str(Path(sys.executable).with_name("orch"))
 TIMEOUT = 180

@@ -67,6 +67,12 @@ def api(hosts: Hosts, path: str, host: str = "a") -> Any:
     return json.loads(hosts.run(host, f"orch operator api {path}"))
 
 
+def test_the_readme_gives_a_cluster_that_runs_the_tutorial(hosts: Hosts) -> None:
+    check_pools_and_examples(hosts)
+    check_tutorial(hosts)
+
+
+@pytest.mark.extended
 def test_the_readme_gives_a_cluster_that_can_be_reconfigured(hosts: Hosts) -> None:
     check_pools_and_examples(hosts)
     check_tutorial(hosts)

@@ -53,9 +53,12 @@ INSIDE: Final[dict[str, tuple[dict[str, Any], str, str]]] = {
     "tty": ({"tty": True}, "test -t 1 && echo terminal", "terminal"),
 }
 """The config keys, a script, and its expected output."""
+SAMPLE: Final = ("ulimit", "dns_servers", "readonly_rootfs")
 
 
-@pytest.mark.parametrize("key", INSIDE)
+@pytest.mark.parametrize(
+    "key", [pytest.param(key, marks=() if key in SAMPLE else pytest.mark.extended) for key in INSIDE]
+)
 def test_a_key_takes_effect_in_the_container(
     engine: Engine, supervisors: Supervisors, tmp_path: Path, key: str
 ) -> None:

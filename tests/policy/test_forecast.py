@@ -59,7 +59,7 @@ def busy(seed: int) -> VirtualCluster:
 
 @pytest.mark.parametrize("change", ["nothing", "nodes", "quota"])
 @pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.extended) for seed in (*range(2, 8), 24, 102))]
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.extended) for seed in (*range(1, 8), 24, 102))]
 )
 def test_with_exact_run_times_the_forecast_is_what_happens(seed: int, change: str) -> None:
     cluster = busy(seed)

@@ -146,6 +146,7 @@ def test_only_a_jobs_own_tasks_write_its_results(running, remote):
         client.put("/v1/blob/part-.tmp", b"x", job="new")
 
 
+@pytest.mark.extended
 def test_a_map_of_1000_returns_every_result_across_the_loss_of_the_leader(running, remote, capsys):
     run = remote(lambda number: number * number).map(range(1000), max_parallel=4)
     wait_until(lambda: run.progress().succeeded > 50, "first results")

@@ -87,6 +87,7 @@ def test_an_edited_package_and_another_index_are_installed_again(running, start,
         assert any(line.startswith("installing") for line in job.logs(stderr=True)) == installs
 
 
+@pytest.mark.extended
 def test_a_command_runs_in_a_locked_project_with_the_src_layout(running, tmp_path):
     wheel(tmp_path / "wheels", "V = 'locked'")
     write(tmp_path, {"uv.toml": 'no-index = true\nfind-links = ["wheels"]\n', "m.py": "import own; print(own.V)"})
@@ -377,6 +378,7 @@ def test_a_function_has_the_same_settings_and_returns_the_value_of_rank_0(runnin
     assert (volume / "1").read_text() == "secret"
 
 
+@pytest.mark.extended
 def test_a_private_ray_has_what_was_allocated_and_leaves_no_process(running, start):
     code = """
         import os, ray
@@ -422,6 +424,7 @@ def test_the_python_driver_installs_requirements_and_projects_and_starts_ray(run
     assert [list(job.logs(name)) for name in programs] == [["project"], ["project"], ["1.0"]]
 
 
+@pytest.mark.extended
 def test_a_private_ray_names_a_missing_ray_and_both_of_two_versions(start, tmp_path):
     write(tmp_path, {"rank1/ray-0.1.dist-info/METADATA": "Metadata-Version: 2.1\nName: ray\nVersion: 0.1\n"})
     job = start("pass", ray=True, nodes=2, memory=2000, env={"PYTHONPATH": "rank${NOMAD_ALLOC_INDEX}"})

@@ -26,8 +26,9 @@ def test_a_second_submission_may_cross_a_stop(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_the_invariants_hold() -> None:
-    assert hunt(REGIONS, range(40)).violation == ""
+@pytest.mark.parametrize("seeds", [8, pytest.param(40, marks=pytest.mark.extended)])
+def test_the_invariants_hold(seeds: int) -> None:
+    assert hunt(REGIONS, range(seeds)).violation == ""
 
 
 @pytest.mark.slow

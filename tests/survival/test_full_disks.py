@@ -15,7 +15,7 @@ from tests.support.ray_cluster import worker_of
 from tests.support.wait import wait_until
 from tests.support.writes import Writers, check_writes
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 
 DISK = 400
 """In MiB: four log segments, including the spare segment, and space for the state."""
@@ -50,7 +50,6 @@ def reads(client: Client) -> bool:
         return False
 
 
-@pytest.mark.extended
 def test_the_address_of_a_server_with_a_full_disk_still_serves_current_data(group: Group) -> None:
     first = wait_until(group.leader, "a leader", timeout=60)
     behind = first % len(HOSTS) + 1

@@ -157,10 +157,11 @@ def test_a_concurrently_released_lease_does_not_break_the_lookup(
     assert networks._leased("running") == "172.26.64.3"
 
 
-def test_many_networks_are_created_and_removed_concurrently(node: TestNode) -> None:
+@pytest.mark.parametrize("count", [15, pytest.param(60, marks=pytest.mark.extended)])
+def test_many_networks_are_created_and_removed_concurrently(node: TestNode, count: int) -> None:
     hosts = Path("/proc/self/ns/net").readlink()
     short = job({"script": f"readlink /proc/self/ns/net | grep -vF '{hosts}'"}, type="batch", Networks=NETWORK)
-    allocs = [node.submit(short) for _ in range(60)]
+    allocs = [node.submit(short) for _ in range(count)]
     for alloc in allocs:
         assert not node.wait(alloc, "complete").task_states["main"].failed, "the task ran in the host's network"
     wait_until(lambda: not any(map(traces, allocs)), "everything to be removed")

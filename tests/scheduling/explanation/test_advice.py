@@ -94,7 +94,11 @@ def _random_case(seed: int) -> Case:
     return Case(limits, others, size())
 
 
-@pytest.mark.parametrize("seeds", [range(start, start + 20) for start in range(0, 100, 20)], ids=str)
+@pytest.mark.parametrize(
+    "seeds",
+    [range(20), *(pytest.param(range(start, start + 20), marks=pytest.mark.extended) for start in range(20, 100, 20))],
+    ids=str,
+)
 def test_a_job_is_placed_after_its_advice_is_followed(seeds: range) -> None:
     followed = Counter[str]()
     for seed in seeds:
