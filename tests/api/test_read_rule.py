@@ -22,11 +22,6 @@ from tests.support.secured import Secured, job_of, secured, shell_task
 
 Seen = dict[tuple[str, str], list[str]]
 """By token name and marker name: the requests whose responses had the marker."""
-CLOSEST_TOKENS = {
-    MANAGEMENT, "anonymous", "outsider", "deny", "plan-job", "submit-job", "csi-list-volume", "csi-write-volume",
-    "variables-list", "variables-write", "variables-destroy", "node-read",
-}.union(*READERS.values())  # fmt: skip
-"""The tokens that may see a marker, that list or write an object with a marker, or that may see nothing."""
 
 
 async def _walk(api: Secured, name: str, token: str, values: Mapping[str, str], *, into: Seen) -> None:
@@ -62,18 +57,15 @@ async def _listen(api: Secured, token: str) -> asyncio.Task[bytes]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("walkers", ["closest", pytest.param("all", marks=pytest.mark.extended)])
-async def test_each_single_capability_sees_only_its_own_markers_on_every_route(tmp_path: Path, walkers: str) -> None:
+async def test_each_single_capability_sees_only_its_own_markers_on_every_route(tmp_path: Path) -> None:
     async with secured(tmp_path, nodes=1) as api:
         tokens = {MANAGEMENT: api.root, "anonymous": "", "outsider": await api.secret("outsider", markers.outsider())}
         tokens |= {name: await api.secret(name, rules) for name, rules in markers.single_capabilities()}
         streams = {name: await _listen(api, token) for name, token in tokens.items()}
         values = await markers.plant_once(api)
         seen: Seen = defaultdict(list)
-        assert tokens.keys() >= CLOSEST_TOKENS
         for name, token in tokens.items():
-            if walkers == "all" or name in CLOSEST_TOKENS:
-                await _walk(api, name, token, values, into=seen)
+            await _walk(api, name, token, values, into=seen)
         hub = hub_of(api.cluster.server)
         await until(lambda: hub.published == hub.newest)
         hub.close()

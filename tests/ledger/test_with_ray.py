@@ -125,6 +125,7 @@ def test_a_task_can_be_a_ray_driver(host: SharedHost) -> None:
         assert host.allocs(name, "complete"), host.events(name)
 
 
+@pytest.mark.extended
 def test_reservations_survive_orch_down_and_are_reacquired_after_the_loss_of_ray(host: SharedHost) -> None:
     host.submit("one", 1)
     assert host.running("one") == ["GPU-0"]
@@ -216,6 +217,7 @@ def churn(host: SharedHost, seed: int, steps: int, kill_every: int) -> None:
     assert steps < 100 or min(started.values()) > steps // 100
 
 
+@pytest.mark.extended
 def test_random_starts_stops_and_kills(host: SharedHost) -> None:
     churn(host, seed=1, steps=20, kill_every=8)
 
