@@ -27,6 +27,8 @@ class Private(Enum):
     ACTORS = "ray._private.state:actors"
     GCS_ACCESSOR = "ray._private.state:state._connect_and_get_accessor"
     GCS_CLIENT = "ray.experimental.internal_kv:internal_kv_get_gcs_client"
+    CONSTANTS = "ray._private:ray_constants"
+    IS_MULTI_HOST = "ray._private.ray_constants:ENABLE_RAY_CLUSTER"
     GCS_CHANNEL = "ray._private.gcs_utils:create_gcs_channel"
     PUT_KEY = "ray.experimental.internal_kv:_internal_kv_put"
     LIST_KEYS = "ray.experimental.internal_kv:_internal_kv_list"
@@ -193,6 +195,15 @@ def pending_requests() -> list[tuple[str, tuple[str, ...]]] | None:
     queued = [("", tuple(demand.shape)) for demand in usage.resource_load_by_shape.resource_demands]
     groups = usage.placement_group_load.placement_group_data
     return queued + [(group.name, tuple(bundle.unit_resources)) for group in groups for bundle in group.bundles]
+
+
+def stay_on_loopback() -> None:
+    """Make the Ray that this process starts listen on loopback. Raises: SystemFailure.
+
+    Ray reads the environment variable for this when it is imported, which the user's program may already have done.
+    """
+    require(Private.IS_MULTI_HOST)
+    require(Private.CONSTANTS).ENABLE_RAY_CLUSTER = False
 
 
 def original_mask(resource: str) -> list[str]:

@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from orch.actors.ray_internals import stay_on_loopback
 from orch.actors.rpc.transport import RAY_NAMESPACE
 from orch.actors.supervisor import USER_HOME
 from orch.agent.ray_daemons import LogForwarder, fewer_daemons, without_ctrl_break
@@ -87,6 +88,7 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mappi
     """
     import ray
 
+    stay_on_loopback()
     logs, variables = LogForwarder(), {**variables, **private_home(directory), **_QUICK_START}
     ports = ExitStack()
     try:

@@ -1,0 +1,30 @@
+"""A development cluster stays private in a program that has already imported Ray."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+PROGRAM = """
+import ray, grpc, ipaddress, psutil, pytest
+from ray.core.generated import gcs_service_pb2 as messages, gcs_service_pb2_grpc as services
+from orch import cluster
+from orch.agent.settings import ClusterSettings
+from tests.support.ports import free_port
+
+with cluster.dev(ClusterSettings(http_port=free_port())):
+    own = [psutil.Process(), *psutil.Process().children(recursive=True)]
+    pids = {process.pid for process in own}
+    hosts = {one.laddr.ip for one in psutil.net_connections() if one.pid in pids and one.status == "LISTEN"}
+    assert hosts and all(ipaddress.ip_address(host.removeprefix("::ffff:")).is_loopback for host in hosts), hosts
+    channel = grpc.insecure_channel(ray.get_runtime_context().gcs_address, [("grpc.enable_http_proxy", 0)])
+    with channel, pytest.raises(grpc.RpcError, match="UNAUTHENTICATED"):
+        services.NodeInfoGcsServiceStub(channel).GetClusterId(messages.GetClusterIdRequest(), timeout=60)
+"""
+
+
+@pytest.mark.slow
+def test_ray_listens_on_loopback_and_needs_its_token(pytestconfig):
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("RAY_")}
+    subprocess.run([sys.executable, "-c", PROGRAM], cwd=pytestconfig.rootpath, env=environment, check=True)
