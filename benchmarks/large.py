@@ -110,10 +110,9 @@ def fill(run: Run, others: Others, allocs: int, kind: str) -> None:
                 for number in range(first, min(first + 100, allocs // COUNT))
             }
             placed.wait(sent)
-    began = time.monotonic()
-    while started_allocations(run) < allocs - there * COUNT and time.monotonic() < began + TIMEOUT:
-        time.sleep(0.5)
-    report("fill.reported", time.monotonic() - began, "s")
+        with others.during("fill.reported", first=first * COUNT):
+            goal = (first + len(sent) - there) * COUNT
+            _wait(lambda goal=goal: started_allocations(run) >= goal)
 
 
 def _held(number: int, kind: str) -> dict[str, Any]:
@@ -202,12 +201,14 @@ def server(run: Run, others: Others) -> None:
 
 
 def collect(run: Run, others: Others) -> None:
-    """Stop all filler jobs and garbage-collect them."""
-    with others.during("stop"):
-        for row in run.clients[0].get("/v1/jobs", prefix="held-").data:
-            run.clients[0].delete(f"/v1/job/{row['ID']}")
-    with others.during("stop.reported"):
-        _wait(lambda: _running(run) == 0)
+    """Stop all filler jobs, a hundred at a time, and garbage-collect them."""
+    rows = run.clients[0].get("/v1/jobs", prefix="held-").data
+    while rows:
+        batch, rows = rows[:100], rows[100:]
+        with others.during("stop", left=len(rows) * COUNT):
+            for row in batch:
+                run.clients[0].delete(f"/v1/job/{row['ID']}")
+            _wait(lambda rows=rows: _running(run) <= len(rows) * COUNT)
     memory("stopped")
     with others.during("collect"):
         run.clients[0].put("/v1/system/gc", {})

@@ -16,6 +16,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any, final
 
+os.environ.setdefault("ORCH_CLOUD_METADATA_URL", "off")  # for every node that a benchmark starts
+
 
 def argument_parser(description: str | None, **sizes: int) -> argparse.ArgumentParser:
     """A parser with an integer flag for each of `sizes`, whose values are the defaults."""

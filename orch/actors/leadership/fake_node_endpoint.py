@@ -14,7 +14,8 @@ from orch.model.blocks import to_blocks
 from orch.model.errors import NoLeader, OrchError, SystemFailure
 
 MAX_NODES: Final = 1_000
-"""Maximum nodes in one response. The rest follow in the next response."""
+MAX_ALLOCS: Final = 10_000
+"""The limits of the nodes in one response, and of their allocations. The rest follow in the next response."""
 
 
 @final
@@ -128,8 +129,11 @@ class FakeNodeEndpoint:
         """Add the changes for the agent's nodes, up to the size limit."""
         if not agent.open:
             return response
+        room = MAX_ALLOCS
         for node_id in list(agent.open)[:MAX_NODES]:
             agent.sent[node_id] = agent.open.pop(node_id)
+            if (room := room - self._endpoint.alloc_count(node_id)) <= 0:
+                break
         work = self._endpoint.changes(agent.sent)
         agent.sent_index = work.index
         return replace(response, work=replace(work, allocs=()), allocs=to_blocks(work.allocs))

@@ -242,6 +242,10 @@ class NodeEndpoint:
         snapshot = self._replica.store.snapshot()
         return snapshot.index if self._successors.resume(snapshot, node_id) else snapshot.node_allocs_index(node_id)
 
+    def alloc_count(self, node_id: str) -> int:
+        """How many allocations `changes` reads for the node."""
+        return len(self._replica.store.snapshot().allocs_by_node(node_id))
+
     def changes(self, known: Mapping[str, int]) -> NodeAllocs:
         """The allocations of several nodes that the servers changed after each node's index in `known`."""
         snapshot = self._replica.store.snapshot()
