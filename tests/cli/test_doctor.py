@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from orch.actors import ray_report
+from orch.agent.stored import remember_data_dir
 from orch.cli.commands import doctor
 from tests.cli.conftest import Run
 from tests.support.cluster import local_cluster
@@ -77,3 +78,10 @@ async def test_the_health_report_is_printed_while_a_server_is_down(run, tmp_path
         ran = await asyncio.to_thread(wait_until, lambda: (one := health()).code and one, "an unhealthy server")
     assert (ran.code, ran.err) == (1, "")
     assert ran.out.startswith("Healthy: false\nFailureTolerance: 0")
+
+
+def test_the_data_directory_that_the_host_used_last_is_checked(run, tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    remember_data_dir("a", str(tmp_path))
+    assert f"are free at {tmp_path}\n" in run("doctor").out
+    assert "are free at /\n" in run("doctor", "-data-dir", "/").out

@@ -51,7 +51,12 @@ class Finding(NamedTuple):
 
 @command(
     "[options]",
-    option("data-dir", "Data directory to check on this machine.", DEFAULT_DATA_DIR, "path"),
+    option(
+        "data-dir",
+        "Data directory to check, in place of the directory that this host used last.",
+        DEFAULT_DATA_DIR,
+        "path",
+    ),
     option("ray-address", "Address of the Ray head. Overrides RAY_ADDRESS.", value="address"),
     switch("gpu", "Also run a short batch job with each driver to check that tasks can use an NVIDIA GPU."),
     option("gpu-image", "Container image for the GPU check; it needs python3.", value="image", needs="gpu"),
@@ -181,7 +186,10 @@ def _clock(call: Call) -> Iterator[Finding]:
 
 
 def _disk(call: Call) -> Iterator[Finding]:
-    directory = Path(call.text("data-dir"))
+    from orch.agent.stored import remembered_data_dir
+
+    remembered = "" if call.has("data-dir") else remembered_data_dir("")
+    directory = Path(remembered or call.text("data-dir"))
     there = next(one for one in (directory, *directory.absolute().parents) if one.exists())
     free = shutil.disk_usage(there).free
     if not os.access(there, os.W_OK):
