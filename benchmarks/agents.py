@@ -4,7 +4,7 @@
 
 The cluster is measured with `--few` hosts and with `--hosts`, and the difference is divided by the added hosts. An idle
 host runs no task. A busy host runs one `/bin/true` every `--period` seconds, each as a job of its own. The ledger is
-on. A host needs about 400 MiB. Each figure is one JSON line.
+on. Two cores are too few for 40 hosts. Each figure is one JSON line.
 """
 
 from __future__ import annotations
