@@ -30,6 +30,7 @@ from orch.model.command import Event
 from orch.model.errors import NoLeader, OrchError, SystemFailure
 from orch.model.evaluation import Evaluation, Plan, PlanResult
 from orch.state.quota_admission import QuotaAdmission
+from orch.state.snapshot import Snapshot
 
 log: Final = logging.getLogger("orch.leader")
 
@@ -181,8 +182,8 @@ class PlanApplier:
             telemetry.count("nomad.nomad.plan.node_rejected", len(result.rejected_nodes))
             if result.rejected_nodes:
                 telemetry.count("nomad.orch.plan.conflicts")
-            if not self._quotas.admits(plan.namespace, result, snapshot):
-                self._reject_for_quota(response, snapshot.index)
+            if _is_of_purged_job(result, snapshot) or not self._quotas.admits(plan.namespace, result, snapshot):
+                self._reject_whole(response, snapshot.index)
                 return
             result = self._rejections.judge(result, now=self._now())
             if _is_empty(result):
@@ -205,7 +206,7 @@ class PlanApplier:
         written.add_done_callback(lambda _: telemetry.since("nomad.nomad.plan.apply", offered))
         written.add_done_callback(lambda done: self._written(serial, result, is_whole, done, response))
 
-    def _reject_for_quota(self, response: ApiResponse, index: int) -> None:
+    def _reject_whole(self, response: ApiResponse, index: int) -> None:
         """Reject a whole plan. The response waits for the in-flight plans, so that the retry sees their usage."""
 
         def respond(_: object = None) -> None:
@@ -249,6 +250,15 @@ def _plan_of(proposal: Proposal) -> Plan:
 def _placed(result: PlanResult) -> Iterator[Allocation]:
     for allocs in result.node_allocation.values():
         yield from allocs
+
+
+def _is_of_purged_job(result: PlanResult, snapshot: Snapshot) -> bool:
+    """Whether the job was purged during planning. A new job with the same ID must not get the plan's allocations."""
+    new = next((alloc for alloc in _placed(result) if snapshot.alloc(alloc.id) is None), None)
+    if new is None or not new.job_create_index:
+        return False
+    job = snapshot.job(new.namespace, new.job_id)
+    return job is None or job.create_index != new.job_create_index
 
 
 def _is_empty(result: PlanResult) -> bool:
