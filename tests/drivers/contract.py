@@ -53,7 +53,10 @@ class Running:
         return path.read_text() if path.exists() else ""
 
     def says(self, text: str) -> None:
-        wait_until(lambda: text in self.output(), f"{text!r} in {self.output()!r} {self.output('stderr')!r}", TIMEOUT)
+        try:
+            wait_until(lambda: text in self.output(), repr(text), TIMEOUT)
+        except AssertionError as error:
+            raise AssertionError(f"{error} in {self.output()!r} {self.output('stderr')!r}") from None
 
 
 Start = Callable[..., Running]

@@ -19,11 +19,12 @@ pytestmark = [
 ]
 
 # A boot sector that prints READY on the serial port, waits for the power button, prints BYE and powers off.
+# Interrupts are off (fa) while it prints: the BIOS flushes its own text to the same port from the timer interrupt.
 _PRINT = "ac 84c0 7406 baf803 ee ebf5"
 _PROGRAM = f"""
-fc 31c0 8ed8 be407c {_PRINT}
+fa fc 31c0 8ed8 be407c {_PRINT}
 ba0206 b80001 ef ba0006 fb f4 ed f6c401 74f8
-be487c {_PRINT}
+fa be487c {_PRINT}
 ba0406 b80020 ef f4 ebfd
 """
 
