@@ -17,6 +17,7 @@ from orch.client.sync_client import Client
 from orch.model.errors import OrchError
 from orch.runtime.executor import Supervisors
 from tests.devices.nvml import FakeNvml
+from tests.support.disk import unmount_all
 from tests.support.ports import free_port
 from tests.support.ray_cluster import BIN, RayCluster
 from tests.support.wait import wait_until
@@ -184,4 +185,5 @@ def shared_host(gpus: int) -> Iterator[SharedHost]:
                 supervisors.destroy(task)
             supervisors.quit_zygote()
             supervisors.close()
+        unmount_all(host.directory)
         shutil.rmtree(host.directory, ignore_errors=True)

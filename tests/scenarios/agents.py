@@ -17,6 +17,7 @@ from typing import Final
 from orch.agent.config import load
 from orch.agent.config.layers import to_settings
 from tests.scenarios.harness import MANAGEMENT, ApiError, Run, block
+from tests.support.disk import unmount_all
 from tests.support.ports import free_port
 from tests.support.threaded_cluster import threaded_cluster
 from tests.support.wait import wait_until
@@ -90,7 +91,7 @@ def _nomad(directory: Path, names: tuple[str, ...]) -> Iterator[str]:
     first = ports[names[0]]
     consul = dict.fromkeys(("auto_advertise", "server_auto_join", "client_auto_join"), False)
     with ExitStack() as stack:
-        stack.callback(_unmount, directory)
+        stack.callback(unmount_all, directory)
         for name in names:
             (directory / name).mkdir()  # Nomad would close the directory to the users of raw_exec tasks
             own = (
@@ -125,9 +126,3 @@ def _chroot_env() -> str:
         paths |= {str(home / "bin"), str(home / "lib"), *re.findall(r"(/\S+) \(0x", linked.stdout)}
         paths |= {str(path.resolve()) for path in (home / "lib").glob("*.cfg")}
     return block("chroot_env", *(f'"{Path(path).resolve()}" = "{path}"' for path in sorted(paths)))
-
-
-def _unmount(directory: Path) -> None:
-    for line in reversed(Path("/proc/mounts").read_text().splitlines()):
-        if Path(point := line.split()[1]).is_relative_to(directory):
-            subprocess.run(["umount", "-l", point], check=False)

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from orch.runtime.fs import mounts
+
 PIECE = bytes(65536)
 
 
@@ -27,6 +29,12 @@ def small_disk(directory: Path, mebibytes: int) -> Iterator[Path]:
         yield directory
     finally:
         subprocess.run(["umount", "-l", directory], check=True)
+
+
+def unmount_all(directory: Path) -> None:
+    """Detach the mounts that killed processes left in a directory."""
+    for point in reversed(mounts.mount_points(directory)):
+        mounts.unmount(point)
 
 
 def fill(directory: Path) -> Path:
