@@ -22,6 +22,7 @@ class EvalBundle(Record):
     `token` identifies the delivery. `job` is the current version (None if purged). `versions` are the older versions
     that allocations or `older_deployments` refer to. `allocs` includes those of earlier jobs with the same ID.
     `deployment` is the latest; the older deployments identify the last good version while canaries are unpromoted.
+    In a job with `max_parallel`, most completed allocations have only their identity and status.
     """
 
     eval: Evaluation

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from orch.model.alloc import (
+    COMPLETE,
     FAILED,
     PENDING,
     RUN,
@@ -172,15 +173,16 @@ def rule_for(alloc: Allocation, view: GroupView) -> Rule:
 
 
 def split_steady(allocs: AllocSet, view: GroupView) -> tuple[AllocSet, AllocSet]:
-    """Separate the many allocations that run normally from those that need the rules.
+    """Separate the many allocations that run normally, or completed batch work, from those that need the rules.
 
     The former are untainted by the table above, and no policy replaces them, so this saves checking each.
     """
-    tainted = view.tainted
+    tainted, statuses = view.tainted, (RUNNING, COMPLETE) if view.is_batch else (RUNNING,)
     others = [
         alloc
         for alloc in allocs
-        if alloc.client_status != RUNNING
+        if alloc.client_status not in statuses
+        or alloc.next_allocation
         or alloc.desired_status != RUN
         or alloc.alloc_states
         or alloc.desired_transition is not NO_TRANSITION

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from orch.model.alloc import COMPLETE, RUN, Allocation, DesiredTransition
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import Evaluation
+from orch.model.holds import array_limit
 from orch.model.job import Job
 from orch.model.security import policy_of
 from orch.model.volume import HostVolume
@@ -31,7 +33,7 @@ def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job:
         index=view.index,
         job=job,
         versions=_older_versions(view, key, needed - {-1 if job is None else job.version}),
-        allocs=allocs,
+        allocs=_completed_as_stubs(allocs) if job is not None and array_limit(job) and not job.is_gang else allocs,
         deployment=newest,
         older_deployments=older,
         quota=job_quota(view, *key),
@@ -42,6 +44,41 @@ def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job:
         csi_volumes=tuple(
             replace(volume, secrets={}) for volume in view.csi_volumes() if volume.namespace == evaluation.namespace
         ),
+    )
+
+
+def _completed_as_stubs(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
+    """Reduce completed work to its identity. A job with `max_parallel` is evaluated after every exit.
+
+    A scheduler only counts such an allocation, unless the allocation is part of a replacement or is marked for one.
+    """
+    unmarked = DesiredTransition()
+    return tuple(
+        [
+            _stub(alloc)
+            if alloc.client_status == COMPLETE
+            and alloc.desired_status == RUN
+            and not (alloc.previous_allocation or alloc.next_allocation or alloc.alloc_states)
+            and alloc.desired_transition == unmarked
+            else alloc
+            for alloc in allocs
+        ]
+    )
+
+
+def _stub(alloc: Allocation) -> Allocation:
+    return Allocation(
+        id=alloc.id,
+        namespace=alloc.namespace,
+        name=alloc.name,
+        node_id=alloc.node_id,
+        job_id=alloc.job_id,
+        job_version=alloc.job_version,
+        job_create_index=alloc.job_create_index,
+        task_group=alloc.task_group,
+        desired_status=RUN,
+        client_status=COMPLETE,
+        create_index=alloc.create_index,
     )
 
 

@@ -17,7 +17,7 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.rejections import PlanRejections
 from orch.actors.messages import LeaveNode, NodeResponse, NodeWork, PollNode, RegisterNode, ReportAllocs
 from orch.actors.rpc.ordering import WriteOrder
-from orch.model.alloc import Allocation
+from orch.model.alloc import PENDING, Allocation
 from orch.model.bundle import NodeAllocs
 from orch.model.command import (
     AllocClientUpdate,
@@ -270,7 +270,13 @@ class NodeEndpoint:
     def _allocs(self, node_id: str, since: int, gone: tuple[str, ...] | None) -> NodeAllocs:
         """A node's changed and deleted allocations since an index; all allocations if the changes are unknown."""
         snapshot = self._replica.store.snapshot()
-        allocs = self._successors.to_send(snapshot, snapshot.allocs_by_node(node_id))
+        known = snapshot.allocs_by_node(node_id)
+        news = (
+            known
+            if gone is None
+            else [one for one in known if one.modify_index > since or one.client_status == PENDING]
+        )
+        allocs = self._successors.to_send(snapshot, news)
         if gone is None:
             return NodeAllocs(index=snapshot.index, full=True, allocs=allocs, jobs=self._jobs(allocs))
         changed = tuple(one for one in allocs if one.modify_index > since or self._successors.may_lack(one, since))
