@@ -53,9 +53,7 @@ def update_allocs(
             job = snapshot.job(stored.namespace, stored.job_id)
             ended = _make(stored, job, words.NODE_UPDATE, now, ids)
             triggers.setdefault((stored.namespace, stored.job_id), ended)
-    allocs = tuple(
-        replace(update, modify_time=now, deployment_status=_health(update, stored)) for update, stored in own
-    )
+    allocs = tuple(_to_write(update, stored, now) for update, stored in own)
     return (AllocClientUpdate(alloc=allocs, evals=tuple(triggers.values())),)
 
 
@@ -77,6 +75,17 @@ def _is_overtaken(update: Allocation, stored: Allocation) -> bool:
     A node retries a report that timed out, and the first request may still arrive after newer reports.
     """
     return stored.client_status in (COMPLETE, FAILED) and not update.is_client_terminal
+
+
+def _to_write(update: Allocation, stored: Allocation, now: int) -> Allocation:
+    """The update for the log. A restarted agent repeats its final reports, which must not make old work look recent."""
+    is_repeat = (
+        stored.is_client_terminal
+        and update.client_status == stored.client_status
+        and update.task_states == stored.task_states
+    )
+    time = stored.modify_time if is_repeat else now
+    return replace(update, modify_time=time, deployment_status=_health(update, stored))
 
 
 def _health(update: Allocation, stored: Allocation) -> AllocDeploymentStatus | None:
