@@ -76,7 +76,7 @@ class _Follower:
                 self._line(f'Evaluating job "{evaluation["JobID"]}"')
         allocs = self._call.read(api.get_evaluation_allocations(evaluation["ID"]))
         for one in allocs:
-            self._print_alloc(one)
+            self._print_alloc(one, evaluation)
         if evaluation["DeploymentID"] and not self._deployment:
             self._deployment = evaluation["DeploymentID"]
             self._line(f'Part of deployment "{short(self._deployment, self._verbose)}"')
@@ -85,12 +85,12 @@ class _Follower:
             self._line(f'Evaluation went from "{self._status or "pending"}" to "{status}"')
         self._status = status
 
-    def _print_alloc(self, alloc: objects.AllocationListStub) -> None:
+    def _print_alloc(self, alloc: objects.AllocationListStub, evaluation: objects.Evaluation) -> None:
         before = self._allocs.get(alloc["ID"])
         name, status = short(alloc["ID"], self._verbose), alloc["ClientStatus"]
         self._allocs[alloc["ID"]] = status
         if before is None:
-            verb = "modified" if alloc["CreateIndex"] < alloc["ModifyIndex"] and status != "pending" else "created"
+            verb = "modified" if alloc["CreateIndex"] < evaluation["CreateIndex"] else "created"
             node = short(alloc["NodeID"], self._verbose)
             self._line(f'Allocation "{name}" {verb}: node "{node}", group "{alloc["TaskGroup"]}"')
         elif before != status:
