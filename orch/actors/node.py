@@ -216,7 +216,7 @@ class NodeAgent:
             node_id=self.client.node_id,
             secret_id=self.client.secret_id,
             epoch=self._epoch,
-            allocs=allocs,
+            allocs=tuple(replace(one, allocated_resources=None, metrics=None) for one in allocs),  # servers have these
             after_restore=after_restore,
         )
         await self._writes.send(request, partial(self._servers.call_until, "node.report", within=REPORT_SECONDS))

@@ -90,6 +90,14 @@ def follow_logs(
         time.sleep(POLL)
 
 
+def written_logs(files: AllocFiles) -> frozenset[str]:
+    """The names of the logs that have output, as `follow_logs` takes them."""
+    try:
+        return frozenset(one.name.rpartition(".")[0] for one in files.list(LOGS) if one.size)
+    except NotFound:
+        return frozenset()
+
+
 def _read_log(files: AllocFiles, path: str, at: int) -> Iterator[Piece]:
     try:
         with files.reading(path) as handle:

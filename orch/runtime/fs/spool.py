@@ -126,12 +126,16 @@ class Spool:
         entry = self._entry(alloc_id) if alloc_id.replace("-", "").isalnum() else None
         return entry.tasks if entry and not entry.is_dropped and (self._root / alloc_id / LOGS).exists() else ()
 
+    def files(self, alloc_id: str) -> AllocFiles:
+        """What is left of the directory of an allocation that has `tasks`."""
+        return AllocFiles(self._root / alloc_id)
+
     def logs(self, alloc_id: str, task: str, kind: str, *, offset: int, origin: str) -> Iterator[Piece]:
         """As `Client.logs`. Raises: NotFound, UserError."""
         if not (tasks := self.tasks(alloc_id)):
             raise NotFound(f'the node has removed the files of allocation "{alloc_id}"')
         check_log_request(tasks, task, kind, origin)
-        files, name = AllocFiles(self._root / alloc_id), f"{task}.{kind}"
+        files, name = self.files(alloc_id), f"{task}.{kind}"
         return follow_logs(files, name, offset=offset, origin="end" if origin == "end" else "start", follow=False)
 
     # --- blobs -------------------------------------------------------------------------------------------------------
