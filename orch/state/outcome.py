@@ -51,14 +51,13 @@ def job_outcome(view: Snapshot, job: Job) -> Outcome:
     if hold is not None and hold.failure and not job.stop:
         return Outcome(status=FAILED, reason=Reason.DEPENDENCY, message=hold.failure, exit_code=1)
     slots = _slots(job, _allocs_of_run(view, job))
-    failed = _failed(slots)
     missing = _missing(view, job, len(slots))
     is_batch = job.type in (BATCH, SYSBATCH) and not job.is_template
     if is_batch and job.status == DEAD and hold is None and not missing and all(map(_has_succeeded, slots)):
         return Outcome(status=COMPLETE, reason=Reason.SUCCESS, message="all allocations have succeeded")
     if job.stop:
         return Outcome(status=STOPPED, reason=Reason.STOPPED, message="the job was stopped", exit_code=1)
-    if failed:
+    if failed := _failed(slots):
         return Outcome(
             status=FAILED if job.status == DEAD else UNFINISHED,
             reason=failed[0].termination.reason if job.status == DEAD else None,
