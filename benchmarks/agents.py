@@ -1,16 +1,17 @@
 """What each real host costs the server and Ray's head: raylets with real node agents, all on this machine.
 
-    python -m benchmarks.agents [--hosts 40] [--few 4] [--seconds 20] [--period 5]
+    python -m benchmarks.agents [--hosts 40] [--few 4] [--seconds 30] [--period 10] [--no-ledger]
 
 The cluster is measured with `--few` hosts and with `--hosts`, and the difference is divided by the added hosts. An idle
-host runs no task. A busy host runs one `/bin/true` every `--period` seconds, each as a job of its own. The ledger is
-on. Two cores are too few for 40 hosts. Each figure is one JSON line.
+host runs no task. A busy host runs one `/bin/true` every `--period` seconds, each as a job of its own.
+Only the head runs Ray's dashboard agent and log monitor. Each figure is one JSON line.
 """
 
 from __future__ import annotations
 
 import argparse
 import signal
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -23,11 +24,15 @@ import psutil
 from benchmarks.clusters import NO_METADATA, TIMEOUT, poll
 from benchmarks.footprint import MIB, role_of
 from benchmarks.support import argument_parser, job, progress, report
+from orch.agent.own_ray import QUICK_START
 from orch.client.sync_client import Client
 from tests.support.ports import free_port
 from tests.support.ray_cluster import RayCluster
 
 ROLES: Final = {"ray::OrchServer": "server", "ray::OrchScheduler": "scheduler", "gcs_server": "head"}
+HOST_ROLES: Final = {"ray::OrchNode": "one_agent", "raylet": "one_raylet"}
+STARTING: Final = 2
+"""The most node agents that start at the same time."""
 Figures = dict[tuple[str, str], float]
 """By name and unit."""
 
@@ -67,11 +72,13 @@ def measure(ray: RayCluster, client: Client, hosts: int, wanted: argparse.Namesp
     """Grow the cluster to this many hosts, and measure it idle and busy."""
     for number in range(len(ray.hosts), hosts):
         progress(f"starting host {number + 1} of {hosts}")
-        ray.start(f"h{number + 1}")
+        ray.start(f"h{number + 1}", (sys.executable, "-m", "benchmarks.lean_ray"))
+        poll(lambda: len(ready_nodes(client)) + STARTING >= len(ray.hosts), "the node agents to keep up", 0.5)
     poll(lambda: len(ready_nodes(client)) == hosts, f"{hosts} ready nodes", 1.0)
     progress(f"measuring {hosts} hosts\n")
     nodes = ready_nodes(client)
     processes = {ROLES[role]: one for one in ray.processes("h1") if (role := role_of(one)) in ROLES}
+    processes |= {HOST_ROLES[role]: one for one in ray.processes("h2") if (role := role_of(one)) in HOST_ROLES}
     figures = cpu_during("idle", partial(time.sleep, wanted.seconds), processes)
     busy = partial(run_tasks, client, nodes, period=wanted.period)
     busy(rounds=1)  # a node's first task starts its supervisor
@@ -85,17 +92,20 @@ def measure(ray: RayCluster, client: Client, hosts: int, wanted: argparse.Namesp
 
 def main() -> None:
     """Measure both sizes, and print the cost of one more host."""
-    parser = argument_parser(__doc__, hosts=40, few=4, seconds=20, period=5)
+    parser = argument_parser(__doc__, hosts=40, few=4, seconds=30, period=10)
+    parser.add_argument("--no-ledger", action="store_true", help="reserve nothing in Ray")
     wanted = parser.parse_args()
-    if not 0 < wanted.few < wanted.hosts:
-        parser.error("--few must be at least 1, and less than --hosts")
+    if not 1 < wanted.few < wanted.hosts:
+        parser.error("--few must be at least 2, and less than --hosts")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="r", dir="/tmp") as directory:
         ray, port = RayCluster(Path(directory), hosts=wanted.hosts), free_port()
+        ray.environment |= QUICK_START
         try:
             ray.start("h1")
             flags = "-servers=1", f"-http-port={port}", f"-data-dir={directory}/data", NO_METADATA
-            result = ray.orch("up", *flags, "-option=driver.raw_exec.enable=1", timeout=TIMEOUT)
+            ledger = f"-option=ray.ledger={not wanted.no_ledger}".lower()
+            result = ray.orch("up", *flags, "-raw-exec", ledger, timeout=TIMEOUT)
             assert not result.returncode, result.stderr
             client = Client(f"http://127.0.0.1:{port}")
             few, many = (measure(ray, client, hosts, wanted) for hosts in (wanted.few, wanted.hosts))

@@ -30,7 +30,7 @@ RAY_ENVIRONMENT: Final[Mapping[str, str]] = {
     "RAY_USAGE_STATS_REPORT_URL": "off",  # a head reports even that reporting is disabled; this is no URL
 }
 """Environment variables for a Ray cluster that orch starts itself."""
-_QUICK_START: Final[Mapping[str, str]] = {
+QUICK_START: Final[Mapping[str, str]] = {
     "RAY_enable_worker_prestart": "0",  # by default Ray keeps an idle worker of 50 MiB for each CPU
     "RAY_prestart_worker_first_driver": "0",  # `ray.init` would wait for a worker for each CPU
     "RAY_raylet_client_connect_timeout_milliseconds": "20",  # the raylet would wait a second for its object store
@@ -89,7 +89,7 @@ def private_ray(directory: Path, variables: Mapping[str, str]) -> Iterator[Mappi
     import ray
 
     stay_on_loopback()
-    logs, variables = LogForwarder(), {**variables, **private_home(directory), **_QUICK_START}
+    logs, variables = LogForwarder(), {**variables, **private_home(directory), **QUICK_START}
     ports = ExitStack()
     try:
         with environment(variables):

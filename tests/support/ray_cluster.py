@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import psutil
@@ -47,7 +48,7 @@ class RayCluster:
         """The address to which Ray drivers connect."""
         return f"{self.host_address}:{self.port}"
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, program: Sequence[str] = (str(BIN / "ray"),)) -> None:
         """Start the head or one more host. Returns when Ray reports that it is running.
 
         Start hosts one at a time: raylets that start together on a small machine starve each other.
@@ -55,7 +56,7 @@ class RayCluster:
         head = not self.hosts
         address = self.network.address(name) if self.network else self.host_address
         command = [
-            *self._inside(name), str(BIN / "ray"), "start", "--block", "--disable-usage-stats", "--num-cpus=2",
+            *self._inside(name), *program, "start", "--block", "--disable-usage-stats", "--num-cpus=2",
             "--resources", json.dumps({f"orch_host_{name}": 1}),
             "--object-store-memory=80000000", f"--node-ip-address={address}",
         ]  # fmt: skip
