@@ -81,7 +81,7 @@ def measure_idle(node: TestNode, count: int) -> None:
         node.wait(alloc, "running", timeout=120)
     zygote = node.supervisors.ensure_zygote()
     supervisors = descendants(zygote)
-    ours = [pid for pid in supervisors if b"supervisor" in _command(pid)]
+    ours = [pid for pid in supervisors if b"supervisor" in _command(pid) and descendants(pid)]  # spares exit
     memory = sum(_pss(pid) for pid in ours) / max(len(ours), 1)
     # reading other processes' CPU time costs CPU here
     others, own, since = _cpu(ours), time.process_time(), time.monotonic()

@@ -43,9 +43,10 @@ class Step(NamedTuple):
 
 STEPS: Final = (
     Step("request", "orch.api.server.http:_dispatch", "begins"),
-    Step("check_the_job", "orch.actors.server:execute", "ends"),
+    Step("check_the_job", "orch.actors.consensus.replica:Replica.offer", "begins"),
     Step("write_the_job", "orch.storage.wal:WriteAheadLog.sync", "ends"),
     Step("apply_the_job", "orch.state.store:StateStore.write", "ends"),
+    Step("ray_to_broker_and_back", "orch.broker.proxy:BrokerProxy.receive", "begins"),
     Step("give_out_the_evaluation", "orch.actors.leadership.leader:Leader.dequeue", "ends"),
     Step("ray_to_scheduler", f"{SCHEDULER}:Scheduler._learn", "begins"),
     Step("evaluate", f"{SCHEDULER}:Scheduler._propose", "ends"),
@@ -53,7 +54,7 @@ STEPS: Final = (
     Step("check_the_plan", "orch.actors.leadership.plan_apply:PlanApplier._check", "ends"),
     Step("write_the_plan", "orch.storage.wal:WriteAheadLog.sync", "ends"),
     Step("apply_the_plan", "orch.state.store:StateStore.write", "ends"),
-    Step("tell_listeners", "orch.api.endpoints.event_stream:Hub._publish", "begins"),
+    Step("publish_the_event", "orch.api.endpoints.event_stream:Hub._publish", "begins"),
 )
 
 
@@ -148,7 +149,7 @@ def main() -> None:
         lines = [line.split() for line in Path(file.name).read_text().splitlines()]
     marks = sorted((float(at), function, edge) for at, function, edge in lines)
     taken = [steps_of(began, ended, marks) for began, ended in whole]
-    names = [*(step.name for step in STEPS), "hear_the_event", "all"]
+    names = [*(step.name for step in STEPS), "receive_the_event", "all"]
     for name, each in zip(names, [*zip(*taken, strict=True), [sum(steps) for steps in taken]], strict=True):
         report(f"path.{name}.p10", percentile(each, 10) * 1e3, "ms", nodes=wanted.nodes)
         report(f"path.{name}.p50", statistics.median(each) * 1e3, "ms", nodes=wanted.nodes)

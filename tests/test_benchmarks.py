@@ -1,0 +1,38 @@
+"""The benchmarks without published figures still run. They reach into internals, so a refactoring can break them."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.extended
+
+SMALL_RUNS = (
+    "path --jobs 5 --nodes 10",
+    "scale --nodes 50 --jobs 3 --count 3 --single 3",
+    "schedulers --nodes 300 --schedulers 2 --scale 0.05 --only mixed-1",
+    "footprint cycles --cycles 2 --dispatches 30 --settle 0",
+    "large --nodes 50 --allocs 1000 --agents 1 --only single,lists,commands,save,scheduler",
+    "http --nodes 50 --waiting 10 --readers 3 --events 50",
+    "node --tasks 10 --single 3 --idle 5 --log-mb 1 --lines 5",
+    "task_steps --rounds 5",
+    "whole --single 3 --burst 10",
+    "recovery --tasks 2 --runs 1",
+    "storage {directory} 2000",
+    "reconcile",
+    "leader_cores",
+    "job_files",
+)
+
+
+@pytest.mark.parametrize("command", SMALL_RUNS)
+def test_a_small_run_reports_figures(command, tmp_path):
+    words = f"benchmarks.{command}".format(directory=tmp_path).split()
+    root = Path(__file__).parents[1]
+    done = subprocess.run([sys.executable, "-m", *words], cwd=root, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr[-3000:]
+    names = [json.loads(line)["name"] for line in done.stdout.splitlines() if line.startswith("{")]
+    assert names
+    assert not [name for name in names if name.endswith(("failed", "gave up"))]
