@@ -12,6 +12,7 @@ import pytest
 import orch
 from orch.actors.messages import LeaveHost, NodeBlob
 from orch.actors.server_options import check_server_options
+from orch.api.server import history
 from orch.model.errors import Forbidden, NotFound, UserError
 from orch.state.job_history import saved_allocs
 from tests.history.conftest import batch, world_of
@@ -215,3 +216,12 @@ def test_the_archive_keeps_everything_and_recovers_from_a_failure(tmp_path):
 def test_invalid_options_are_rejected(options, problem):
     with pytest.raises(UserError, match=problem):
         check_server_options(options)
+
+
+def test_the_logs_of_a_collected_job_restore_its_record_once(world, monkeypatch):
+    world.finish(batch("quiet", "echo only stdout"))
+    world.collect("quiet")
+    restored, restore = [], history._restored
+    monkeypatch.setattr(history, "_restored", lambda record: restored.append(record) or restore(record))
+    assert "only stdout" in cli(world, "job", "logs", "quiet")
+    assert len(restored) == 1

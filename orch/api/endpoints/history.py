@@ -13,6 +13,7 @@ from orch.actors.history.pieces import EVICTED, pieces_of
 from orch.actors.history.uploads import archive_failure
 from orch.actors.messages import LogsRequest
 from orch.actors.server import Server
+from orch.api.server.history import last_state
 from orch.api.server.node_proxy import Sender
 from orch.api.server.permissions import READ_HISTORY_HEALTH, spaces
 from orch.api.server.query import Query
@@ -166,8 +167,8 @@ async def _send(
 
 async def _check_task(server: Server, row: JobHistory, alloc_id: str, task: str) -> None:
     """History stores nothing for an empty log, so only the record tells that from a wrong name. Raises: NotFound."""
-    record = await pieces_of(server).record(row)
-    alloc = next((one for one in record.allocs if one.id == alloc_id), None) if record else None
+    past = await last_state(server, row)
+    alloc = None if past is None else past.snapshot().alloc(alloc_id)
     if alloc is not None and task not in alloc.task_states:
         raise NotFound(f'the allocation has no task "{task}"; its tasks: {", ".join(sorted(alloc.task_states))}')
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from orch.actors.history.pieces import pieces_of
 from orch.actors.server import Server
 from orch.api.server.auth import Authorizer
 from orch.api.server.query import Query
 from orch.api.server.routes import Found, Route
-from orch.model.job_history import FinalRecord, JobHistory
+from orch.model.job_history import FinalRecord, HistoryPiece, JobHistory
 from orch.model.security import ACLToken
 from orch.state.job_history import collected_job, history_of_alloc, is_in_state
 from orch.state.prefixes import find_by_prefix
@@ -24,6 +25,7 @@ from orch.state.store import StateStore
 HEADER: Final = "X-Orch-History"
 OWN_ROUTES: Final = ("/v1/ui/job", "/v1/ui/source", "/v1/ui/allocation", "/v1/outcome/job/", "/v1/health/job/")
 NOMAD_ROUTES: Final = ("/v1/job/", "/v1/allocation/", "/v1/allocations")
+_latest: Final[WeakKeyDictionary[Server, tuple[HistoryPiece, StateStore]]] = WeakKeyDictionary()
 
 
 def _history_for(state: Snapshot, route: Route, query: Query) -> JobHistory | None:
@@ -53,9 +55,8 @@ async def with_history(
     principal = query.principal if authorizer is None else authorizer.principal(server.state(), query.token)
     if not principal.acl.allows(row.namespace, "read-job"):
         return admitted
-    if (record := await pieces_of(server).read(row, row.record, FinalRecord)) is None:
+    if (past := await last_state(server, row)) is None:
         return admitted
-    past = await asyncio.to_thread(_restored, record)
 
     def read(state: Snapshot, query: Query) -> Found:
         present: Found = admitted.handler(state, query)
@@ -65,6 +66,17 @@ async def with_history(
         return replace(found, headers={**found.headers, HEADER: "1"})
 
     return replace(admitted, handler=read)
+
+
+async def last_state(server: Server, row: JobHistory) -> StateStore | None:
+    """A collected job's state. The latest is cached, because clients read a large job's allocations one by one."""
+    if (latest := _latest.get(server)) is not None and latest[0] == row.record:
+        return latest[1]
+    if row.record is None or (record := await pieces_of(server).record(row)) is None:
+        return None
+    past = await asyncio.to_thread(_restored, record)
+    _latest[server] = row.record, past
+    return past
 
 
 def _restored(record: FinalRecord) -> StateStore:
