@@ -9,7 +9,9 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from orch.actors.server import Server
 from orch.devices import gpu_doctor
 from tests.cli.conftest import Ran, Run
 from tests.cli.test_disk_state import server  # noqa: F401
@@ -126,3 +128,15 @@ def test_the_simulator_starts_at_the_first_seed_and_stops_at_its_budget(
 
     monkeypatch.setattr(hunt, "hunt", recorded)
     assert run("sim", "-world=raft", "-first=7", "-seconds=9").out.startswith("1 runs") and calls == [(7, 9)]
+
+
+async def test_members_has_one_leader_if_all_apis_have_one_address(orch, tmp_path, monkeypatch):
+    facts_of = Server.facts_of
+
+    async def on_own_loopback(self, server_id):
+        return replace(await facts_of(self, server_id), address="127.0.0.1:4646")
+
+    monkeypatch.setattr(Server, "facts_of", on_own_loopback)
+    async with local_cluster(tmp_path, servers=3, nodes=0, http=True) as cluster:
+        listed = json.loads((await orch("server", "members", "-json", f"-address={cluster.address}")).out)
+    assert sorted(one["Tags"]["Leader"] for one in listed) == ["false", "false", "true"]

@@ -35,8 +35,9 @@ from orch.model.record import Record
 SCHEDULERS: Final = ("service", "batch", "system", "sysbatch", "_core")
 
 
-def member_json(facts: ServerFacts, count: int, **more_tags: str) -> dict[str, Any]:
-    """A server as a member of Nomad's gossip pool."""
+def member_json(facts: ServerFacts, count: int, *, names_leader: bool = False) -> dict[str, Any]:
+    """A server as a member of Nomad's gossip pool. `names_leader`: the leader's address would not identify a member."""
+    more_tags = {"leader": str(facts.is_leader).lower()} if names_leader else {}
     host, _, port = facts.address.rpartition(":")
     tags = {"role": "nomad", "region": facts.region, "dc": facts.datacenter, "build": BUILD, "port": port,
             "rpc_addr": host, "id": str(facts.id), "expect": str(count), "raft_vsn": "3", "vsn": "1",
@@ -102,12 +103,13 @@ async def agent_members(server: Server, query: Query) -> Any:
     """The servers of all regions."""
     own, known = await _own(server)
     regions = [remote_members(server, record) for record in server.regions.peers().values()]
+    is_ambiguous = len({one.address for one in known}) < len(known)  # each API may listen on its own loopback
     return {
         "ServerName": own.name,
         "ServerRegion": own.region,
         "ServerDC": own.datacenter,
-        "Members": [member_json(one, len(known)) for one in known]
-        + [member_json(one, len(servers), leader=str(one.is_leader).lower()) for servers in regions for one in servers],
+        "Members": [member_json(one, len(known), names_leader=is_ambiguous) for one in known]
+        + [member_json(one, len(servers), names_leader=True) for servers in regions for one in servers],
     }
 
 

@@ -28,7 +28,7 @@ def members(call: Call) -> None:
     for one in servers:
         address = f"{one['Addr']}:{one['Tags'].get('port')}"
         is_own = one["Tags"].get("region") == found["ServerRegion"]
-        is_leader = str(leader == address).lower() if is_own else one["Tags"].pop("leader", "false")
+        is_leader = one["Tags"].pop("leader", str(is_own and leader == address).lower())
         one["Tags"] = {**one["Tags"], "Leader": is_leader}
     if call.prints_data(servers):
         return
