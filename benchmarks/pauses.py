@@ -1,6 +1,6 @@
 """How long lists, a metrics scrape, a snapshot and garbage collection hold the event loop of a large server.
 
-    python -m benchmarks.pauses [--nodes 10000] [--allocations 100000]
+    python -m benchmarks.pauses [--nodes 10000] [--allocations 100000] [--queued 0]
 
 One process runs a server with ACLs, a scheduler and the fake nodes. A pause is the time between two runs of a
 1 ms timer on the server's loop; `cpu_ms` is the loop's CPU time in a pause, on which other load has little effect. The
@@ -20,7 +20,7 @@ from typing import Final
 
 import aiohttp
 
-from benchmarks.support import argument_parser, report
+from benchmarks.support import argument_parser, job, progress, report
 from benchmarks.ui import fill
 from orch.actors.scheduler import WAIT_MS
 from orch.agent.collector import shorten_pauses
@@ -30,9 +30,10 @@ from orch.entry import calm_collector
 from tests.support.secured import Secured, secured
 
 TICK_SECONDS: Final = 0.001
+AT_ONCE: Final = 50
 READS: Final = (
     "nodes", "nodes?resources=true", "node/pool/default/nodes", "jobs", "jobs/statuses", "allocations", "evaluations",
-    "deployments", "metrics", "metrics?format=prometheus", "operator/snapshot",
+    "deployments", "queue", "metrics", "metrics?format=prometheus", "operator/snapshot",
 )  # fmt: skip
 
 
@@ -57,13 +58,31 @@ async def measured(name: str, wanted: argparse.Namespace) -> AsyncIterator[None]
     report(f"pause.{name}", pause * 1e3, "ms", **vars(wanted), cpu_ms=round(cpu * 1e3), seconds=seconds)
 
 
+async def enqueue(api: Secured, count: int) -> None:
+    """Submit batch jobs that are too large for every node, and wait until all are in the queue."""
+
+    async def submit(number: int) -> None:
+        document = job(f"queued-{number}", kind="batch")
+        document["TaskGroups"][0]["Tasks"][0] |= {"Resources": {"MemoryMB": 1 << 22}, "Env": {"TRIAL": str(number)}}
+        await api.cluster.server.ask("job.register", {"Job": document})
+        while not api.state.blocked_evals_by_job("default", document["ID"]):
+            await asyncio.sleep(0.05)
+
+    for first in range(0, count, AT_ONCE):
+        progress(f"{first} of {count} jobs are queued")
+        await asyncio.gather(*map(submit, range(first, min(first + AT_ONCE, count))))
+
+
 async def stop_all(api: Secured, nodes: int) -> None:
     """Stop every job, and wait until its allocations have ended."""
     settings = FakeNodeSettings(actor="fleet", servers=("server-1",), size=nodes)
     agent = open_fake_nodes(settings, api.cluster.peers.seen_from("fleet"))
-    for job in list(api.state.jobs()):
-        await api.ok("DELETE", f"/v1/job/{job.id}")
+    jobs = list(api.state.jobs())
+    for first in range(0, len(jobs), AT_ONCE):
+        await asyncio.gather(*(api.ok("DELETE", f"/v1/job/{one.id}") for one in jobs[first : first + AT_ONCE]))
     while not all(alloc.is_client_terminal for alloc in api.state.allocs()):
+        await asyncio.sleep(1)
+    while not all(one.is_terminal for one in api.state.evals()):
         await asyncio.sleep(1)
     await agent.close()
     await asyncio.sleep(WAIT_MS / 1000)  # until the scheduler, which shares the loop, has caught up
@@ -75,6 +94,7 @@ async def measure(directory: Path, wanted: argparse.Namespace) -> None:
         calm_collector()
         shorten_pauses()
         await (await fill(api, wanted.nodes, wanted.allocations)).close()
+        await enqueue(api, wanted.queued)
         async with aiohttp.ClientSession(headers={"X-Nomad-Token": api.root}, auto_decompress=False) as session:
             for path in READS:
                 url = f"{api.cluster.address}/v1/{path}"
@@ -92,7 +112,7 @@ async def measure(directory: Path, wanted: argparse.Namespace) -> None:
 
 def main() -> None:
     """Run the benchmark."""
-    wanted = argument_parser(__doc__, nodes=10_000, allocations=100_000).parse_args()
+    wanted = argument_parser(__doc__, nodes=10_000, allocations=100_000, queued=0).parse_args()
     with tempfile.TemporaryDirectory() as directory:
         asyncio.run(measure(Path(directory), wanted))
 

@@ -39,7 +39,8 @@ def missing_count(job: Job, group: TaskGroup, evaluation: Evaluation) -> int:
         return metric.coalesced_failures + 1
     if evaluation.failed_tg_allocs:
         return 0
-    return (evaluation.queued_allocations or {}).get(group.name) or group.count
+    queued = evaluation.queued_allocations or {}
+    return queued.get(group.name, 0) if any(queued.values()) else group.count
 
 
 def gpus_of(task: Task) -> float:

@@ -8,17 +8,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import cache
+from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import BLOCKED, Evaluation
+from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
 from orch.model.waiting import NO_CAPACITY, RESERVED, RESOURCES, QueueTerms, Reservation, Waiting
 from orch.state.holds import held_jobs
 from orch.state.quotas import share_of
 from orch.state.snapshot import Snapshot
+from orch.state.steps import Steps, batches, finish, in_steps
 
 Share: TypeAlias = Callable[[Snapshot, str, int], float]
 """A namespace's decayed usage divided by its weight, at a time. The lowest share goes first."""
@@ -94,7 +97,7 @@ def with_stored_terms(snapshot: Snapshot, bundle: EvalBundle) -> EvalBundle:
         return bundle
     ahead = (
         reservation_of(evaluation)
-        for pool, (head, evaluation) in heads_of(waiting_jobs(snapshot)).items()
+        for pool, (head, evaluation) in heads_of(finish(waiting_jobs(snapshot))).items()
         if share_nodes(pool, job.node_pool)
         and (head.namespace, head.id) != (job.namespace, job.id)
         and not standing.outranks(standing_of(snapshot, head))
@@ -117,42 +120,68 @@ def heads_of(waiting: Iterable[tuple[Job, Evaluation]]) -> dict[str, tuple[Job, 
     return {job.node_pool: (job, evaluation) for job, evaluation in proposed}
 
 
-def waiting_jobs(snapshot: Snapshot) -> list[tuple[Job, Evaluation]]:
+def blocked_evals(snapshot: Snapshot) -> Steps[list[Evaluation]]:
+    """The evaluations that are blocked at the first step."""
+    return in_steps(snapshot.evals(), lambda one: one if one.status == BLOCKED else None)
+
+
+def waiting_jobs(snapshot: Snapshot) -> Steps[list[tuple[Job, Evaluation]]]:
     """Every queued job with its newest blocked evaluation."""
-    blocked = sorted((one for one in snapshot.evals() if one.status == BLOCKED), key=lambda one: one.modify_index)
-    newest = {(one.namespace, one.job_id): one for one in blocked}
-    return [(job, one) for one in newest.values() if (job := queued_job(snapshot, one)) is not None]
+    newest: dict[tuple[str, str], Evaluation] = {}
+    for batch in batches(sorted((yield from blocked_evals(snapshot)), key=attrgetter("modify_index"))):
+        yield
+        newest.update({(one.namespace, one.job_id): one for one in batch})
+    return (
+        yield from in_steps(newest.values(), lambda one: (job, one) if (job := queued_job(snapshot, one)) else None)
+    )
 
 
 def list_queue(snapshot: Snapshot, *, now: int) -> list[QueuedJob]:
     """The waiting jobs of all namespaces in queue order, followed by the jobs that their `orch` blocks hold."""
-    waiting = waiting_jobs(snapshot)
-    heads = heads_of(waiting)
+    return finish(queue_in_steps(snapshot, now=now))
+
+
+def queue_in_steps(snapshot: Snapshot, *, now: int) -> Steps[list[QueuedJob]]:
+    """`list_queue` for a lasting view, which may change between two steps."""
+    waiting = yield from waiting_jobs(snapshot)
+    heads = heads_of((yield from in_steps(waiting, lambda pair: pair if reservation_of(pair[1]) else None)))
     head_ids = {evaluation.id for _, evaluation in heads.values()}
     share = cache(lambda namespace: share_of(snapshot, namespace, now))
 
-    def order(pair: tuple[Job, Evaluation]) -> tuple[int, float, int]:
+    def with_order(pair: tuple[Job, Evaluation]) -> tuple[tuple[int, float, int], Job, Evaluation]:
         job, evaluation = pair
         rank = standing_of(snapshot, job).rank(is_head=evaluation.id in head_ids)
-        return rank, share(job.namespace), job.job_modify_index
+        return (rank, share(job.namespace), job.job_modify_index), job, evaluation
 
-    entries: list[QueuedJob] = []
+    entries: dict[tuple[str, str], QueuedJob] = {}
     reserved_pools: set[str] = set()
-    for job, evaluation in sorted(waiting, key=order):
+    for _, job, evaluation in sorted((yield from in_steps(waiting, with_order)), key=itemgetter(0)):
+        yield
         reservation = reservation_of(evaluation) if evaluation.id in head_ids else None
         is_behind = job.node_pool in reserved_pools and not is_running_service(snapshot, job)
         reason, message = _explain(evaluation, reservation, has_reservations=bool(heads), is_behind=is_behind)
         since = _since(snapshot, job, evaluation)
-        entries.append(QueuedJob(len(entries) + 1, job, evaluation, reason, message, reservation, since))
+        entries[job.namespace, job.id] = QueuedJob(
+            len(entries) + 1, job, evaluation, reason, message, reservation, since
+        )
         if reservation is not None:
             reserved_pools.add(job.node_pool)
-    listed = {(job.namespace, job.id) for job, _ in waiting}
-    for job, held in sorted(held_jobs(snapshot), key=lambda pair: (-pair[0].priority, pair[0].job_modify_index)):
-        if (job.namespace, job.id) not in listed:
-            entries.append(
-                QueuedJob(len(entries) + 1, job, Evaluation(), held.kind, held.message, None, job.submit_time)
-            )
-    return entries
+    on_hold = yield from held_jobs(snapshot)
+    for job, held in sorted(on_hold, key=lambda pair: (-pair[0].priority, pair[0].job_modify_index)):
+        yield
+        entry = QueuedJob(
+            len(entries) + 1, job, _unplaced(snapshot, job), held.kind, held.message, None, job.submit_time
+        )
+        entries.setdefault((job.namespace, job.id), entry)
+    return list(entries.values())
+
+
+def _unplaced(snapshot: Snapshot, job: Job) -> Evaluation:
+    """A blank evaluation for a held job, with the allocations that `max_parallel` still holds back."""
+    summary = snapshot.job_summary(job.namespace, job.id)
+    if summary is None or not array_limit(job) or snapshot.job_hold(job.namespace, job.id) is not None:
+        return Evaluation()
+    return Evaluation(queued_allocations={name: group.queued for name, group in summary.summary.items()})
 
 
 def _explain(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from orch.model.evaluation import PENDING
@@ -12,6 +12,7 @@ from orch.model.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.record import Record
 from orch.state.outcome import COMPLETE, job_outcome
 from orch.state.snapshot import Snapshot
+from orch.state.steps import Steps, in_steps
 
 DEPENDENCY: Final = "dependency"
 LIMIT: Final = "limit"
@@ -27,11 +28,14 @@ class Held(Record):
     dependencies: tuple[str, ...] = ()
 
 
-def held_jobs(view: Snapshot) -> Iterator[tuple[Job, Held]]:
+def held_jobs(view: Snapshot) -> Steps[list[tuple[Job, Held]]]:
     """All jobs that wait for a dependency, a concurrency limit or their gang."""
-    for job in view.jobs():
-        if job.status_description and not job.is_template and (held := why_held(view, job)) is not None:
-            yield job, held
+
+    def with_reason(job: Job) -> tuple[Job, Held] | None:
+        held = why_held(view, job) if job.status_description and not job.is_template else None
+        return None if held is None else (job, held)
+
+    return in_steps(view.jobs(), with_reason)
 
 
 def why_held(view: Snapshot, job: Job) -> Held | None:

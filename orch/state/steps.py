@@ -2,13 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import TypeAlias, TypeVar
+from collections.abc import Callable, Generator, Iterable, Iterator
+from typing import Final, TypeAlias, TypeVar
 
 T = TypeVar("T")
+R = TypeVar("R")
 
 Steps: TypeAlias = Generator[None, None, T]
 """Yields after each step, and returns the result."""
+STEP: Final = 1_000
+"""Records that a scan handles before other requests may run."""
+
+
+def batches(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
+    """The items in batches of `STEP`. They are copied first, because the state can change between two batches."""
+    copied = tuple(items)
+    return (copied[start : start + STEP] for start in range(0, len(copied), STEP))
+
+
+def in_steps(items: Iterable[T], convert: Callable[[T], R | None]) -> Steps[list[R]]:
+    """The results that are not None, with one step for each item. The items are copied first."""
+    found = []
+    for item in tuple(items):
+        if (result := convert(item)) is not None:
+            found.append(result)
+        yield
+    return found
 
 
 def finish(steps: Steps[T]) -> T:

@@ -5,6 +5,8 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from orch.broker.demand import demand_of
+from orch.broker.order import list_queue, queue_in_steps
 from orch.model.alloc import COMPLETE
 from orch.model.values import SECOND
 from orch.state import bundles
@@ -56,3 +58,25 @@ def test_a_repeated_final_report_keeps_the_modify_time():
     report = replace(done, task_states=dict(done.task_states))
     world.write(clients.update_allocs(world.store.snapshot(), done.node_id, (report,), now=world.now, ids=world.ids))
     assert world.allocs("once")[0].modify_time == done.modify_time < world.now
+
+
+def test_the_queue_requests_only_the_allocations_that_still_wait():
+    world = World(1)
+    world.submit("sweep", group(1, "a"), group(9, "b"), MaxParallel=2)
+    world.wait(15)
+    (entry,) = list_queue(world.store.snapshot(), now=world.now)
+    assert demand_of(entry.job, entry.evaluation).allocations == 10 - len(world.allocs("sweep")) == 6
+
+
+def test_the_queue_can_be_listed_while_jobs_come_and_go():
+    world = World(1)
+    for name in "abc":
+        world.submit(name, group(1, cpu=100_000))
+    world.wait(1)
+    steps = queue_in_steps(world.store.lasting(), now=world.now)
+    with pytest.raises(StopIteration) as end:
+        for number in range(1000):
+            next(steps)
+            world.submit(f"late-{number}")
+            world.ask("job.deregister", JobID=f"late-{number - 1}" if number else "b", Purge=True)
+    assert [(one.position, one.job.id) for one in end.value.value] == [(1, "a"), (2, "c")]

@@ -13,6 +13,7 @@ from orch.scheduling.generic import attempt_generic
 from orch.scheduling.view import ClusterView
 from orch.state.bundles import eval_bundle
 from orch.state.holds import GANG, failure_of, held_jobs
+from orch.state.steps import finish
 from orch.watch import clients
 from tests.batch.world import HOUR, World, group
 
@@ -37,7 +38,7 @@ def test_gang_holds_nothing_until_all_groups_fit() -> None:
     world.submit("gang", group(1, "chief", cpu=WHOLE_NODE), group(2, "worker", cpu=WHOLE_NODE), Gang=True)
     world.wait(2)
     assert world.allocs("gang") == []
-    ((job, held),) = held_jobs(world.store.snapshot())
+    ((job, held),) = finish(held_jobs(world.store.snapshot()))
     assert (job.status, held.kind) == ("pending", GANG)
     assert job.status_description == "waiting until all 3 gang members fit at once"
     world.wait(10)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator, Sequence
 from typing import Final
 
 from orch.actors.consensus.server_status import LeaderFacts
-from orch.actors.telemetry import Labels, Measure, Telemetry
+from orch.actors.telemetry import Measure, Telemetry
 from orch.broker.proxy import BrokerProxy
 from orch.broker.queues import LeaderQueues
 from orch.model.evaluation import Evaluation
@@ -49,24 +47,4 @@ def leader_measures(
     for name in BROKER_QUEUES:
         ready, unacked = facts.queues.get(name, (0, 0))
         values |= {f"nomad.broker.{name}.ready": ready, f"nomad.broker.{name}.unacked": unacked}
-    return (*(Measure(f"nomad.{name}", value, {}) for name, value in values.items()), *_blocked_resources(blocked))
-
-
-def _blocked_resources(blocked: Sequence[Evaluation]) -> Iterator[Measure]:
-    """The CPU and memory that blocked evaluations lack: by job, and by the kind of node that was exhausted."""
-    totals: Counter[tuple[str, Labels]] = Counter()
-    for evaluation in blocked:
-        job = (("namespace", evaluation.namespace), ("job", evaluation.job_id))
-        for failure in evaluation.failed_tg_allocs.values():
-            places = [
-                (("datacenter", datacenter), ("node_class", node_class), ("node_pool", failure.node_pool))
-                for datacenter in failure.nodes_available
-                for node_class in failure.class_exhausted or ("",)
-            ]
-            for resource, key in (("cpu", "CPU"), ("memory", "MemoryMB")):
-                amount = sum(task.get(key, 0) for task in failure.resources_exhausted.values())
-                totals[f"job.{resource}", job] += amount
-                for place in places:
-                    totals[resource, place] += amount
-    for (name, labels), amount in totals.items():
-        yield Measure(f"nomad.nomad.blocked_evals.{name}", amount, dict(labels))
+    return tuple(Measure(f"nomad.{name}", value, {}) for name, value in values.items())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Final
 
@@ -11,10 +11,10 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth
 from orch.actors.history.uploads import FAILING
 from orch.actors.regions.service import Regions
-from orch.actors.telemetry import Measure
+from orch.actors.telemetry import Labels, Measure
 from orch.api.summaries.health import DEGRADED, health_of
 from orch.broker.demand import demand_of
-from orch.broker.order import QueuedJob, list_queue
+from orch.broker.order import blocked_evals, queue_in_steps
 from orch.model.job import DEAD, Job
 from orch.model.values import SECOND
 from orch.state.job_history import histories, pieces_to_upload, recent_losses
@@ -76,6 +76,7 @@ def cluster_measures(state: Snapshot, now: int) -> Iterator[Measure | None]:
         if (job := state.job(*key)) is not None:
             yield from _outcome_or_health(state, job, now)
     yield from _queue(state, now)
+    yield from _blocked_resources(state)
     yield from _quotas(state)
     waiting = sum(bool(pieces_to_upload(state, row)) for row in histories(state).values() if row.awaits_archive)
     yield Measure("nomad.orch.archive.pending_jobs", waiting, {})
@@ -96,21 +97,40 @@ def _outcome_or_health(state: Snapshot, job: Job, now: int) -> Iterator[Measure 
         yield Measure("nomad.orch.job.degraded", int(health.status == DEGRADED), labels)
 
 
-def _queue(state: Snapshot, now: int) -> Iterator[Measure]:
+def _queue(state: Snapshot, now: int) -> Iterator[Measure | None]:
     """The waiting jobs by namespace and reason."""
-    groups: dict[tuple[str, str], list[QueuedJob]] = {}
-    for one in list_queue(state, now=now):
-        groups.setdefault((one.job.namespace, one.reason), []).append(one)
-    for (namespace, reason), waiting in groups.items():
-        demands = [demand_of(one.job, one.evaluation) for one in waiting]
-        values = {
-            "jobs": len(waiting),
-            "allocations": sum(one.allocations for one in demands),
-            "gpus": sum(one.gpus for one in demands),
-            "longest_wait": max(now - min(one.since for one in waiting), 0) / SECOND,
-        }
+    groups: dict[tuple[str, str], dict[str, float]] = defaultdict(lambda: defaultdict(int))
+    for one in (yield from queue_in_steps(state, now=now)):
+        demand, values = demand_of(one.job, one.evaluation), groups[one.job.namespace, one.reason]
+        values["jobs"] += 1
+        values["allocations"] += demand.allocations
+        values["gpus"] += demand.gpus
+        values["longest_wait"] = max(values["longest_wait"], (now - one.since) / SECOND)
+        yield None
+    for (namespace, reason), values in groups.items():
         for name, value in values.items():
             yield Measure(f"nomad.orch.queue.{name}", value, {"namespace": namespace, "reason": reason})
+
+
+def _blocked_resources(state: Snapshot) -> Iterator[Measure | None]:
+    """The CPU and memory that blocked evaluations lack: by job, and by the kind of node that was exhausted."""
+    totals: Counter[tuple[str, Labels]] = Counter()
+    for evaluation in (yield from blocked_evals(state)):
+        yield None
+        job = (("namespace", evaluation.namespace), ("job", evaluation.job_id))
+        for failure in evaluation.failed_tg_allocs.values():
+            places = [
+                (("datacenter", datacenter), ("node_class", node_class), ("node_pool", failure.node_pool))
+                for datacenter in failure.nodes_available
+                for node_class in failure.class_exhausted or ("",)
+            ]
+            for resource, key in (("cpu", "CPU"), ("memory", "MemoryMB")):
+                amount = sum(task.get(key, 0) for task in failure.resources_exhausted.values())
+                totals[f"job.{resource}", job] += amount
+                for place in places:
+                    totals[resource, place] += amount
+    for (name, labels), amount in totals.items():
+        yield Measure(f"nomad.nomad.blocked_evals.{name}", amount, dict(labels))
 
 
 def _quotas(state: Snapshot) -> Iterator[Measure]:

@@ -22,10 +22,11 @@ from prometheus_client.registry import Collector
 from orch.actors.messages import LeaderOperation
 from orch.actors.server import Server
 from orch.actors.telemetry import QUANTILES, Measure
+from orch.api.encoding.large import Deferred
 from orch.api.encoding.metric_catalog import CATALOG
 from orch.api.encoding.metric_nodes import node_measures
 from orch.api.encoding.metric_values import autopilot_measures, cluster_measures, federation_measures, server_measures
-from orch.api.encoding.responses import json_response, make_response
+from orch.api.encoding.responses import encoded_response, make_response
 from orch.api.server import callers
 from orch.api.server.lists import in_time_slices
 from orch.api.server.node_proxy import HOSTNAME, ask_host
@@ -64,7 +65,8 @@ async def metrics(server: Server, query: Query, request: web.Request) -> web.Str
         if query.text("format") == "prometheus":
             text = await asyncio.to_thread(lambda: prometheus_text(_catalogued(found)).encode())
             return make_response(request, text, PROMETHEUS, {}, 200)
-        return json_response(request, await asyncio.to_thread(lambda: metrics_json(_catalogued(found))), {})
+        body = Deferred(lambda: metrics_json(_catalogued(found)))
+        return encoded_response(request, await asyncio.to_thread(body.to_bytes), {})
 
     return await callers.current.get().expensive(respond)
 

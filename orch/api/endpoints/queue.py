@@ -8,16 +8,17 @@ from typing import Final
 import msgspec
 
 from orch.api.encoding.wire import full
-from orch.api.server.pagination import Order, Page, page
+from orch.api.server.pagination import Order, Page, page, query_filter
 from orch.api.server.permissions import READ_JOB
 from orch.api.server.query import Query
 from orch.api.server.routes import PAGED, Found, read
 from orch.broker.demand import demand_of
-from orch.broker.order import QueuedJob, list_queue
+from orch.broker.order import QueuedJob, queue_in_steps
 from orch.client import objects
 from orch.model.errors import BadRequest
 from orch.model.record import Record
 from orch.state.snapshot import Snapshot
+from orch.state.steps import Steps, in_steps
 
 BY_POSITION: Final = Order(lambda entry: entry.position, str, int)
 LONGEST_TOKEN: Final = 18
@@ -55,16 +56,18 @@ def list_waiting(state: Snapshot, query: Query) -> Found:
     if token and not (token.isascii() and token.isdecimal() and len(token) <= LONGEST_TOKEN):
         raise BadRequest("next_token must be a queue position, as the previous page returned it")
 
-    def body() -> Page:
+    def shown(queued: QueuedJob) -> QueueEntry | None:
+        is_wanted = namespace in (None, queued.job.namespace) and job_id in ("", queued.job.id)
+        return _entry(queued) if is_wanted and state.job(queued.job.namespace, queued.job.id) is not None else None
+
+    def entries() -> Steps[Page]:
         everything = Snapshot(state._tables, state.index)  # positions must count the jobs that the token cannot read
-        entries = (
-            _entry(queued)
-            for queued in list_queue(everything, now=time.time_ns())
-            if namespace in (None, queued.job.namespace)
-            and job_id in ("", queued.job.id)
-            and state.job(queued.job.namespace, queued.job.id) is not None
-        )
-        return page(entries, query, BY_POSITION, full)
+        waiting = yield from queue_in_steps(everything, now=time.time_ns())
+        return page((yield from in_steps(waiting, shown)), query, BY_POSITION, full)
+
+    def body() -> Steps[Page]:
+        query_filter(query)  # a blocking query reports an invalid filter before it waits
+        return entries()
 
     return Found(body, state.table_index("evals", "jobs"))
 

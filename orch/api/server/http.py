@@ -367,10 +367,10 @@ async def _read(
     if found.missing:
         return text_response(request, found.missing, headers, 404)
     body = found.body() if callable(found.body) else found.body
-    if isinstance(body, Page):
-        return await list_response(request, body, headers)
     if isinstance(body, Generator | Coroutine):
         body = await (in_time_slices(body) if isinstance(body, Generator) else body)
+    if isinstance(body, Page):
+        return await list_response(request, body, headers)
     if isinstance(body, dict) and body.get("KnownLeader") is True:  # some responses repeat these headers
         replica = server.replica
         body = {**body, "KnownLeader": bool(replica.leader), "LastContact": replica.last_contact_ms * 1_000_000}

@@ -7,12 +7,12 @@ from operator import itemgetter
 from typing import Final
 
 from orch.api.server.query import Query
-from orch.api.summaries.paging import ListPage, batches, natural, page_of
+from orch.api.summaries.paging import ListPage, natural, page_of
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, TASK_RUNNING, UNKNOWN, Allocation, TaskEvent, TaskState
 from orch.model.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
 from orch.state.snapshot import Snapshot
-from orch.state.steps import Steps
+from orch.state.steps import Steps, batches
 
 CRASH_LOOP: Final = "crash loop"
 UNHEALTHY: Final = "unhealthy"

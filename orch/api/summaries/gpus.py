@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from orch.api.summaries.nodes import accelerators, load_of, occupants
-from orch.api.summaries.paging import batches, natural
+from orch.api.summaries.paging import natural
 from orch.api.summaries.workload import deadline_of
 from orch.broker.demand import gpus_of, missing_count
 from orch.broker.order import waiting_jobs
@@ -23,7 +23,7 @@ from orch.model.quota import WHOLE, device_amount
 from orch.scheduling.assignment.devices import matches
 from orch.spec.gpus import gpu_requests
 from orch.state.snapshot import Snapshot
-from orch.state.steps import Steps
+from orch.state.steps import Steps, batches
 
 MAX_HOLDERS: Final = 20
 
@@ -94,7 +94,7 @@ def gpu_totals(state: Snapshot, readable: Collection[str], idle: Mapping[str, Co
             team = teams[alloc.namespace if alloc.namespace in readable else ""]
             team["Held"] += share
             team["Idle"] += share * is_idle
-    for job, evaluation in waiting_jobs(state):
+    for job, evaluation in (yield from waiting_jobs(state)):
         for group, task in ((one, item) for one in job.task_groups for item in one.tasks):
             if amount := gpus_of(task) * missing_count(job, group, evaluation):
                 fitting = {key[0] for key, card in kinds.items() if _serves(card.node, card.group, job, task)}

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from orch.api.encoding.wire import full
 from orch.api.server.query import Query
 from orch.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, alloc_row, health
-from orch.api.summaries.paging import STEP, ListPage, batches, natural, page_of
+from orch.api.summaries.paging import ListPage, natural, page_of
 from orch.api.summaries.workload import gang, owner, workload
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, RUNNING, UNKNOWN, Allocation
 from orch.model.deployment import Deployment
@@ -23,7 +23,7 @@ from orch.model.waiting import INFEASIBLE, Waiting
 from orch.state.job_history import histories
 from orch.state.outcome import Outcome, job_outcome
 from orch.state.snapshot import Snapshot
-from orch.state.steps import Steps
+from orch.state.steps import STEP, Steps, batches
 
 WAITING: Final = "waiting"
 DEPLOYING: Final = "deploying"

@@ -10,12 +10,12 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from orch.api.server.query import Query
-from orch.api.summaries.paging import ListPage, batches, natural, page_of
+from orch.api.summaries.paging import ListPage, natural, page_of
 from orch.model.alloc import Allocation
 from orch.model.fit import amounts_of, capacity_of, device_memory, holders_by_device
 from orch.model.node import DISCONNECTED, DOWN, ELIGIBLE, READY, DeviceGroup, Node
 from orch.state.snapshot import Snapshot
-from orch.state.steps import Steps
+from orch.state.steps import Steps, batches
 
 ACCELERATORS: Final = ("gpu", "tpu")
 QUARANTINED: Final = "quarantined"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, TypedDict, TypeVar
 
 from orch.api.server.query import Query
@@ -13,14 +13,6 @@ from orch.model.errors import BadRequest
 T = TypeVar("T")
 
 PAGE_SIZE: Final = 50
-STEP: Final = 1_000
-"""Records that a scan handles before other requests may run."""
-
-
-def batches(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
-    """The items in batches of `STEP`. They are copied first, because the state can change between two batches."""
-    copied = tuple(items)
-    return (copied[start : start + STEP] for start in range(0, len(copied), STEP))
 
 
 def natural(name: str) -> str:

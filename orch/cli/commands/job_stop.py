@@ -24,7 +24,7 @@ DETACH = switch("detach", "Print the evaluation ID and exit, instead of followin
     option("eval-priority", "Priority of the evaluation. Default: the job's priority.", 0, "n"),
     switch("yes", "Skip the confirmation prompt that appears when an argument is only a prefix of the job ID."),
     VERBOSE,
-    takes=(1, 1000),
+    takes=(1, 100_000),
 )
 def stop(call: Call) -> int:
     """Stop jobs and their allocations.
@@ -73,7 +73,7 @@ def confirm(call: Call, question: str, flag: str = "-yes") -> None:
         raise Failure("Cancelled")
 
 
-@command("[options] <job>...", DETACH, VERBOSE, takes=(1, 1000))
+@command("[options] <job>...", DETACH, VERBOSE, takes=(1, 100_000))
 def start(call: Call) -> int:
     """Start stopped jobs again. A multi-region job starts in all of its regions."""
     code, home = 0, call.client.region
