@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from orch.broker.inflight_plans import InflightPlans
 from orch.broker.loads import NodeLoads
 from orch.model import node as node_words
-from orch.model.alloc import LOST, UNKNOWN, Allocation
+from orch.model.alloc import FAILED, LOST, UNKNOWN, Allocation
 from orch.model.deployment import Deployment
 from orch.model.errors import Conflict
 from orch.model.evaluation import Plan, PlanResult
@@ -79,6 +79,7 @@ def verify_plan(
     accepted = _accept(snapshot, plan, (node_id for node_id in nodes if results[node_id].fits), ahead=ahead)
     return replace(
         accepted,
+        node_update=_without_unreplaced(accepted.node_update, _only(rejected, plan.node_allocation)),
         deployment=_placed_canaries_only(accepted),
         rejected_nodes=rejected,
         refresh_index=refresh_index,
@@ -145,6 +146,19 @@ def _accept(snapshot: Snapshot, plan: Plan, node_ids: Iterable[str], *, ahead: I
 
 def _only(node_ids: Iterable[str], by_node: ByNode) -> ByNode:
     return {node_id: by_node[node_id] for node_id in node_ids if node_id in by_node}
+
+
+def _without_unreplaced(stops: ByNode, rejected: ByNode) -> ByNode:
+    """The stops, except those of failed allocations whose replacement is rejected (R-219).
+
+    The retry must find such an allocation and its reschedule history, or the attempts would count from zero again.
+    """
+    unreplaced = {alloc.previous_allocation for allocs in rejected.values() for alloc in allocs}
+    return {
+        node_id: kept
+        for node_id, allocs in stops.items()
+        if (kept := tuple(one for one in allocs if one.client_status != FAILED or one.id not in unreplaced))
+    }
 
 
 def _still_live(

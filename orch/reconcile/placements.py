@@ -118,6 +118,8 @@ def replacement_of(
 
 def place_all(missing: Sequence[Placement], kept: Kept, classified: ClassifiedAllocs, *, into: Changes) -> None:
     """Place all missing allocations and stop those due for rescheduling (R-254, when nothing blocks the group)."""
+    if classified.is_blocked:  # nothing is placed yet, and a stop would drop the reschedule history (R-219)
+        return
     into.place(missing)
     moving = kept.migrating.ids | classified.silent.ids
     failed = classified.due.where(lambda alloc: alloc.id not in moving and alloc.client_status != UNKNOWN)

@@ -161,10 +161,12 @@ class Placing:
         job = version.job
         group = job.group(missing.group.name) or missing.group
         ask = self._placer(job, group).ask
+        previous = missing.previous
         if group.name in self.failed:
             self.failed[group.name] = one_more(self.failed[group.name], ask)
+            if missing.is_reschedule and previous is not None and previous.client_status == FAILED:
+                self.draft.take_back_stop(previous.id)
             return
-        previous = missing.previous
         if stop_because and previous is not None:
             self.draft.stop(previous, because=stop_because)
         leaving = previous if stop_because else None

@@ -193,6 +193,8 @@ class SmallWorld:
                 case Plan():
                     result = verify_plan(self.store.snapshot(), request)
                     self.write((plan_command(self.store.snapshot(), request, result, now=self.now, ids=self.ids),))
+                    if result.refresh_index:
+                        bundle = self.leadership.queues.bundle(self.store.snapshot(), evaluation, token)
                     request = evaluator.resume(Committed(result=result, bundle=bundle))
                 case CreateEvals(evals=evals):
                     self.write((EvalUpdate(evals=evals),))

@@ -19,6 +19,7 @@ from orch.model.job import BATCH, SERVICE, Job, TaskGroup
 from orch.model.node import READY, Node
 from orch.model.resources import AllocatedResources
 from orch.model.values import SECOND
+from orch.reconcile.descriptions import RESCHEDULED
 from orch.sim.checkers import Violation
 from orch.sim.gangs import check_batch
 from orch.sim.order import OrderChecker
@@ -90,6 +91,16 @@ class ClusterCheckers:
             raise Violation("ends are final", f"{_name(after)} was {before.client_status}, now {after.client_status}")
         if before.is_server_terminal and after.desired_status == RUN:
             raise Violation("ends are final", f"{_name(after)} went from desired status stop back to run")
+        if before.client_status == FAILED and before.desired_status == RUN and after.desired_description == RESCHEDULED:
+            _check_replaced(before, after, state)
+
+
+def _check_replaced(before: Allocation, after: Allocation, state: Snapshot) -> None:
+    """A failed allocation passes its reschedule history on, unless its job has changed or its node was disconnected."""
+    job = state.job(after.namespace, after.job_id)
+    is_current = job is not None and (job.version, job.create_index) == (after.job_version, after.job_create_index)
+    if is_current and after.gang is None and not (before.alloc_states or after.next_allocation):
+        raise Violation("reschedule history", f"{_name(after)} was stopped as rescheduled, and has no replacement")
 
 
 def check_node(node: Node, allocs: Iterable[Allocation]) -> None:

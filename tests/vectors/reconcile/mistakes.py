@@ -1,4 +1,4 @@
-"""Six things as Nomad does them where that is plainly wrong, put in the place of ours.
+"""Seven things as Nomad does them where that is plainly wrong, put in the place of ours.
 
 Some recorded answers show these mistakes. They count as right if orch, with the mistakes in it, gives them too: so all
 else in them is compared. `tests/reconcile/test_cluster.py` shows what orch does instead.
@@ -21,7 +21,7 @@ from orch.reconcile.changes import Changes, Placement
 from orch.reconcile.facts import index_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
-from orch.reconcile.placements import place_urgent
+from orch.reconcile.placements import place_all, place_urgent
 from orch.reconcile.rollout import Rollout
 from orch.reconcile.surplus import Kept, first_to_go, stop_surplus
 
@@ -34,10 +34,18 @@ def nomads_mistakes() -> Iterator[None]:
         patch.setattr(cluster, "until_promotion", lambda group, *_: group)  # a failed canary costs good allocations
         patch.setattr(surplus, "FAILED", None)  # a running allocation is stopped while a failed allocation stays
         patch.setattr(cluster, "place_urgent", place_failures_twice)
+        patch.setattr(cluster, "place_all", stop_without_replacing)
         patch.setattr(cluster, "find_owed", lambda view: NOTHING)  # what found no node once is missing until the end
         # More than the count may be replaced at once, and be waited for by a deployment (R-210/20, R-409).
         patch.setattr(cluster, "min", lambda number, count: number, raising=False)
         yield
+
+
+def stop_without_replacing(
+    missing: Sequence[Placement], kept: Kept, classified: ClassifiedAllocs, *, into: Changes
+) -> None:
+    """Failed allocations are stopped while nothing may be placed, and so lose their reschedule history (R-219)."""
+    place_all(missing, kept, replace(classified, is_blocked=False), into=into)
 
 
 def place_failures_twice(
