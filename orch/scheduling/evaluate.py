@@ -154,8 +154,8 @@ class Evaluator:
         is_stuck = evaluation.type in (SERVICE, BATCH) and bool(attempt.failed) and evaluation.status != words.BLOCKED
         if is_stuck and is_due and not self._blocked_eval:
             new.append(self._block(attempt, after_conflicts=False))
-        if not evaluation.wait_until:
-            for followup in attempt.followups:
+        for followup in attempt.followups:
+            if not evaluation.wait_until or _is_awaited(followup, attempt.plan):  # or else a slow clock would loop
                 new.append(self._follow(followup))
                 self._next_eval = followup.id
         return tuple(new)
@@ -234,6 +234,12 @@ class Evaluator:
                 modify_time=max(self._now, self._eval.create_time + 1),
             )
         )
+
+
+def _is_awaited(followup: Evaluation, plan: Plan) -> bool:
+    """Whether the plan makes an allocation wait for this evaluation. No later evaluation would plan another."""
+    by_node = (*plan.node_allocation.values(), *plan.node_update.values())
+    return any(alloc.followup_eval_id == followup.id for allocs in by_node for alloc in allocs)
 
 
 def _quota_of(attempt: Attempt) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from orch.model.alloc import COMPLETE, RUN, Allocation, DesiredTransition
+from orch.model.alloc import COMPLETE, FAILED, RUN, Allocation, DesiredTransition
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import Evaluation
 from orch.model.holds import array_limit
@@ -22,7 +22,9 @@ def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job:
     """
     key = (evaluation.namespace, evaluation.job_id)
     job = job or _current(view, key)
-    allocs = view.allocs_by_job(*key)
+    allocs = tuple(
+        [_with_live_followup(view, one) if one.followup_eval_id else one for one in view.allocs_by_job(*key)]
+    )
     newest = view.latest_deployment(*key)
     deployments = view.deployments_by_job(*key)
     older = tuple(found for found in deployments if found is not newest)
@@ -45,6 +47,17 @@ def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job:
             replace(volume, secrets={}) for volume in view.csi_volumes() if volume.namespace == evaluation.namespace
         ),
     )
+
+
+def _with_live_followup(view: Snapshot, alloc: Allocation) -> Allocation:
+    """A failed allocation without a follow-up that has ended and has not replaced it, as for lack of capacity.
+
+    A scheduler whose clock is behind then plans a new follow-up, instead of counting on the old follow-up.
+    """
+    if alloc.client_status != FAILED or alloc.desired_status != RUN or alloc.next_allocation:
+        return alloc
+    followup = view.eval(alloc.followup_eval_id)
+    return replace(alloc, followup_eval_id="") if followup is not None and followup.is_terminal else alloc
 
 
 def _completed_as_stubs(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...]:

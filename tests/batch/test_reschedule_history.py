@@ -1,4 +1,4 @@
-"""A failed allocation is stopped only together with its replacement, or else its attempts would count from zero."""
+"""A failing allocation runs exactly as often as its reschedule policy says, whatever delays its replacement."""
 
 from collections import Counter
 
@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from orch.broker.verify import verify_plan
 from orch.model.values import SECOND
+from orch.scheduling.evaluate import Evaluator
 from tests.batch.world import HOUR, World, group
 from tests.support import small_world
 
@@ -67,3 +68,33 @@ def test_a_failure_while_a_lost_allocation_may_still_run_gains_no_attempt():
     world.wait(300)
     (replacement,) = [one for one in world.live("bad") if one.name == failed.name]
     assert replacement.previous_allocation == failed.id
+
+
+def test_a_scheduler_with_a_slow_clock_drops_no_replacement(monkeypatch):
+    world = failing(nodes=1, count=2)
+    world.wait(8)
+    node_id = world.allocs("bad")[0].node_id
+    world.ask("node.eligibility", NodeID=node_id, Eligibility="ineligible")
+    world.wait(5)  # the follow-up evaluation has just found no node
+
+    def slow(bundle, view, *, now, seed):
+        return Evaluator(bundle, view, now=now - 10 * SECOND, seed=seed)
+
+    monkeypatch.setattr(small_world, "Evaluator", slow)
+    world.ask("node.eligibility", NodeID=node_id, Eligibility="eligible")
+    assert runs(world) == [2, 2]
+
+
+def test_a_failure_that_another_failures_follow_up_sees_first_is_replaced():
+    world = World(1)
+    world.submit("bad", group(2, more={"ReschedulePolicy": ONCE}, run_for="100s"))
+    world.wait(5)
+    first, second = world.live("bad")
+    world.fail(first)
+    world.settle()
+    world.now += 5 * SECOND
+    world.leadership.queues.tick(world.store.snapshot(), now=world.now)
+    ((follow_up, token),) = world.leadership.queues.broker.dequeue(("batch",), 1, now=world.now)
+    world.fail(second)
+    world.evaluate(follow_up, token)
+    assert runs(world) == [2, 2]

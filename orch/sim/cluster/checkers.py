@@ -91,7 +91,7 @@ class ClusterCheckers:
             raise Violation("ends are final", f"{_name(after)} was {before.client_status}, now {after.client_status}")
         if before.is_server_terminal and after.desired_status == RUN:
             raise Violation("ends are final", f"{_name(after)} went from desired status stop back to run")
-        if before.client_status == FAILED and before.desired_status == RUN and after.desired_description == RESCHEDULED:
+        if before.client_status == FAILED and before.desired_status == RUN and after.is_server_terminal:
             _check_replaced(before, after, state)
 
 
@@ -99,7 +99,8 @@ def _check_replaced(before: Allocation, after: Allocation, state: Snapshot) -> N
     """A failed allocation passes its reschedule history on, unless its job has changed or its node was disconnected."""
     job = state.job(after.namespace, after.job_id)
     is_current = job is not None and (job.version, job.create_index) == (after.job_version, after.job_create_index)
-    if is_current and after.gang is None and not (before.alloc_states or after.next_allocation):
+    is_rescheduled = after.desired_description in (RESCHEDULED, "")
+    if is_current and is_rescheduled and after.gang is None and not (before.alloc_states or after.next_allocation):
         raise Violation("reschedule history", f"{_name(after)} was stopped as rescheduled, and has no replacement")
 
 
