@@ -191,7 +191,7 @@ class ClusterRun:
     def _problem(self) -> str:
         """What has not converged yet."""
         leader = self.cluster.leader()
-        if leader is None:
+        if leader is None or not leader.replica.is_established:
             return "there is no leader"
         if self._users.active:
             return "a client request is still pending"
