@@ -101,6 +101,9 @@ async def measure(directory: Path, wanted: argparse.Namespace) -> None:
                 async with measured(path, wanted), session.get(url, raise_for_status=True) as response:
                     async for _ in response.content.iter_any():
                         pass
+        for name, explain in (("plan", False), ("plan.explain", True)):
+            async with measured(name, wanted):
+                await api.ok("PUT", "/v1/job/next/plan", {"Job": job("next", kind="batch"), "Explain": explain})
         async with measured("raft_snapshot", wanted):
             await api.cluster.server.replica.need_snapshot()
         await stop_all(api, wanted.nodes)

@@ -7,21 +7,21 @@ its node pool's reservation, then the other jobs by their namespace's share and 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, partial
 from operator import attrgetter, itemgetter
 from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from orch.model.bundle import EvalBundle
-from orch.model.evaluation import BLOCKED, Evaluation
+from orch.model.evaluation import Evaluation
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
 from orch.model.waiting import NO_CAPACITY, RESERVED, RESOURCES, QueueTerms, Reservation, Waiting
 from orch.state.holds import held_jobs
 from orch.state.quotas import share_of
 from orch.state.snapshot import Snapshot
-from orch.state.steps import Steps, batches, finish, in_steps
+from orch.state.steps import Steps, finish, in_steps
 
 Share: TypeAlias = Callable[[Snapshot, str, int], float]
 """A namespace's decayed usage divided by its weight, at a time. The lowest share goes first."""
@@ -95,9 +95,10 @@ def with_stored_terms(snapshot: Snapshot, bundle: EvalBundle) -> EvalBundle:
     job = bundle.job
     if job is None or (standing := standing_of(snapshot, job)).is_running_service:
         return bundle
+    proposed = filter(None, (waiting_job(snapshot, key) for key in snapshot.reserving_jobs()))
     ahead = (
         reservation_of(evaluation)
-        for pool, (head, evaluation) in heads_of(finish(waiting_jobs(snapshot))).items()
+        for pool, (head, evaluation) in heads_of(proposed).items()
         if share_nodes(pool, job.node_pool)
         and (head.namespace, head.id) != (job.namespace, job.id)
         and not standing.outranks(standing_of(snapshot, head))
@@ -120,20 +121,15 @@ def heads_of(waiting: Iterable[tuple[Job, Evaluation]]) -> dict[str, tuple[Job, 
     return {job.node_pool: (job, evaluation) for job, evaluation in proposed}
 
 
-def blocked_evals(snapshot: Snapshot) -> Steps[list[Evaluation]]:
-    """The evaluations that are blocked at the first step."""
-    return in_steps(snapshot.evals(), lambda one: one if one.status == BLOCKED else None)
+def waiting_job(snapshot: Snapshot, key: tuple[str, str]) -> tuple[Job, Evaluation] | None:
+    """The job with its newest blocked evaluation, if the job is queued."""
+    newest = max(reversed(snapshot.blocked_evals_by_job(*key)), key=attrgetter("modify_index"), default=None)
+    return (job, newest) if newest is not None and (job := queued_job(snapshot, newest)) else None
 
 
 def waiting_jobs(snapshot: Snapshot) -> Steps[list[tuple[Job, Evaluation]]]:
     """Every queued job with its newest blocked evaluation."""
-    newest: dict[tuple[str, str], Evaluation] = {}
-    for batch in batches(sorted((yield from blocked_evals(snapshot)), key=attrgetter("modify_index"))):
-        yield
-        newest.update({(one.namespace, one.job_id): one for one in batch})
-    return (
-        yield from in_steps(newest.values(), lambda one: (job, one) if (job := queued_job(snapshot, one)) else None)
-    )
+    return in_steps(snapshot.blocked_jobs(), partial(waiting_job, snapshot))
 
 
 def list_queue(snapshot: Snapshot, *, now: int) -> list[QueuedJob]:
@@ -148,10 +144,10 @@ def queue_in_steps(snapshot: Snapshot, *, now: int) -> Steps[list[QueuedJob]]:
     head_ids = {evaluation.id for _, evaluation in heads.values()}
     share = cache(lambda namespace: share_of(snapshot, namespace, now))
 
-    def with_order(pair: tuple[Job, Evaluation]) -> tuple[tuple[int, float, int], Job, Evaluation]:
+    def with_order(pair: tuple[Job, Evaluation]) -> tuple[tuple[int, float, int, int], Job, Evaluation]:
         job, evaluation = pair
         rank = standing_of(snapshot, job).rank(is_head=evaluation.id in head_ids)
-        return (rank, share(job.namespace), job.job_modify_index), job, evaluation
+        return (rank, share(job.namespace), job.job_modify_index, evaluation.modify_index), job, evaluation
 
     entries: dict[tuple[str, str], QueuedJob] = {}
     reserved_pools: set[str] = set()

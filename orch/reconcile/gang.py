@@ -68,7 +68,7 @@ def reconcile_gang(view: ClusterReconcileInput, job: Job) -> GangResult:
     following = _next_attempt(members if is_current else (), job, view.now)
     # `job plan` looks past the exits, to say whether the new version will fit.
     upcoming = following if view.eval.annotate_plan or len(lost) == len(present) else None
-    # A delayed evaluation cannot create another, so it counts as due even if the clocks disagree.
+    # The leader releases a delayed evaluation when the attempt is due, even if this clock disagrees.
     is_early = upcoming is not None and upcoming.due > view.now + CLOCK_SLACK and not view.eval.wait_until
     running = by_group((present - lost).where(lambda alloc: not alloc.is_server_terminal))
     gone = by_group(lost)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from orch.broker.order import list_queue, share_nodes, standing_of, with_stored_terms
+from orch.broker.order import QueuedJob, share_nodes, standing_of, waiting_job, with_stored_terms
 from orch.model import evaluation as words
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import DesiredUpdates, Evaluation, Plan, PlanResult
@@ -60,13 +61,13 @@ def _counts(updates: DesiredUpdates) -> dict[str, int]:
     return {shown: getattr(updates, name) for shown, name in _CAUSES}
 
 
-def prepare_run(snapshot: Snapshot, job: Job, context: Context) -> EvalBundle:
-    """The scheduler's bundle, as if the job were registered."""
+def prepare_run(snapshot: Snapshot, job: Job, context: Context, queue: Iterable[QueuedJob] = ()) -> EvalBundle:
+    """The scheduler's bundle, as if the job were registered. Only an explanation needs the `queue`."""
     existing = snapshot.job(job.namespace, job.id)
     if existing is not None:
         job = name_policies(job, existing, context)
         if existing.asks_same(job):
-            return with_queue(snapshot, eval_bundle(snapshot, _annotating(existing, context)), now=context.now)
+            return with_queue(snapshot, eval_bundle(snapshot, _annotating(existing, context)), queue)
     check_dependencies(snapshot, job, existing)
     index = snapshot.index + 1
     planned = job.changed(
@@ -75,23 +76,29 @@ def prepare_run(snapshot: Snapshot, job: Job, context: Context) -> EvalBundle:
         job_modify_index=index,
         version=0 if existing is None else existing.version + 1,
     )
-    return with_queue(snapshot, eval_bundle(snapshot, _annotating(planned, context), job=planned), now=context.now)
+    return with_queue(snapshot, eval_bundle(snapshot, _annotating(planned, context), job=planned), queue)
 
 
-def with_queue(snapshot: Snapshot, bundle: EvalBundle, *, now: int) -> EvalBundle:
-    """The bundle with the reservations and the jobs that compete with its job in the queue."""
+def with_queue(snapshot: Snapshot, bundle: EvalBundle, queue: Iterable[QueuedJob]) -> EvalBundle:
+    """The bundle with the reservations and the jobs that compete with its job in the queue.
+
+    A long queue is read in steps, so `queue` may be older than the snapshot.
+    """
     bundle, job = with_stored_terms(snapshot, bundle), bundle.job
     if job is None:
         return bundle
     rivals: list[EvalBundle] = []
     ahead, standing = None, standing_of(snapshot, job)
-    for one in list_queue(snapshot, now=now):
-        if (one.job.namespace, one.job.id) == (job.namespace, job.id):
+    same_quota = () if bundle.quota is None else bundle.quota.namespaces
+    for one in queue:
+        key = (one.job.namespace, one.job.id)
+        if key == (job.namespace, job.id):
             ahead = len(rivals) if one.job.version == job.version else None
-        elif one.evaluation.id and len(rivals) <= MOST_RIVALS and standing_of(snapshot, one.job)[:2] >= standing[:2]:
-            shares_quota = bundle.quota is not None and one.job.namespace in bundle.quota.namespaces
-            if shares_quota or share_nodes(one.job.node_pool, job.node_pool):
-                rivals.append(eval_bundle(snapshot, one.evaluation))
+        elif one.job.namespace in same_quota or share_nodes(one.job.node_pool, job.node_pool):
+            if not one.evaluation.id or len(rivals) > MOST_RIVALS or standing_of(snapshot, one.job)[:2] < standing[:2]:
+                break  # the rest of the queue is held, or stands lower
+            if (waiting := waiting_job(snapshot, key)) is not None:
+                rivals.append(eval_bundle(snapshot, waiting[1]))
     return DryRunBundle(**asdict(bundle), rivals=tuple(rivals), ahead=len(rivals) if ahead is None else ahead)
 
 

@@ -198,6 +198,14 @@ class Snapshot:
         """The job's blocked evaluations."""
         return self._tables.blocked_evals_by_job.find((namespace, job_id))
 
+    def blocked_jobs(self) -> Iterator[tuple[str, str]]:
+        """The namespace and ID of each job that has a blocked evaluation."""
+        return self._tables.blocked_evals_by_job.values()
+
+    def reserving_jobs(self) -> Iterator[tuple[str, str]]:
+        """The blocked jobs for which a scheduler proposed a reservation."""
+        return self._tables.reserving_evals_by_job.values()
+
     def eval_count(self, namespace: str, job_id: str) -> int:
         """How many evaluations the job has."""
         return self._tables.evals_by_job.count((namespace, job_id))

@@ -306,6 +306,9 @@ class Tables:
         self.evals_by_job = self.evals.by(of_job)
         self.live_evals_by_job = self.evals.tally(of_job, is_live)
         self.blocked_evals_by_job = self.evals.by(lambda r: (r.namespace, r.job_id) if r.status == BLOCKED else None)
+        self.reserving_evals_by_job = self.evals.by(
+            lambda r: (r.namespace, r.job_id) if r.status == BLOCKED and r.waiting and r.waiting.reservation else None
+        )
         self.allocs_by_job = self.allocs.by(of_job)
         self.live_allocs_by_job = self.allocs.tally(of_job, is_live)
         self.live_by_followup = self.allocs.tally(

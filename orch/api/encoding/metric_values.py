@@ -14,7 +14,7 @@ from orch.actors.regions.service import Regions
 from orch.actors.telemetry import Labels, Measure
 from orch.api.summaries.health import DEGRADED, health_of
 from orch.broker.demand import demand_of
-from orch.broker.order import blocked_evals, queue_in_steps
+from orch.broker.order import queue_in_steps
 from orch.model.job import DEAD, Job
 from orch.model.values import SECOND
 from orch.state.job_history import histories, pieces_to_upload, recent_losses
@@ -115,7 +115,7 @@ def _queue(state: Snapshot, now: int) -> Iterator[Measure | None]:
 def _blocked_resources(state: Snapshot) -> Iterator[Measure | None]:
     """The CPU and memory that blocked evaluations lack: by job, and by the kind of node that was exhausted."""
     totals: Counter[tuple[str, Labels]] = Counter()
-    for evaluation in (yield from blocked_evals(state)):
+    for evaluation in (one for key in tuple(state.blocked_jobs()) for one in state.blocked_evals_by_job(*key)):
         yield None
         job = (("namespace", evaluation.namespace), ("job", evaluation.job_id))
         for failure in evaluation.failed_tg_allocs.values():

@@ -13,7 +13,7 @@ from orch.api.encoding.stubs import alloc_stub, eval_stub
 from orch.api.encoding.wire import full, full_unless_large
 from orch.api.endpoints.allocs import check_id
 from orch.api.filtering.evaluate import Filter, compile_filter
-from orch.api.server.dry_views import catch_up, dry_view
+from orch.api.server.dry_views import catch_up, dry_view, read_queue
 from orch.api.server.lists import in_time_slices
 from orch.api.server.pagination import BY_AGE, every, page
 from orch.api.server.permissions import MANAGEMENT, READ_JOB, of_eval
@@ -153,6 +153,7 @@ async def explain(server: Server, query: Query) -> Any:
     check_id(query.path["eval_id"], "evaluation")
     candidates, node_id = query.number("candidates"), query.text("node")
     known = server.state().eval(query.path["eval_id"])
+    queue = await read_queue(server) if known else []
     async with dry_view(server, known.namespace if known else "") as view:
         state = server.state()
         found = state.eval(query.path["eval_id"])
@@ -160,7 +161,7 @@ async def explain(server: Server, query: Query) -> Any:
             raise NotFound("evaluation not found: check the ID; finished evaluations are garbage-collected")
         if found.type not in TRIES:
             raise BadRequest(f"evaluations of type {found.type!r} do not schedule a job")
-        bundle = with_queue(state, eval_bundle(state, found), now=server.clock.now())
+        bundle = with_queue(state, eval_bundle(state, found), queue)
         catch_up(view, server)
         if node_id and view.node(node_id) is None:
             raise NotFound("node not found: see `orch node status`")

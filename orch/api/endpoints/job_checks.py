@@ -18,7 +18,7 @@ from orch.api.encoding.large import Deferred
 from orch.api.encoding.wire import full, time_or_null
 from orch.api.endpoints.job_writes import check_document, job_document, off_loop
 from orch.api.endpoints.multiregion import local_copy
-from orch.api.server.dry_views import catch_up, dry_view
+from orch.api.server.dry_views import catch_up, dry_view, read_queue
 from orch.api.server.light_files import TooHeavy, light_host
 from orch.api.server.permissions import READ_JOB, somewhere, spaces
 from orch.api.server.query import Query, Rejected
@@ -66,12 +66,13 @@ async def plan(server: Server, query: Query) -> Any:
     if not server.replica.is_leader:
         await server.replica.read_barrier()
     checked = await asyncio.to_thread(check_ahead, document, server.context().job_settings(server.state()))
+    queue = await read_queue(server) if request.explain else []
     async with dry_view(server, str(document["Namespace"])) as view:
         state, context = server.state(), replace(server.context(), checked=checked)
         now = context.now
         try:
             prepared = accept(document, state, context)
-            bundle = prepare_run(state, prepared.job, context)
+            bundle = prepare_run(state, prepared.job, context, queue)
         except BadRequest:
             raise
         except UserError as error:

@@ -10,6 +10,8 @@ from typing import Final, final
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from orch.actors.server import Server
+from orch.api.server.lists import in_time_slices
+from orch.broker.order import QueuedJob, queue_in_steps
 from orch.model.errors import OrchError
 from orch.scheduling.view import ClusterView
 from orch.state.store import StateStore
@@ -58,3 +60,8 @@ async def dry_view(server: Server, namespace: str) -> AsyncIterator[ClusterView]
 def catch_up(view: ClusterView, server: Server) -> None:
     """Apply the state changes since the view was last used."""
     view.apply(server.replica.store.view_delta(view.index))
+
+
+async def read_queue(server: Server) -> list[QueuedJob]:
+    """The queue that an explanation considers. Call before `dry_view`, because other requests run meanwhile."""
+    return await in_time_slices(queue_in_steps(server.replica.store.lasting(), now=server.clock.now()))

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import pytest
 
+from orch.broker.order import list_queue
 from orch.model.values import MINUTE, SECOND
 from orch.requests.dry_run import with_queue
 from orch.scheduling.explanation.report import report_placement
@@ -50,7 +51,8 @@ class Case:
         view, state = ClusterView(), self.world.state
         view.apply(self.world.store.view_delta(0))
         before = view.checksum, view.used.sum()
-        bundle = with_queue(state, eval_bundle(state, state.evals_by_job("team", "job")[0]), now=self.world.now)
+        queue = list_queue(state, now=self.world.now)
+        bundle = with_queue(state, eval_bundle(state, state.evals_by_job("team", "job")[0]), queue)
         (group,) = report_placement(bundle, view, now=self.world.now).groups
         assert (view.checksum, view.used.sum()) == before, "the trials changed the view"
         return group.remedies
@@ -140,3 +142,14 @@ def test_advice_for_a_job_that_fits_a_node(
     for suggestion in Case(limits, others, wanted).advice():
         case = Case(limits, others, wanted)
         assert case.follow(suggestion.text) and len(case.world.live("job")) == 1, suggestion
+
+
+def test_a_job_that_left_the_queue_while_the_queue_was_read_is_no_rival() -> None:
+    world = Case({"cpu": 1000}, {name: {"cpu": 900} for name in ("runs", "leaves", "stays")}, {"cpu": 900}).world
+    queue = list_queue(world.state, now=world.now)
+    assert [one.job.id for one in queue] == ["leaves", "stays", "job"]
+    world.stop("team", "leaves")
+
+    bundle = with_queue(world.state, eval_bundle(world.state, queue[-1].evaluation), queue)
+
+    assert ([one.job.id for one in bundle.rivals], bundle.ahead) == (["stays"], 1)
