@@ -6,7 +6,7 @@ Each method that returns records is in one of the tables below, and a test fails
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
 from orch.acl.acl import ACL
@@ -38,6 +38,8 @@ OF_JOB: Final[Mapping[str, Any]] = {
     "slot_queue_length": 0, "admitted_count": 0, "has_stopping_allocs": False,
 }  # fmt: skip
 """Methods about a job whose results do not show its namespace, each with its result for a hidden job."""
+JOB_KEYS: Final = ("blocked_jobs", "reserving_jobs")
+"""Methods that return the namespace and ID of several jobs."""
 
 Shows = Callable[[ACL, Any], bool]
 
@@ -143,6 +145,17 @@ def _of_job(name: str, hidden: Any) -> Callable[..., Any]:
     return visible
 
 
+def _job_keys(name: str) -> Callable[..., Any]:
+    plain = getattr(Snapshot, name)
+
+    def visible(self: VisibleState) -> Iterator[tuple[str, str]]:
+        return (key for key in plain(self) if self.sees(key[0]))
+
+    return visible
+
+
+for _name in JOB_KEYS:
+    setattr(VisibleState, _name, _job_keys(_name))
 for _name in ONE:
     setattr(VisibleState, _name, _one(_name))
 for _name in MANY:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from orch.acl.acl import ACL
 from orch.acl.policy import read_policy
-from orch.acl.visible import MANY, OF_JOB, ONE, VisibleState, hears
-from orch.model.command import Event, NamespaceUpsert, VarApplyState
+from orch.acl.visible import JOB_KEYS, MANY, OF_JOB, ONE, VisibleState, hears
+from orch.model.command import EvalUpdate, Event, NamespaceUpsert, VarApplyState
 from orch.model.security import Namespace, StoredVariable
+from orch.model.waiting import Reservation, Waiting
 from orch.state.snapshot import Snapshot
 from orch.state.store import StateStore
-from tests.broker.cluster import Cluster, make_alloc, make_node
+from tests.broker.cluster import Cluster, make_alloc, make_eval, make_node
 
 PLAIN = {
     "expire", "rows", "table_names", "table_index", "job_allocs_index", "node_allocs_index", "job_evals_index",
@@ -27,7 +28,7 @@ def _rights(text: str) -> ACL:
 def test_every_state_read_method_has_a_visibility_rule() -> None:
     """A new read method must declare which tokens may see its records."""
     methods = {name for name in vars(Snapshot) if not name.startswith(("_", "acl_"))} - {"index"}
-    assert methods - PLAIN == {*ONE, *MANY, *OF_JOB}
+    assert methods - PLAIN == {*ONE, *MANY, *OF_JOB, *JOB_KEYS}
 
 
 def test_unauthorized_namespaces_and_variables_are_hidden() -> None:
@@ -62,6 +63,7 @@ def test_events_reach_only_tokens_that_may_read_their_subject() -> None:
 def test_jobs_and_their_related_objects_need_the_routes_capability() -> None:
     cluster = Cluster(make_node("n1"))
     cluster.place(make_alloc("a", "n1"))
+    cluster.apply(EvalUpdate(evals=(make_eval("b", status="blocked", waiting=Waiting(reservation=Reservation())),)))
 
     def seen(rules: str) -> list[bool]:
         state = VisibleState(cluster.store.snapshot(), _rights(rules), ("read-job",))
@@ -69,7 +71,7 @@ def test_jobs_and_their_related_objects_need_the_routes_capability() -> None:
             state.job("default", "web") is not None, state.alloc("a") is not None, any(state.evals()),
             len(state.allocs_by_node("n1")) == 1, state.job_summary("default", "web") is not None,
             state.live_alloc_count("default", "web") > 0, state.eval_count("default", "web") > 0,
-            state.live_eval_count("default", "web") > 0,
+            state.live_eval_count("default", "web") > 0, any(state.blocked_jobs()), any(state.reserving_jobs()),
         ]  # fmt: skip
 
     assert all(seen('namespace "default" { policy = "read" }'))
