@@ -146,7 +146,7 @@ def write_allocs(allocs: Iterable[Allocation], view: Snapshot, *, into: Tables) 
         if is_new:
             written = place_allocs(tuple(run), view, into=into)
         else:
-            written = [_rewrite(alloc, view, into=into) for alloc in run]
+            written = _rewrite(run, view, into=into)
         for alloc in written:
             jobs[alloc.namespace, alloc.job_id] = "" if alloc.is_terminal else RUNNING
     into.allocs.touch()
@@ -154,20 +154,27 @@ def write_allocs(allocs: Iterable[Allocation], view: Snapshot, *, into: Tables) 
         refresh_job(key, view, forced=forced, into=into)
 
 
-def _rewrite(alloc: Allocation, view: Snapshot, *, into: Tables) -> Allocation:
-    existing = view.alloc(alloc.id)
-    assert existing is not None, f"allocation {alloc.id} was deleted while its plan was applied"
-    if (alloc.namespace, alloc.job_id) != (existing.namespace, existing.job_id):
-        raise Conflict(f'allocation "{alloc.id}" belongs to job "{existing.job_id}", not to "{alloc.job_id}"')
-    written = _changed(alloc, existing, view.index)
-    if written.is_terminal or written.termination_reason:
-        written = with_reason(written, existing, _why_stopped(existing, view))
-    count_progress(((existing, written),), view, into=into)
-    count_changes(((existing, written),), view, into=into)
-    into.allocs.put(written)
-    if written.is_client_terminal:
-        drop_services(written.id, view, into=into)
-    return written
+def _rewrite(allocs: Iterable[Allocation], view: Snapshot, *, into: Tables) -> list[Allocation]:
+    """Update stored allocations together. A plan may change one allocation twice."""
+    changes: list[tuple[Allocation, Allocation]] = []
+    newest: dict[str, Allocation] = {}
+    for alloc in allocs:
+        existing = newest.pop(alloc.id, None) or view.alloc(alloc.id)
+        assert existing is not None, f"allocation {alloc.id} was deleted while its plan was applied"
+        if (alloc.namespace, alloc.job_id) != (existing.namespace, existing.job_id):
+            raise Conflict(f'allocation "{alloc.id}" belongs to job "{existing.job_id}", not to "{alloc.job_id}"')
+        written = _changed(alloc, existing, view.index)
+        if written.is_terminal or written.termination_reason:
+            written = with_reason(written, existing, _why_stopped(existing, view))
+        newest[alloc.id] = written
+        changes.append((existing, written))
+    count_progress(changes, view, into=into)
+    count_changes(changes, view, into=into)
+    into.allocs.put_changed(tuple(newest.values()))
+    for _, written in changes:
+        if written.is_client_terminal:
+            drop_services(written.id, view, into=into)
+    return list(newest.values())
 
 
 def _why_stopped(alloc: Allocation, view: Snapshot) -> Reason:
