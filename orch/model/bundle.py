@@ -74,6 +74,7 @@ class ViewDelta(Record):
     nodes_deleted: tuple[str, ...] = ()
     allocs: tuple[Allocation, ...] = ()
     allocs_deleted: tuple[str, ...] = ()
+    """Also those that became client-terminal, which views do not keep."""
     jobs: tuple[JobFacts, ...] = ()
     pools: tuple[NodePool, ...] = ()
     config: SchedulerConfig | None = None
