@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from typing import Final, final
 
@@ -48,6 +48,17 @@ MAX_RECORDS: Final = 200
 FAILURE_BYTES: Final = 4 << 20
 """The tracebacks of failed calls in one record."""
 TOO_MANY: Final = "more jobs waited for the archive than history.max_jobs allows"
+SLICE_SECONDS: Final = 0.005
+
+
+async def _paced(jobs: Iterable[tuple[str, str]]) -> AsyncIterator[tuple[str, str]]:
+    """Let other tasks run between jobs, by time: the work for a job grows with its allocations."""
+    since = time.monotonic()
+    for key in jobs:
+        yield key
+        if time.monotonic() - since >= SLICE_SECONDS:
+            await asyncio.sleep(0)
+            since = time.monotonic()
 
 
 @final
@@ -147,7 +158,8 @@ class HistoryKeeper:
         await self._start_fetches(changed, with_running=is_due)
         ordered = sorted(changed)
         for start in range(0, len(ordered), MAX_RECORDS):
-            await self._add([row for key in ordered[start : start + MAX_RECORDS] if (row := await self._record(key))])
+            keys = _paced(ordered[start : start + MAX_RECORDS])
+            await self._add([row async for key in keys if (row := await self._record(key))])
             await asyncio.sleep(0)
         if is_due:
             await self.trim(server.clock.now())
@@ -222,9 +234,7 @@ class HistoryKeeper:
     async def _start_fetches(self, jobs: Iterable[tuple[str, str]], *, with_running: bool) -> None:
         wanted: dict[str, list[Allocation]] = {}
         is_fetching = set(self._fetches)
-        for number, key in enumerate(jobs):
-            if number % 50 == 49:
-                await asyncio.sleep(0)
+        async for key in _paced(jobs):
             for alloc in self._unsaved(key, with_running=with_running):
                 if alloc.node_id in is_fetching:
                     self._changed.add(key)
