@@ -16,6 +16,7 @@ from orch.api.server import history
 from orch.model.errors import Forbidden, NotFound, UserError
 from orch.state.job_history import saved_allocs
 from tests.history.conftest import batch, world_of
+from tests.support.disk import unmount_all
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -148,7 +149,8 @@ def test_history_makes_way_for_run_data(world):
         world.log(alloc)
 
 
-def test_a_lost_node_leaves_the_output_of_its_running_task(tmp_path):
+def test_a_lost_node_leaves_the_output_of_its_running_task(tmp_path, request):
+    request.addfinalizer(lambda: unmount_all(tmp_path))
     with world_of(tmp_path, {}) as world:
         world.submit(batch("spot", f"echo step 1; for _ in $(seq 600); do test -e {tmp_path}/end || sleep 0.1; done"))
         [piece] = wait_until(lambda: (row := world.row("spot")) and row.logs)
