@@ -88,6 +88,16 @@ async def stop_all(api: Secured, nodes: int) -> None:
     await asyncio.sleep(WAIT_MS / 1000)  # until the scheduler, which shares the loop, has caught up
 
 
+async def read_all(api: Secured, prefix: str, wanted: argparse.Namespace) -> None:
+    """Measure each of `READS`."""
+    async with aiohttp.ClientSession(headers={"X-Nomad-Token": api.root}, auto_decompress=False) as session:
+        for path in READS:
+            url = f"{api.cluster.address}/v1/{path}"
+            async with measured(prefix + path, wanted), session.get(url, raise_for_status=True) as response:
+                async for _ in response.content.iter_any():
+                    pass
+
+
 async def measure(directory: Path, wanted: argparse.Namespace) -> None:
     """Fill a cluster, read it, and empty it."""
     async with secured(directory, heartbeat_grace="1h", **{"audit.enabled": "0"}) as api:
@@ -95,18 +105,14 @@ async def measure(directory: Path, wanted: argparse.Namespace) -> None:
         shorten_pauses()
         await (await fill(api, wanted.nodes, wanted.allocations)).close()
         await enqueue(api, wanted.queued)
-        async with aiohttp.ClientSession(headers={"X-Nomad-Token": api.root}, auto_decompress=False) as session:
-            for path in READS:
-                url = f"{api.cluster.address}/v1/{path}"
-                async with measured(path, wanted), session.get(url, raise_for_status=True) as response:
-                    async for _ in response.content.iter_any():
-                        pass
+        await read_all(api, "", wanted)
         for name, explain in (("plan", False), ("plan.explain", True)):
             async with measured(name, wanted):
                 await api.ok("PUT", "/v1/job/next/plan", {"Job": job("next", kind="batch"), "Explain": explain})
         async with measured("raft_snapshot", wanted):
             await api.cluster.server.replica.need_snapshot()
         await stop_all(api, wanted.nodes)
+        await read_all(api, "stopped.", wanted)
         async with measured("system/gc", wanted):
             await api.ok("PUT", "/v1/system/gc")
             while any(api.state.jobs()):
