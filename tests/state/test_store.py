@@ -173,6 +173,28 @@ def test_scheduler_gets_only_the_changes_since_its_index() -> None:
     )
 
 
+def test_scheduler_gets_only_the_id_of_an_ended_allocation() -> None:
+    """A stopped allocation still holds resources, so the scheduler needs its record until the node reports the end."""
+    store = founded()
+    seen = store.index
+    stops = (Allocation(id="alloc0", client_status="lost"), Allocation(id="alloc1"))
+    store.apply(seen + 1, commands.ApplyPlanResults(allocs_stopped=stops))
+    delta = store.view_delta(seen)
+    assert ([alloc.id for alloc in delta.allocs], delta.allocs_deleted) == (["alloc1"], ("alloc0",))
+
+
+def test_an_allocation_that_a_plan_changes_twice_is_counted_once() -> None:
+    store = founded()
+    lost = Allocation(id="alloc0", client_status="lost")
+    evicted = Allocation(id="alloc0", preempted_by_allocation="other")
+    store.apply(store.index + 1, commands.ApplyPlanResults(allocs_stopped=(lost,), allocs_preempted=(evicted,)))
+    store.validate()
+    state = store.snapshot()
+    [counts] = state.job_summary("default", "a").summary.values()
+    assert (counts.lost, counts.starting, state.live_alloc_count("default", "a")) == (1, 2, 2)
+    assert (state.alloc("alloc0").desired_status, state.alloc("alloc0").client_status) == ("evict", "lost")
+
+
 def test_view_deltas_work_at_very_large_indexes() -> None:
     """The checksum grows with the log index, and must still be encodable when it exceeds 64 bits."""
     store = founded()
