@@ -18,6 +18,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import aiohttp
 
@@ -145,8 +146,12 @@ class Page:
     async def open(self, path: str) -> None:
         """Load a path below /ui/, or a whole URL."""
         await self.evaluate("window.isOldDocument = true")
-        await self.send("Page.navigate", url=path if "://" in path else f"{self.address}/ui/{path}")
+        await self.send("Page.navigate", url=path if urlsplit(path).scheme else f"{self.address}/ui/{path}")
         await self.wait("!window.isOldDocument && document.readyState === 'complete'")
+
+    async def leave(self) -> None:
+        """Call before deleting what the page shows, or its next poll would log a 404."""
+        await self.open("about:blank")
 
     async def see(self, *strings: str, row: str = "") -> None:
         await self.wait(

@@ -30,4 +30,5 @@ async def test_a_failing_check_is_on_every_page_of_its_job(page: Page, api: Secu
     await page.click(alloc.id[:8])
     await page.see("failing check", "Checks", "listening", "refused")
     await page.audit("allocation-failing-check")
+    await page.leave()
     await api.ok("DELETE", "/v1/job/shop?purge=true")

@@ -85,5 +85,6 @@ async def test_who_holds_the_gpus_and_who_waits(page: Page, api: Secured, nvml: 
         (f"gang-log?namespace=speech&type=stdout&tail=0&allocs={alloc.id}", (400,)),
     ):
         assert (await api.raw("GET", f"/v1/ui/{path}", token=speech))[0] in status, path
+    await page.leave()
     for name, namespace in (("embed", "vision"), ("transcribe", "speech")):
         await api.ok("DELETE", f"/v1/job/{name}?namespace={namespace}&purge=true")

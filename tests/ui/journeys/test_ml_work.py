@@ -44,6 +44,7 @@ async def test_a_map_shows_its_progress_and_each_exception(page: Page, api: Secu
     await page.evaluate("document.querySelector('details').open = true")
     await page.see("Traceback")
     await audit_both_widths(page, "map")
+    await page.leave()
     await api.ok("DELETE", f"/v1/job/{handle.id}?purge=true")
 
 
@@ -88,6 +89,7 @@ async def test_a_gang_shows_ranks_attempt_time_left_and_one_log(page: Page, api:
     assert (await asyncio.to_thread(other.get, "/v1/ui/jobs", mine="true")).data["Items"] == []
     owner = (await asyncio.to_thread(other.get, "/v1/ui/job", job="ablation-a")).data["Owner"]
     assert owner == api.state.job("default", "ablation-a").nomad_token_id[:8]
+    await page.leave()
     await api.ok("DELETE", "/v1/job/ablation-a?purge=true")
 
 
@@ -96,6 +98,7 @@ async def test_a_periodic_job_shows_its_next_launch(page: Page, api: Secured) ->
     await run(api, job_of("yearly", shell_task("true"), Type="batch", Periodic=schedule))
     await sign_in(page, api.root, "jobs/yearly@default")
     await page.see("Next launch in ")
+    await page.leave()
     await api.ok("DELETE", "/v1/job/yearly?purge=true")
 
 
