@@ -47,8 +47,7 @@ async def dry_view(server: Server, namespace: str) -> AsyncIterator[ClusterView]
         view = views.idle.pop() if views.idle else ClusterView()
         if not store.covers(view.index):
             for part in store.view_parts():
-                view.apply(part)
-                await asyncio.sleep(0)  # the cluster may be large, so yield to other requests
+                await asyncio.to_thread(view.apply, part)  # a part has thousands of records
         try:
             yield view
         except OrchError:
