@@ -77,7 +77,8 @@ class _Follower:
         allocs = self._call.read(api.get_evaluation_allocations(evaluation["ID"]))
         for one in allocs:
             self._print_alloc(one, evaluation)
-        if evaluation["DeploymentID"] and not self._deployment:
+        is_stop = evaluation["TriggeredBy"] == "job-deregister"  # succeeds however the last deployment ended
+        if evaluation["DeploymentID"] and not self._deployment and not is_stop:
             self._deployment = evaluation["DeploymentID"]
             self._line(f'Part of deployment "{short(self._deployment, self._verbose)}"')
         status = evaluation["Status"]

@@ -17,6 +17,7 @@ import pytest
 from orch.cli.completion import SCRIPTS, complete
 from tests.cli.conftest import Run
 from tests.cli.test_advice import use_terminal
+from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -72,6 +73,21 @@ def test_a_service_is_run_followed_and_stopped(run: Run, tmp_path: Path) -> None
     assert "Client Status       = running" in run("status", "life.g[0]").out
     assert run("job", "stop", "life").code == 0
     assert "dead (stopped)" in run("status", "life").out
+
+
+@pytest.mark.parametrize("status", ["running", "failed"])
+def test_a_stop_succeeds_whatever_the_status_of_the_deployment(run: Run, tmp_path: Path, status: str) -> None:
+    name = f"stop-{status}"
+    path = Path(job_file(tmp_path, name, "exec sleep 300"))
+    path.write_text(path.read_text().replace("100ms", "4m"))
+    run("job", "run", "-detach", str(path))
+    [deployment] = wait_until(lambda: json.loads(run("job", "deployments", "-json", name).out))
+    if status == "failed":
+        assert run("deployment", "fail", "-detach", deployment["ID"]).code == 0
+    stopped = run("job", "stop", name)
+    assert stopped.code == 0, stopped
+    assert "deployment" not in stopped.out
+    run("job", "stop", "-purge", "-detach", name)
 
 
 @pytest.mark.parametrize("command", ["node status", "node pool nodes default"])
