@@ -6,6 +6,7 @@ collections, however large a request is. A full collection examines the whole st
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import time
 from collections.abc import Callable
@@ -18,6 +19,7 @@ OLD: Final = 500
 NEVER: Final = 1 << 30
 FULL_SECONDS: Final = 600.0
 """The shortest time between two full collections."""
+CHECK_SECONDS: Final = 0.5
 
 
 @final
@@ -34,8 +36,20 @@ class Pacer:
             gc.set_threshold(*YOUNG, OLD if self._clock() - self._full_at >= FULL_SECONDS else NEVER)
 
 
+def bound_young(period: float = CHECK_SECONDS) -> None:
+    """Collect the young generations whenever they are overdue, for as long as the running loop lives.
+
+    Python's threshold counts new objects minus freed objects, so records that replace older records never reach it.
+    """
+    asyncio.get_running_loop().call_later(period, bound_young, period)
+    # No other thread runs inside this call. A thread could not resize a tuple while the list refers to the tuple.
+    if sum(map(len, map(gc.get_objects, (0,)))) > 2 * YOUNG[0]:
+        gc.collect(1)
+
+
 def shorten_pauses() -> None:
-    """Set this process's collector up for a server."""
+    """Set this process's collector up for a server. Call on the server's loop."""
     gc.set_threshold(*YOUNG, NEVER)
     if not any(isinstance(one, Pacer) for one in gc.callbacks):  # a server that cannot start yet retries
         gc.callbacks.append(Pacer())
+        bound_young()

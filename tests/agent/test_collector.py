@@ -3,6 +3,7 @@
 import gc
 
 from orch.agent import collector
+from tests.support.cluster import until
 
 
 def test_only_time_brings_a_full_collection_and_young_generations_stay_small(monkeypatch):
@@ -30,3 +31,20 @@ def test_only_time_brings_a_full_collection_and_young_generations_stay_small(mon
         gc.unfreeze()
     assert full == [0.0, collector.FULL_SECONDS]
     assert 0 < max(young) < 50_000
+
+
+async def test_records_that_replace_older_records_do_not_stay_young():
+    def young():
+        return sum(map(len, map(gc.get_objects, (0, 1))))
+
+    rows = [[] for _ in range(100_000)]
+    gc.collect(1)
+    gc.disable()  # other threads could start a collection, but the replacements would not
+    try:
+        collector.bound_young(period=0.01)
+        for number in range(len(rows)):
+            rows[number] = []
+        assert young() >= len(rows)
+        await until(lambda: young() < collector.YOUNG[0])
+    finally:
+        gc.enable()
