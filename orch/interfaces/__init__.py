@@ -37,6 +37,7 @@ from orch.model.run_data import RunData
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.raft.messages import Entry, HardState, SnapshotMeta
+from orch.rundata.core.protocol import Method, Q, R
 
 __all__ = [
     "Consul",
@@ -149,6 +150,9 @@ class Servers(Protocol):
 
         Idempotent. Raises: Conflict while others hold the volume, OrchError.
         """
+
+    def ask_store(self, method: Method[Q, R], request: Q, /) -> R:
+        """Send a control message to the run data store. Raises: OrchError."""
 
     def run_data(self, job: tuple[str, str], successor: str) -> RunData:
         """What the servers store for a job, by its namespace and ID; `successor` is the allocation that restores it."""

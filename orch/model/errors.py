@@ -159,6 +159,18 @@ class DiskFull(StorageError):
     status = 507
 
 
+class DataLost(OrchError):
+    """Run data was committed, and every place that should have it says that it is missing or damaged."""
+
+    status = 410
+
+
+class ChunksMissing(UserError):
+    """A commit of run data names chunks that the store lacks. Sending the data again helps."""
+
+    status = 424
+
+
 class DriverError(SystemFailure):
     """A task driver failed."""
 

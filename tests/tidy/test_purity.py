@@ -21,6 +21,7 @@ PURE = (
     "lifecycle",
     "scheduling",
     "requests",
+    "rundata/core",
 )
 BANNED = {
     "asyncio", "socket", "time", "uuid", "os", "subprocess", "threading", "logging", "ray", "secrets", "tempfile",

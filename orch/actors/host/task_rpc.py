@@ -31,6 +31,7 @@ from orch.model.errors import NotFound
 from orch.model.run_data import RunData
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.rundata.core.protocol import Method, Q, R
 
 T = TypeVar("T")
 
@@ -127,6 +128,13 @@ class ServersForTasks:
         )
         response = self._call_encrypted("volume.claim", pack(request), within=CLAIM_SECONDS, timeout=CLAIM_SECONDS)
         return unpack(response, VolumeGrant)
+
+    def ask_store(self, method: Method[Q, R], request: Q, /) -> R:
+        """Send a control message to the run data store."""
+        if method.is_secret:
+            return unpack(self._call_encrypted(method.name, pack(request)), method.response)
+        work = self._servers.call_until(method.name, pack(request), within=BLOB_SECONDS, timeout=BLOB_SECONDS / 2)
+        return unpack(self._run(work), method.response)
 
     def run_data(self, job: tuple[str, str], successor: str) -> RunData:
         """What the servers store for a job."""

@@ -1,0 +1,53 @@
+"""The run data store through the HTTP API."""
+
+from __future__ import annotations
+
+from typing import cast, final
+
+import msgspec
+
+from orch.client.sync_client import Client
+from orch.model.stored import Content, JobKey
+from orch.rundata.core import protocol
+from orch.rundata.core.protocol import Method, Q, R, Transfer
+from orch.rundata.remote import Remote, Retry
+
+
+def open_remote(client: Client, job: JobKey, retry: Retry, *, space: str = "") -> Remote:
+    """The store, for a job that need not be registered yet. Only an operator may name a `space`."""
+    addresses = [] if client.url.scheme == "unix" else [(client.url.hostname or "", client.port)]
+    return Remote(_Routes(client, job, space), job, addresses=addresses, retry=retry, space=space)
+
+
+def blob_content(client: Client, job: JobKey, name: str) -> Content:
+    """Where a blob's bytes are, for `transfer.read_content`. Raises: NotFound."""
+    reply = client.get(f"/v1/run-data/blob/{name}", namespace=job[0] or None, job=job[1])
+    return msgspec.convert(reply.data, Content)
+
+
+def resume(client: Client, job: JobKey, earlier_job_id: str) -> None:
+    """Let a job that is not registered yet start from the newest generation of another job. Raises: NotFound."""
+    client.put("/v1/run-data/resume", namespace=job[0] or None, job=job[1], source=earlier_job_id)
+
+
+@final
+class _Routes:
+    """Implements `Control`. The parameters of a request name its job, whatever the body says."""
+
+    def __init__(self, client: Client, job: JobKey, space: str) -> None:
+        self._client = client
+        self._params = {"namespace": job[0] or None, "job": job[1], "space": space or None}
+
+    def __call__(self, method: Method[Q, R], request: Q, /) -> R:
+        if isinstance(request, Transfer):
+            path = f"/v1/run-data/chunk/{request.digest.hex()}"
+            if not request.stored:
+                return cast(R, b"".join(self._client.read(path, **self._params)))
+            self._client.request("PUT", path, request.stored, self._params)
+            return method.response()
+        path = f"/v1/run-data/{method.name.removeprefix(protocol.PREFIX)}"
+        if method.for_leader:
+            reply = self._client.request("PUT", path, msgspec.json.encode(request), self._params)
+        else:
+            reply = self._client.request("GET", path, None, self._params)
+        return msgspec.convert(reply.data or {}, method.response)

@@ -1,0 +1,194 @@
+"""What the replicated state says about run data: which records exist, and which chunks they need.
+
+Times named `clock` are seconds of the store's own clock, which the leader advances by the time that it has measured.
+No wall clock therefore decides a deletion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, Literal, TypeAlias
+
+from orch.model.command_base import Command
+from orch.model.record import Record
+
+RECORDS: Final = "data_records"
+CHUNKS: Final = "data_chunks"
+USAGE: Final = "data_usage"
+GARBAGE: Final = "data_garbage"
+CLOCK: Final = "data_clock"
+
+DIGEST_BYTES: Final = 32
+INPUT_NAME: Final = "input.manifest"
+"""The name of a run's upload. Names with a dot are not valid for blobs."""
+
+JobKey: TypeAlias = tuple[str, str]
+"""A namespace and a job ID."""
+Owner: TypeAlias = tuple[str, str, int]
+"""A job's namespace, ID and create index. The index is 0 until the job is registered."""
+RecordKey: TypeAlias = tuple[str, str, int, str]
+ChunkKey: TypeAlias = tuple[str, bytes]
+"""A space and a digest. A space holds the chunks of one namespace, and is not shared with a later namesake."""
+
+RecordKind: TypeAlias = Literal["blob", "input", "generation", "resume"]
+"""The content of a blob is opaque. The content of every other kind is a manifest."""
+Hold: TypeAlias = Literal["upload", "discarded", "collected"]
+"""Why no record has a chunk: none is committed yet, or the last was replaced or purged, or was garbage-collected."""
+
+
+def split_digests(digests: bytes) -> list[bytes]:
+    """The digests of a concatenation."""
+    return [digests[start : start + DIGEST_BYTES] for start in range(0, len(digests), DIGEST_BYTES)]
+
+
+class Content(Record):
+    """A byte string: `inline` if it is short, and otherwise the chunks with these concatenated digests."""
+
+    size: int = 0
+    inline: bytes = b""
+    chunks: bytes = b""
+
+
+class Part(Record):
+    """Places one rank's manifest in a generation. The generation exists once all `ranks` have committed.
+
+    The attempts of one task, or of a gang, share a `slot`. `attempt` is the allocation's create index, and `number`
+    tells the generations of an attempt apart. `work` is a hash of what the task runs.
+    """
+
+    slot: str = ""
+    attempt: int = 0
+    number: int = 0
+    rank: int = 0
+    ranks: int = 1
+    work: str = ""
+    job_version: int = 0
+    is_final: bool = False
+    """Taken after the task had exited."""
+
+    @property
+    def name(self) -> str:
+        """The name of the part's record."""
+        return f"{self.slot}.{self.attempt}.{self.number}.{self.rank}"
+
+
+class DataRecord(Record):
+    """A committed blob or manifest. `needs` has the digests of the chunks that a manifest's files use.
+
+    The servers set the fields from `namespace` on. `time` is in ns.
+    """
+
+    name: str
+    kind: RecordKind = "blob"
+    content: Content = Content()
+    needs: bytes = b""
+    file_bytes: int = 0
+    part: Part | None = None
+    namespace: str = ""
+    job_id: str = ""
+    job_index: int = 0
+    space: str = ""
+    index: int = 0
+    time: int = 0
+    clock: int = 0
+    is_upload: bool = False
+    """Written by the submitter, and not by a task."""
+    is_history: bool = False
+    """Kept only for job history, so the record makes way at the namespace's limit."""
+
+    @property
+    def owner(self) -> Owner:
+        return self.namespace, self.job_id, self.job_index
+
+    @property
+    def key(self) -> RecordKey:
+        return self.namespace, self.job_id, self.job_index, self.name
+
+    @property
+    def digests(self) -> list[bytes]:
+        """Every chunk that the record needs, each once."""
+        return list(dict.fromkeys(split_digests(self.content.chunks + self.needs)))
+
+
+Generation: TypeAlias = tuple[DataRecord, ...]
+"""The records of all ranks, by rank."""
+
+
+class Chunk(Record):
+    """A chunk that is reserved, in use, or waiting for its deletion.
+
+    A chunk that is deleted and stored again gets a new `incarnation`, and so a new name. A late deletion of the old
+    object therefore never hits the new object.
+    """
+
+    space: str
+    digest: bytes
+    size: int
+    incarnation: str
+    is_in_bucket: bool = False
+    references: int = 0
+    live_references: int = 0
+    """The references of records that are not history."""
+    hold: Hold = "upload"
+    idle_clock: int = 0
+    pin_clock: int | None = None
+    """When a backup or a restore last asked to keep the chunk."""
+    create_index: int = 0
+    modify_index: int = 0
+
+    @property
+    def key(self) -> ChunkKey:
+        return self.space, self.digest
+
+    @property
+    def name(self) -> str:
+        """The chunk's path in a store."""
+        text = self.digest.hex()
+        return f"{self.space}/{text[:2]}/{text}-{self.incarnation}"
+
+
+class DataUsage(Record):
+    """The bytes that a namespace's records need, each chunk counted once; `live` is without history."""
+
+    namespace: str
+    total: int = 0
+    live: int = 0
+
+
+class ChunksReserve(Command):
+    """Name chunks before they are sent. A size of 0 only renews a known chunk."""
+
+    space: str
+    chunks: tuple[tuple[bytes, int], ...]
+    incarnation: str
+    is_in_bucket: bool = False
+    pin: bool = False
+
+
+class DataCommit(Command):
+    """Add records whose chunks are durable, all or none.
+
+    `checked_index` is the state's index from before the leader checked the copies. `limit` is the namespace's
+    `max_stored_bytes`, of which caches take `cached`.
+    """
+
+    records: tuple[DataRecord, ...]
+    checked_index: int = 0
+    limit: int = 0
+    cached: int = 0
+
+
+class DataSweep(Command):
+    """Advance the store's clock, and delete records and unused chunks.
+
+    Nothing that has changed since `decided_index` is deleted. `deleted` are the objects that have left the bucket.
+    """
+
+    decided_index: int = 0
+    seconds: int = 0
+    records: tuple[RecordKey, ...] = ()
+    chunks: tuple[ChunkKey, ...] = ()
+    deleted: tuple[str, ...] = ()
+
+
+DATA_CODES: Final[Mapping[int, type[Command]]] = {220: ChunksReserve, 221: DataCommit, 222: DataSweep}

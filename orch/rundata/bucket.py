@@ -1,0 +1,148 @@
+"""Objects in S3, GCS or a shared directory.
+
+Without credentials obstore would ask the cloud's metadata service. `skip_signature` does not prevent that for
+every request to GCS, so a bucket without a key gets an empty credential too.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, final
+from urllib.parse import urlsplit
+
+from orch.model.errors import Unavailable
+from orch.rundata.core.protocol import BucketSettings
+from orch.rundata.disk import ChunkDirectory
+
+if TYPE_CHECKING:
+    from obstore.store import ObjectStore
+
+RETRY: Final[Any] = {"max_retries": 2, "retry_timeout": timedelta(seconds=30)}
+MARKER: Final = "orch-run-data"
+"""An object that tells the store from an empty mount point, or from a mistyped bucket."""
+_STATUS: Final = re.compile(r"status code: (\d{3})")
+
+
+def is_cloud(url: str) -> bool:
+    """False for a directory."""
+    return urlsplit(url).scheme in ("s3", "gs")
+
+
+def open_cloud(settings: BucketSettings, *, read_timeout: str, is_verified: bool = False) -> ObjectStore:
+    """A bucket. If readers check the content (`is_verified`), S3 need not get a hash of each object as well.
+
+    Raises: ValueError, LookupError.
+    """
+    from obstore.store import GCSStore, S3Store
+
+    parts = urlsplit(settings.url)
+    timeouts = {"connect_timeout": "10s", "read_timeout": read_timeout, "timeout": "24h"}
+    options: dict[str, Any] = {
+        "prefix": parts.path.strip("/") or None,
+        "retry_config": RETRY,
+        "client_options": {"allow_http": settings.endpoint.startswith("http://"), **timeouts},
+    }
+    if not settings.key:
+        options["skip_signature"] = True
+    if settings.endpoint:
+        options["base_url" if parts.scheme == "gs" else "endpoint"] = settings.endpoint
+    if parts.scheme == "gs":
+        if settings.key:
+            return GCSStore(parts.netloc, service_account_key=settings.key, **options)
+        options["credential_provider"] = lambda: {"token": "", "expires_at": None}
+        return GCSStore(parts.netloc, **options)
+    key = json.loads(settings.key) if settings.key else {"AccessKeyId": "", "SecretAccessKey": ""}
+    login = {"access_key_id": key["AccessKeyId"], "secret_access_key": key["SecretAccessKey"]}
+    options["credential_provider"] = lambda: {**login, "token": key.get("SessionToken"), "expires_at": None}
+    return S3Store(parts.netloc, region=settings.region, unsigned_payload=is_verified, **options)
+
+
+def read_key(path: str, option: str) -> str:
+    """The content of a credentials file; empty without a path. Raises: OSError, ValueError."""
+    if not path:
+        return ""
+    with suppress(ValueError):
+        key = json.loads(Path(path).read_bytes())
+        if isinstance(key, dict) and key:
+            return json.dumps(key)
+    raise ValueError(f"{option} must be a JSON object with the bucket's key")
+
+
+def failure_reason(error: Exception, key_option: str) -> str:
+    """Why a request failed, without any URL, which could hold a secret."""
+    if isinstance(error, KeyError):
+        return f"{key_option} has no {error}"
+    if status := _STATUS.search(str(error)):
+        return f"status {status[1]}"
+    return re.sub(r"https?://\S+", "<url>", str(error).partition("\n")[0])
+
+
+@final
+class Bucket:
+    """Implements `Objects` for the store that `run_data.url` names. Thread-safe.
+
+    A shared directory is not written through obstore, which neither syncs its files nor restricts their modes.
+    """
+
+    def __init__(self, settings: BucketSettings) -> None:
+        self.settings = settings
+        self._directory = None if is_cloud(settings.url) else ChunkDirectory(Path(settings.url))
+        self._opened: ObjectStore | None = None
+
+    def put(self, name: str, stored: bytes) -> None:
+        if self._directory is not None:
+            if name != MARKER:
+                self._check_marker()
+            self._directory.put(name, stored)
+            return
+        with self._cloud() as store:
+            store.put(name, stored, use_multipart=False)
+
+    def get(self, name: str) -> bytes:
+        stored = b""
+        if self._directory is not None:
+            stored = self._directory.get(name)
+        else:
+            with self._cloud() as store, suppress(FileNotFoundError):
+                stored = b"".join(store.get(name).stream(min_chunk_size=1 << 20))
+        if not stored:
+            self._check_marker()
+        return stored
+
+    def has(self, name: str) -> bool:
+        if self._directory is not None:
+            return self._directory.has(name)
+        with self._cloud() as store, suppress(FileNotFoundError):
+            return store.head(name)["size"] > 0
+        return False
+
+    def delete(self, name: str) -> None:
+        if self._directory is not None:
+            self._check_marker()
+            self._directory.delete(name)
+            return
+        with self._cloud() as store, suppress(FileNotFoundError):
+            store.delete(name)
+
+    def _check_marker(self) -> None:
+        if not self.has(MARKER):
+            raise Unavailable(
+                f"the run data store {self.settings.url} lacks its file {MARKER}: mount the store, or correct "
+                "run_data.url. If the data is gone for good, create that file with any text"
+            )
+
+    @contextmanager
+    def _cloud(self) -> Iterator[ObjectStore]:
+        from obstore.exceptions import BaseError
+
+        try:
+            self._opened = self._opened or open_cloud(self.settings, read_timeout="60s", is_verified=True)
+            yield self._opened
+        except (BaseError, OSError, ValueError, LookupError, TypeError) as error:
+            reason = failure_reason(error, "run_data.credentials_file")
+            raise Unavailable(f"the run data store {self.settings.url} failed: {reason}") from None

@@ -1,0 +1,135 @@
+"""A manifest: files, directories and links in terms of chunks.
+
+Paths are relative to the task directory, with `/` between components. They are bytes, because a file's name need not
+be UTF-8. A manifest comes from a user or a task, so `decode` checks all of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from orch.model.errors import BadRequest
+from orch.model.stored import DIGEST_BYTES, split_digests
+from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
+
+VERSION: Final = 1
+PACKED_BYTES: Final = 1 << 20
+"""Files below this size share chunks."""
+_BAD_COMPONENTS: Final = frozenset({b"", b".", b".."})
+
+
+class Kind(IntEnum):
+    FILE = 0
+    DIRECTORY = 1
+    SYMLINK = 2
+
+
+class Entry(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
+    """One path. A file's content is `size` bytes from `offset` of the concatenated `chunks`.
+
+    `target` is where a symlink points. Files with the same `target` are hard links of each other.
+    """
+
+    path: bytes
+    kind: Kind = Kind.FILE
+    mode: int = 0o644
+    mtime_ns: int = 0
+    size: int = 0
+    digest: bytes = b""
+    """See `file_digest`."""
+    chunks: bytes = b""
+    offset: int = 0
+    uid: int = 0
+    gid: int = 0
+    target: bytes = b""
+    uploaded_digest: bytes = b""
+    """In a generation: the digest of the file that the run's upload had at this path."""
+    is_restored: bool = False
+    """In a generation: an earlier attempt wrote the entry, and this attempt has not changed the entry."""
+
+
+class Manifest(msgspec.Struct, frozen=True, kw_only=True):
+    """An upload, or one rank's part of a generation.
+
+    A generation has what the run wrote below `checkpoint` and `outputs`, in any attempt. Uploaded files that the run
+    did not change are not among its entries. `removed` are the uploaded or restored entries that the run has deleted.
+    `left` names some of the `left_count` other new files, which stay on the node.
+    """
+
+    version: int = VERSION
+    entries: tuple[Entry, ...] = ()
+    removed: tuple[Entry, ...] = ()
+    checkpoint: bytes = b""
+    outputs: tuple[bytes, ...] = ()
+    left: tuple[bytes, ...] = ()
+    left_count: int = 0
+
+    @property
+    def file_bytes(self) -> int:
+        return sum(entry.size for entry in self.entries)
+
+    def below(self, paths: Iterable[bytes]) -> list[Entry]:
+        """The entries of these paths, and of all that is below them."""
+        prefixes = tuple(path + b"/" for path in paths)
+        return [entry for entry in self.entries if (entry.path + b"/").startswith(prefixes)]
+
+
+def file_digest(block_digests: Sequence[bytes]) -> bytes:
+    """A file's digest, given the digest of each block of `CHUNK_BYTES`. Packing does not change a file's digest."""
+    return block_digests[0] if len(block_digests) == 1 else digest_of(b"".join(block_digests))
+
+
+def chunks_of(entries: Iterable[Entry]) -> list[bytes]:
+    """The digests of the chunks that these entries use, each once."""
+    lists = dict.fromkeys(entry.chunks for entry in entries)
+    return list(dict.fromkeys(split_digests(b"".join(lists))))
+
+
+def encode(manifest: Manifest) -> bytes:
+    return msgspec.msgpack.encode(manifest)
+
+
+def decode(data: bytes) -> Manifest:
+    """Raises: BadRequest if the manifest is malformed, or names a path outside its directory."""
+    try:
+        manifest = msgspec.msgpack.decode(data, type=Manifest)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise BadRequest(f"the manifest is malformed: {error}") from None
+    if manifest.version != VERSION:
+        raise BadRequest(f"the manifest has format {manifest.version}, and this orch reads {VERSION}: upgrade orch")
+    for entry in (*manifest.entries, *manifest.removed):
+        if b"\0" in entry.path or b"\0" in entry.target or not _BAD_COMPONENTS.isdisjoint(entry.path.split(b"/")):
+            raise BadRequest(f"the manifest has the invalid path {entry.path!r:.200}")
+    for entry in manifest.entries:
+        blocks = -(-(entry.offset + entry.size) // CHUNK_BYTES)
+        if entry.size < 0 or entry.offset < 0 or len(entry.chunks) != blocks * DIGEST_BYTES:
+            raise BadRequest(f"the manifest's chunks do not match the size of {entry.path!r:.200}")
+        if not 0 <= entry.mode <= 0o7777 or not 0 <= entry.uid | entry.gid < 1 << 32:
+            raise BadRequest(f"the manifest has an invalid mode or owner for {entry.path!r:.200}")
+    return manifest
+
+
+def merge(ranks: Sequence[Manifest]) -> Manifest:
+    """The tree of a generation, as if its ranks had shared one directory.
+
+    A write of this attempt beats a deletion, which beats a restored copy. Among writes, the lowest rank above 0 wins.
+    """
+    if len(ranks) == 1:
+        return ranks[0]
+    removed = {entry.path: entry for manifest in ranks for entry in manifest.removed}
+    ordered = [entry for manifest in (ranks[0], *reversed(ranks[1:])) for entry in manifest.entries]
+    entries = {entry.path: entry for entry in ordered if entry.is_restored and entry.path not in removed}
+    entries.update((entry.path, entry) for entry in ordered if not entry.is_restored)
+    return replace(
+        ranks[0],
+        entries=tuple(entries.values()),
+        removed=tuple(entry for path, entry in removed.items() if path not in entries),
+        outputs=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.outputs)),
+        left=tuple(dict.fromkeys(path for manifest in ranks for path in manifest.left)),
+        left_count=sum(manifest.left_count for manifest in ranks),
+    )

@@ -1,0 +1,188 @@
+"""Every control message of the store, with its request and its response. All of them may be repeated."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
+from orch.model.record import Record
+from orch.model.stored import Chunk, DataRecord, Generation, JobKey
+
+Q = TypeVar("Q")
+R = TypeVar("R")
+
+PREFIX: Final = "store."
+MAX_BATCH: Final = 2048
+"""The most chunks that one message asks about."""
+
+
+@dataclass(frozen=True)
+class Method(Generic[Q, R]):
+    """A follower forwards a message that is `for_leader`. The response to a message that `is_secret` is encrypted."""
+
+    name: str
+    request: type[Q]
+    response: type[R]
+    for_leader: bool = False
+    is_secret: bool = False
+
+
+class Done(Record):
+    """A request or a response without content."""
+
+
+class Scope(Record):
+    """The chunks that a request is about: those of a namespace. Only backups and servers name the `space` itself."""
+
+    namespace: str = ""
+    space: str = ""
+
+
+class Reserve(Record):
+    """Announce chunks by digest and size. A size of 0 asks to keep a chunk that the store already has.
+
+    `sent_bytes` is what this transfer has added so far. If it `replaces` older data, only the commit tells whether
+    the namespace has room. `pin` keeps the chunks for the deletion delay, whatever happens to their records.
+    """
+
+    scope: Scope = Scope()
+    chunks: tuple[tuple[bytes, int], ...] = ()
+    sent_bytes: int = 0
+    replaces: bool = False
+    pin: bool = False
+
+
+class Reserved(Record):
+    """The digests that the store lacks, and the object names of those that belong in the bucket."""
+
+    missing: tuple[bytes, ...] = ()
+    objects: tuple[tuple[bytes, str], ...] = ()
+
+
+class Commit(Record):
+    """Commit records of a job, which need not be registered yet. A node names the allocation that wrote them."""
+
+    job: JobKey
+    records: tuple[DataRecord, ...]
+    alloc_id: str = ""
+    is_import: bool = False
+    """The data was stored by an earlier release, or is in the archive: no limit applies, and `job_index` counts."""
+    job_index: int = 0
+
+
+class Describe(Record):
+    """Ask what a job has stored. `successor` is an allocation that is about to restore a generation."""
+
+    job: JobKey
+    successor: str = ""
+
+
+class JobData(Record):
+    """A job's committed manifests. `generations` are complete and newest first, with all slots mixed."""
+
+    namespace_index: int = 0
+    input: DataRecord | None = None
+    generations: tuple[Generation, ...] = ()
+    resume: Generation = ()
+    """The generation of another job, from which this job starts."""
+    is_final: bool = True
+    """False while an earlier allocation of the successor may still commit."""
+
+
+class BucketSettings(Record):
+    """An object store. `key` is the content of the credentials file."""
+
+    url: str = ""
+    endpoint: str = ""
+    region: str = ""
+    key: str = ""
+
+
+class AskAccess(Record):
+    """`is_node` also asks for the bucket. `is_peer`: a server wants this server's own copies."""
+
+    scope: Scope = Scope()
+    may_write: bool = False
+    is_node: bool = False
+    is_peer: bool = False
+
+
+class Access(Record):
+    """A ticket for one server's chunk port, with the key for its connections. Both expire after `seconds`."""
+
+    host: str = ""
+    port: int = 0
+    ticket: bytes = b""
+    key: bytes = b""
+    seconds: float = 0.0
+    bucket: BucketSettings | None = None
+
+
+class Transfer(Record):
+    """A chunk's stored form in a control message: for small chunks, and where the chunk port is unreachable."""
+
+    scope: Scope
+    digest: bytes
+    stored: bytes = b""
+
+
+class Locate(Record):
+    """Ask for the object names of chunks. A chunk that is not in the bucket has an empty name."""
+
+    scope: Scope
+    digests: tuple[bytes, ...]
+
+
+class Copy(Record):
+    """One server's own copy of a chunk."""
+
+    chunk: Chunk
+    stored: bytes = b""
+
+
+class Survey(Record):
+    """Ask which of these chunks a server lacks. With `fetch`, the server first copies them from its peers."""
+
+    chunks: tuple[Chunk, ...]
+    fetch: bool = False
+
+
+class LostRecord(Record):
+    """A committed record with chunks that no store has."""
+
+    namespace: str
+    job_id: str
+    kind: str
+    missing_bytes: int
+
+
+class CopyStatus(Record):
+    """One server's copies, as of its last round of maintenance."""
+
+    server: int = 0
+    lacking_bytes: int = 0
+    damaged_copies: int = 0
+    is_full: bool = False
+    is_migrating: bool = False
+    error: str = ""
+    lost: tuple[LostRecord, ...] = ()
+
+
+# --- from nodes and from the API -------------------------------------------------------------------------------------
+
+DESCRIBE: Final = Method("store.describe", Describe, JobData)
+RESERVE: Final = Method("store.reserve", Reserve, Reserved, for_leader=True)
+COMMIT: Final = Method("store.commit", Commit, Done, for_leader=True)
+DISCARD: Final = Method("store.discard", Describe, Done, for_leader=True)
+ACCESS: Final = Method("store.access", AskAccess, Access, is_secret=True)
+LOCATE: Final = Method("store.locate", Locate, list[str])
+PUT: Final = Method("store.put", Transfer, Done)
+GET: Final = Method("store.get", Transfer, bytes)
+
+# --- between servers -------------------------------------------------------------------------------------------------
+
+PUT_COPY: Final = Method("store.put_copy", Copy, Done)
+GET_COPY: Final = Method("store.get_copy", Copy, bytes)
+SURVEY: Final = Method("store.survey", Survey, list[int])
+STATUS: Final = Method("store.status", Done, CopyStatus)
+OLD_DIGESTS: Final = Method("store.old_digests", list[str], list[bytes])

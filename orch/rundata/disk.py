@@ -1,0 +1,117 @@
+"""Chunks as files: on a server's own disk, or in a directory that the hosts share."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Protocol, final
+
+from orch.model.errors import DiskFull, StorageError
+from orch.platform import disk
+
+RESERVED_BYTES = 1 << 30
+"""Free space that chunks leave for the Raft log and snapshots."""
+DRAFT: Final = ".draft"
+DRAFT_SECONDS: Final = 3600.0
+
+
+class Objects(Protocol):
+    """Stored forms by name. An object appears whole or not at all. Methods block, and raise SystemFailure."""
+
+    def put(self, name: str, stored: bytes) -> None:
+        """Write an object durably."""
+
+    def get(self, name: str) -> bytes:
+        """An object; empty if it does not exist."""
+
+    def has(self, name: str) -> bool: ...
+
+    def delete(self, name: str) -> None: ...
+
+
+class Disk(Objects, Protocol):
+    """A server's own copies."""
+
+    def names(self) -> set[str]: ...
+
+    def room(self) -> int:
+        """The bytes that may still be written; negative below the reserve."""
+
+
+@final
+class ChunkDirectory:
+    """Implements `Disk`. Thread-safe."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def put(self, name: str, stored: bytes) -> None:
+        if self.room() < len(stored):
+            raise DiskFull(f"the disk of {self._root} has less than {RESERVED_BYTES >> 30} GiB of disk space left")
+        path = self._root / name
+        draft = path.with_name(os.urandom(8).hex() + DRAFT)
+        try:
+            _make_directory(path.parent)
+            with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+                file.write(stored)
+                file.flush()
+                disk.sync_data(file.fileno())
+            draft.replace(path)
+            disk.sync_directory(path.parent)
+        except OSError as error:
+            with suppress(OSError):
+                draft.unlink()
+            kind = DiskFull if error.errno in (errno.ENOSPC, errno.EDQUOT) else StorageError
+            raise kind(f"cannot store run data in {self._root}: {error.strerror}") from None
+
+    def get(self, name: str) -> bytes:
+        try:
+            return (self._root / name).read_bytes()
+        except FileNotFoundError:
+            return b""
+        except OSError as error:
+            raise StorageError(f"cannot read run data in {self._root}: {error.strerror}") from None
+
+    def has(self, name: str) -> bool:
+        return os.access(f"{self._root}/{name}", os.F_OK)
+
+    def delete(self, name: str) -> None:
+        try:
+            (self._root / name).unlink(missing_ok=True)
+        except OSError as error:
+            raise StorageError(f"cannot delete run data in {self._root}: {error.strerror}") from None
+
+    def names(self) -> set[str]:
+        """Also removes the drafts that a crash has left."""
+        names = set()
+        for directory, _, files in os.walk(self._root):
+            prefix = Path(directory).relative_to(self._root).as_posix()
+            for file in files:
+                if file.endswith(DRAFT):
+                    _remove_if_old(Path(directory, file))
+                else:
+                    names.add(f"{prefix}/{file}")
+        return names
+
+    def room(self) -> int:
+        try:
+            return shutil.disk_usage(self._root if self._root.exists() else self._root.parent).free - RESERVED_BYTES
+        except OSError as error:
+            raise StorageError(f"cannot store run data in {self._root}: {error.strerror}") from None
+
+
+def _make_directory(path: Path) -> None:
+    if not path.is_dir():
+        _make_directory(path.parent)
+        path.mkdir(mode=0o700, exist_ok=True)
+        disk.sync_directory(path.parent)
+
+
+def _remove_if_old(draft: Path) -> None:
+    with suppress(OSError):
+        if draft.stat().st_mtime < time.time() - DRAFT_SECONDS:
+            draft.unlink()
