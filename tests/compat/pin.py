@@ -1,4 +1,4 @@
-"""Writes the fixtures of this checkout's format: a server and a node data directory with Python runs, and a snapshot.
+"""Writes the fixtures of this checkout's format: data directories with Python runs, a history archive and a snapshot.
 
 Run as root in the checkout. For a release, add `--surface` to list what is public too.
 
@@ -20,7 +20,7 @@ import msgspec
 import zstandard
 
 import orch
-from orch.actors.history.keeper import HistoryKeeper
+from orch.agent.background import start_background
 from orch.client.async_client import AsyncClient
 from orch.model.codec import to_json
 from orch.model.command import ClusterMetadata
@@ -29,6 +29,7 @@ from orch.model.usage import DAY
 from orch.model.webhook import DegradedJob
 from orch.spec.load import load
 from tests.compat import surface
+from tests.compat.pin_run_data import RunRecorder
 from tests.support.cluster import until
 from tests.support.regions import local_regions
 
@@ -258,15 +259,15 @@ def archive(directory, path):
 
 async def record(out):
     shutil.rmtree(HOME, ignore_errors=True)
-    HOME.mkdir()
+    (HOME / "archive").mkdir(parents=True)
     plugin = HOME / "plugin"
     plugin.write_text(f"#!/bin/sh\ncd {Path.cwd()}\nexec {sys.executable} -m tests.support.csi_plugin {HOME}/storage\n")
     plugin.chmod(0o755)
     options = {"cloud.metadata_url": "http://127.0.0.1:1", "driver.denylist": "docker,podman,java,qemu,exec"}
     acl = {"acl_enabled": "1", "authoritative_region": "global"}
     async with local_regions(HOME) as world:
-        cluster = await world.start("global", options=acl)
-        cluster.server.keep([asyncio.create_task(HistoryKeeper(cluster.server).run())])
+        cluster = await world.start("global", options={**acl, "archive.url": str(HOME / "archive")})
+        start_background(cluster.server)
         cluster.start_scheduler("scheduler-1")
         cluster.start_node("n1", options=options, network_interface="lo")
         await until(lambda: [one.status for one in cluster.server.state().nodes()] == ["ready"])
@@ -275,7 +276,10 @@ async def record(out):
         await world.start("eu", options={**acl, "acl.replication_token": token})
         await world.join("eu", "global", token)
         client = AsyncClient(cluster.address, token=token)
+        recorder = RunRecorder(cluster, token, HOME / "runs")
+        await recorder.add_history()
         await fill(cluster, client)
+        await recorder.add_runs()
         runs = await asyncio.to_thread(run_python, cluster.address, token)
         await until(lambda: cluster.server.state().rows("job_history"))
         await until(lambda: all(cluster.server.state().job("default", one).status == "dead" for one in runs.values()))
@@ -285,13 +289,14 @@ async def record(out):
         while index != cluster.server.state().index:  # until no write falls between the snapshot and the rows
             index = cluster.server.state().index
             snapshot = await asyncio.to_thread(lambda: urllib.request.urlopen(request).read())
-        tables = rows_of(cluster.server.state())  # nothing else runs until both archives are written
+        tables = rows_of(cluster.server.state())  # nothing else runs until the archives are written
         (out / "cluster.snap").write_bytes(snapshot)
         archive(cluster.folder / "server-1", out / "server.tar.zst")
         archive(cluster.folder / "n1", out / "node.tar.zst")
+        archive(HOME / "archive", out / "archive.tar.zst")
         with sqlite3.connect(f"file:{cluster.folder}/n1/node.db?mode=ro", uri=True) as database:
             kinds = dict(database.execute("SELECT kind, count(*) FROM records GROUP BY kind"))
-        expected = {"token": token, "tables": tables, "node_rows": kinds, "runs": runs}
+        expected = {"token": token, "tables": tables, "node_rows": kinds, "runs": runs, "run_data": recorder.expected()}
         (out / "expected.json.gz").write_bytes(gzip.compress(msgspec.json.encode(expected), mtime=0))
         print("empty tables:", [name for name, rows in tables.items() if not rows], "node rows:", kinds)
         await asyncio.gather(client.close(), anonymous.close())
@@ -321,3 +326,4 @@ if __name__ == "__main__":
     if "--surface" in sys.argv:
         write_surface(output)
     asyncio.run(record(output))
+    shutil.rmtree(HOME, ignore_errors=True)

@@ -1,0 +1,131 @@
+"""The run data of a fixture: finished, interrupted, queued, collected and archived runs. `test_run_data.py` reads them.
+
+Every run needs a node with the metadata `stage`, and sees that value as `$STAGE`. The fixture's node has the stage
+`before` and then loses the key, so unfinished runs wait for a node that a test adds.
+"""
+
+import asyncio
+import os
+import sys
+import time
+
+import orch
+from orch.model.command_history import HistoryUpdate
+from tests.sdk.projects import write
+from tests.support.cluster import until
+
+TIMEOUT = 120
+PROJECT = {
+    "data/größe.txt": "uploaded",
+    "produce.py": """
+        import os, pathlib, sys
+
+        name, lines = sys.argv[1:]
+        out = pathlib.Path("out")
+        (out / "deep/empty").mkdir(parents=True)
+        (out / "name.txt").write_text(name)
+        (out / "deep/größe.txt").write_bytes(pathlib.Path("data/größe.txt").read_bytes())
+        (out / "weights.bin").write_bytes(bytes(range(251)) * 20_000)
+        (out / "run.sh").write_text("#!/bin/sh")
+        (out / "run.sh").chmod(0o755)
+        os.symlink("name.txt", out / "latest")
+        for number in range(int(lines)):
+            print(name, number, "." * 100)
+        print(name, "warns", file=sys.stderr)
+    """,
+    "resume.py": """
+        import os, pathlib, time
+
+        stage = os.environ["STAGE"]
+        saved = pathlib.Path("checkpoints/step")
+        os.makedirs("out", exist_ok=True)
+        for step in range(int(saved.read_text()) if saved.exists() else 0, 6):
+            if step == 3 and stage == "before":
+                print("halfway")
+                time.sleep(1000)
+            with open("out/steps.txt", "a") as steps:
+                print(step, stage, file=steps)
+            saved.write_text(str(step + 1))
+    """,
+}
+
+
+class RunRecorder:
+    """Starts the runs. `jobs` has their IDs by kind."""
+
+    def __init__(self, cluster, token, project):
+        self.jobs = {}
+        self._server = cluster.server
+        self._client = orch.Client(cluster.address, token)
+        self._project = project
+        self._settings = {
+            "cluster": orch.Cluster(self._client),
+            "cpu": 10,
+            "memory": "200MiB",
+            "env": {"STAGE": "${meta.stage}"},
+            "constraint": [orch.Constraint("${meta.stage}", "regexp", "before|after")],
+        }
+        write(project, PROJECT)
+
+    def expected(self):
+        return {"jobs": self.jobs, "python": list(sys.version_info[:2])}
+
+    async def add_history(self):
+        """Garbage-collects every finished job, so this comes first. Only the archive keeps the job `archived`."""
+        state = self._server.state
+        await asyncio.to_thread(self._set_stage, "before")
+        await asyncio.to_thread(self._finish, "collected", 3)
+        await asyncio.to_thread(self._finish, "archived", 2000)
+
+        def uploaded():
+            rows = state().rows("job_history").values()
+            return {row.job_id: row.key for row in rows if row.record and row.logs and not row.awaits_archive}
+
+        await until(lambda: len(uploaded()) == 2)
+        await asyncio.to_thread(self._client.put, "/v1/system/gc")
+        await until(lambda: not list(state().jobs()))
+        keys = (uploaded()[self.jobs["archived"]],)
+        await self._server.replica.propose(HistoryUpdate(evicted=keys, evicted_outputs=keys))
+
+    async def add_runs(self):
+        state = self._server.state
+        stopped = await asyncio.to_thread(self._interrupt_runs)
+        await until(lambda: all(state().alloc(alloc_id).is_client_terminal for alloc_id in stopped))
+
+    def _set_stage(self, stage):
+        (node,) = self._client.get("/v1/nodes").data
+        self._client.request("POST", "/v1/client/metadata", {"Meta": {"stage": stage}}, {"node_id": node["ID"]})
+        next(row for row, _ in self._client.watch(f"/v1/node/{node['ID']}") if row["Meta"].get("stage") == stage)
+
+    def _script(self, kind, script, *arguments, **settings):
+        settings |= {"working_dir": self._project, "outputs": ["out"], **self._settings}
+        run = orch.run_script(self._project / script, *arguments, **settings)
+        self.jobs[kind] = run.id
+        return run
+
+    def _finish(self, kind, lines):
+        self._script(kind, "produce.py", kind, str(lines)).wait("complete", timeout=TIMEOUT)
+
+    def _interrupt_runs(self):
+        """Returns the IDs of the allocations that are stopping."""
+
+        def square(number):
+            if number >= 3 and os.environ["STAGE"] == "before":
+                time.sleep(1000)
+            return number * number, os.environ["STAGE"]
+
+        remote = orch.function(**self._settings)
+        self._finish("finished", 3)
+        large = remote(lambda: bytes(range(251)) * 40_000).submit()
+        large.result(TIMEOUT)
+        training = self._script("interrupted", "resume.py", checkpoint="checkpoints")
+        sweep = remote(square).map(range(6), max_parallel=1)
+        self.jobs |= {"large result": large.id, "map": sweep.id}
+        next(line for line in training.logs(follow=True) if "halfway" in line)
+        next(position for position, _ in sweep.as_completed() if position == 2)
+        self._set_stage(None)
+        self._script("queued", "produce.py", "queued", "3")
+        stopped = [self._client.get(f"/v1/job/{run.id}/allocations").data[0]["ID"] for run in (training, sweep)]
+        for alloc_id in stopped:
+            self._client.put(f"/v1/allocation/{alloc_id}/stop")
+        return stopped

@@ -1,0 +1,167 @@
+"""The run data of `pin_run_data.py` is whole after an upgrade, as the SDK, the CLI and the HTTP API show it.
+
+The fixture's node does not return, so all data comes from the server's directory or from the archive.
+"""
+
+import asyncio
+import sys
+import threading
+from contextlib import contextmanager
+from types import SimpleNamespace
+
+import pytest
+
+import orch
+from orch.agent.background import start_background
+from orch.api.server.http import serve
+from tests.compat.test_data import PINNED, read_expected, unpack
+from tests.sdk.projects import cli
+from tests.support.cluster import LocalCluster, _listens, until
+from tests.support.ports import free_port
+
+pytestmark = pytest.mark.slow
+
+TIMEOUT = 90
+FOREVER = "876000h"
+WITH_RUN_DATA = [path for path in PINNED if "run_data" in read_expected(path)]
+
+
+async def start_server(cluster, options):
+    port = free_port()
+    closed_port = free_port()
+    cluster.address = f"http://127.0.0.1:{port}"
+    server = cluster.start_server(1, options={"acl_enabled": "1", "job_gc_threshold": FOREVER, **options})
+    server.regions.links.route = lambda address: f"127.0.0.1:{closed_port}"  # the fixture's other region
+    server.keep([asyncio.create_task(serve(server, "127.0.0.1", port))])
+    start_background(server)
+    await until(lambda: _listens(port) and server.replica.is_leader)
+
+
+async def start_node(cluster):
+    cluster.start_scheduler("scheduler-1")
+    options = {"driver.denylist": "docker,podman,java,qemu,exec,raw_exec", "cloud.metadata_url": "off"}
+    cluster.start_node("n2", meta={"stage": "after"}, network_interface="lo", options=options)
+
+
+@contextmanager
+def opened(fixtures, directory, options):
+    """Today's server on a fixture's directory, on a thread."""
+    expected = read_expected(fixtures)
+    unpack(fixtures / "server.tar.zst", directory / "server-1")
+    local = LocalCluster(directory)
+    loop = asyncio.new_event_loop()
+    thread = threading.Thread(target=loop.run_forever)
+    thread.start()
+
+    def run(work):
+        asyncio.run_coroutine_threadsafe(work, loop).result(TIMEOUT)
+
+    try:
+        run(start_server(local, options))
+        cluster = orch.Cluster(orch.Client(local.address, expected["token"]))
+        yield SimpleNamespace(
+            address=local.address,
+            cluster=cluster,
+            job=lambda kind: cluster.job(expected["run_data"]["jobs"][kind]),
+            add_node=lambda: run(start_node(local)),
+        )
+    finally:
+        run(local.close())
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.close()
+
+
+@pytest.fixture(scope="module", params=WITH_RUN_DATA, ids=lambda path: path.name)
+def fixtures(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def stored(fixtures, tmp_path_factory):
+    """A server without the archive and without nodes."""
+    with opened(fixtures, tmp_path_factory.mktemp("stored"), {}) as upgraded:
+        yield upgraded
+
+
+@pytest.fixture(scope="module")
+def resumed(fixtures, tmp_path_factory):
+    """A server with the archive, and a new node for the unfinished runs."""
+    directory = tmp_path_factory.mktemp("resumed")
+    archive = unpack(fixtures / "archive.tar.zst", directory / "archive")
+    with opened(fixtures, directory, {"archive.url": str(archive), "archive.retention": FOREVER}) as upgraded:
+        upgraded.add_node()
+        yield upgraded
+
+
+def stdout_of(upgraded, directory, *words):
+    done = cli(upgraded, directory, *words, timeout=TIMEOUT)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def check_outputs(directory, kind):
+    out = directory / "out"
+    names = {path.relative_to(out).as_posix() for path in out.rglob("*")}
+    assert names == {"deep", "deep/empty", "deep/größe.txt", "latest", "name.txt", "run.sh", "weights.bin"}
+    assert (out / "name.txt").read_text() == kind
+    assert (out / "deep/größe.txt").read_text() == "uploaded"
+    assert (out / "weights.bin").read_bytes() == bytes(range(251)) * 20_000
+    assert (out / "run.sh").stat().st_mode & 0o100
+    assert str((out / "latest").readlink()) == "name.txt"
+
+
+def check_run(upgraded, directory, kind, lines):
+    """The outputs and the logs of `produce.py`."""
+    run = upgraded.job(kind)
+    run.download(directory / "sdk")
+    check_outputs(directory / "sdk", kind)
+    stdout_of(upgraded, directory, "job", "outputs", "-o", "cli", run.id)
+    check_outputs(directory / "cli", kind)
+    assert [line.strip() for line in run.logs()] == [f"{kind} {number} {'.' * 100}" for number in range(lines)]
+    assert f"{kind} warns" in stdout_of(upgraded, directory, "job", "logs", "-stderr", run.id)
+
+
+def test_a_result_of_several_parts_is_read(stored):
+    assert stored.job("large result").result(TIMEOUT) == bytes(range(251)) * 40_000
+
+
+@pytest.mark.parametrize("kind", ["finished", "collected"])
+def test_the_servers_have_the_outputs_and_logs(stored, tmp_path, kind):
+    check_run(stored, tmp_path, kind, 3)
+
+
+def test_history_lists_the_collected_job(stored):
+    job_id = stored.job("collected").id
+    assert stored.cluster.client.get("/v1/jobs", prefix=job_id).data == []
+    assert [row["ID"] for row in stored.cluster.client.get("/v1/history/jobs", prefix=job_id).data] == [job_id]
+
+
+def test_unfinished_runs_show_their_progress(stored, tmp_path):
+    progress = stored.job("map").progress()
+    assert (progress.total, progress.succeeded, progress.failed) == (6, 3, 0)
+    stdout_of(stored, tmp_path, "job", "outputs", stored.job("interrupted").id)
+    assert (tmp_path / "out/steps.txt").read_text() == "0 before\n1 before\n2 before\n"
+
+
+def test_the_archive_has_the_outputs_and_the_whole_log_of_an_evicted_job(resumed, tmp_path):
+    check_run(resumed, tmp_path, "archived", 2000)
+
+
+def test_a_queued_run_starts_from_its_upload(resumed, tmp_path):
+    resumed.job("queued").wait("complete", timeout=TIMEOUT)
+    check_run(resumed, tmp_path, "queued", 3)
+
+
+def test_an_interrupted_run_resumes_from_its_checkpoint_with_its_outputs(resumed, tmp_path):
+    run = resumed.job("interrupted")
+    run.wait("complete", timeout=TIMEOUT)
+    run.download(tmp_path)
+    assert (tmp_path / "out/steps.txt").read_text() == "0 before\n1 before\n2 before\n3 after\n4 after\n5 after\n"
+
+
+def test_an_interrupted_map_makes_only_the_remaining_calls(fixtures, resumed):
+    if read_expected(fixtures)["run_data"]["python"] != list(sys.version_info[:2]):
+        pytest.skip("the fixture's function was pickled by another minor version of Python")
+    values = resumed.job("map").results(TIMEOUT)
+    assert values == [(0, "before"), (1, "before"), (4, "before"), (9, "after"), (16, "after"), (25, "after")]
