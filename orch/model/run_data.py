@@ -31,6 +31,8 @@ PRIVATE_PREFIX: Final = "private-"
 """Only a job's own tasks read these blobs."""
 UPLOAD_MARKER: Final = "local/input.zip"
 """The files that a Python run has unpacked from its upload have the modification time of this file."""
+INPUT_KEY: Final = "orch_input"
+"""Job metadata: the job has an upload, which the node writes into the task directory."""
 OWN_VARIABLE_KEY: Final = "orch_secrets"
 """Job metadata: the job's variable was written for this job, and is deleted with it."""
 _NAME: Final = re.compile(r"(checkpoint|output)-([0-9a-f]{8})-(\d{1,19})-(\d{1,6})-(\d{1,19})(-\d{1,6})?")
