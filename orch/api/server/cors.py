@@ -1,4 +1,4 @@
-"""CORS: pages of other origins may read files, statistics and variables, as the web UI does."""
+"""CORS: pages of other origins may read statistics, and with an ACL token also files and variables."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ SHARED: Final = (
     *("/v1/vars", "/v1/var/"),
 )
 """Path prefixes of the responses that other origins may read."""
+STATISTICS: Final = re.compile(r"/v1/client/(allocation/[^/]*/)?stats")
+"""The shared responses that need no token."""
 READING: Final = ("GET", "HEAD", "OPTIONS")
 COLLECTING: Final = re.compile(r"/v1/client/(allocation/[^/]*/)?gc")
 """Routes that delete data even on GET, as in Nomad."""
@@ -49,9 +51,11 @@ def allow(request: web.Request) -> web.Response:
 
 
 async def share(request: web.Request, response: web.StreamResponse) -> None:
-    """Add the CORS header, and omit a content type that was only guessed."""
+    """Add the cross-origin headers, and omit a content type that was only guessed."""
     if response.headers.get("Content-Type") == GUESSED:
         del response.headers["Content-Type"]
+    if request.path.startswith("/v1/"):  # or a page could load a task's file as a script or an image
+        response.headers["Cross-Origin-Resource-Policy"] = "same-origin"
     if "Origin" in request.headers and request.path.startswith(SHARED):
         response.headers["Access-Control-Allow-Origin"] = "*"
 
@@ -63,6 +67,8 @@ def check_site(request: web.Request, *, is_guarded: bool, is_local: bool) -> Non
     listens only on loopback, so a public host name that resolves here is DNS rebinding. Raises: Forbidden.
     """
     is_write = request.method not in READING or "Upgrade" in request.headers or COLLECTING.fullmatch(request.path)
+    if not is_write and _reads_across_origins(request) and not (is_guarded and _has_token(request)):
+        raise Forbidden("cross-origin reads need a cluster with ACLs, and an ACL token")
     if is_guarded:
         sends_token_later = "Upgrade" in request.headers and request.query.get("ws_handshake") == "true"
         if is_write and not sends_token_later and not _has_token(request):
@@ -79,6 +85,12 @@ def check_tokenless(request: web.Request) -> None:
     """Reject a write without a token if a page of another origin sent it. Raises: Forbidden."""
     if _is_foreign(request):
         raise Forbidden("cross-origin writes need an ACL token")
+
+
+def _reads_across_origins(request: web.Request) -> bool:
+    """Whether a page of another origin asks for private data that `share` would let the page read."""
+    is_private = request.path.startswith(SHARED) and not STATISTICS.fullmatch(request.path)
+    return is_private and "Origin" in request.headers and _is_foreign(request)
 
 
 def _has_token(request: web.Request) -> bool:
