@@ -74,6 +74,21 @@ def test_a_script_has_a_home_its_python_its_threads_and_a_lasting_model_cache(ru
     assert lines(start(code, cpu=4100, **pinned(running))) == ["True 3 3", "True"]
 
 
+def test_a_login_does_not_reach_the_next_run(running, start):
+    code = """
+        import os, pathlib
+        cache = pathlib.Path.home() / ".cache/huggingface"
+        files = [pathlib.Path(os.environ["HF_TOKEN_PATH"]), cache / "token", cache / "stored_tokens"]
+        print(any(file.exists() for file in files))
+        cache.mkdir(exist_ok=True)
+        files[2].unlink(missing_ok=True)  # leaves a regular file in the cache
+        for file in files:
+            file.write_text("hf_secret")
+    """
+    for _ in range(2):
+        assert lines(start(code, **pinned(running))) == ["False"]
+
+
 def test_an_edited_package_and_another_index_are_installed_again(running, start, tmp_path):
     code = "import lib1, os, tiny; print(lib1.V, tiny.V, os.environ['TINY_PTH'])"
     write(tmp_path, {"req.txt": "tiny  # from the index\r\n", ".gitignore": "*.whl\n*.txt\nindex*\n"})

@@ -5,10 +5,13 @@ from __future__ import annotations
 import math
 import os
 import site
+from contextlib import suppress
 from pathlib import Path
 
 MHZ_PER_CPU = 2000
 PORT_LABEL = "gang"
+HF_TOKEN_FILE = "huggingface/token"
+LOGIN_FILES = (HF_TOKEN_FILE, "huggingface/stored_tokens")
 THREAD_VARIABLES = (
     "OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "NUMEXPR_NUM_THREADS", "NUMBA_NUM_THREADS",
     "RAYON_NUM_THREADS", "POLARS_MAX_THREADS", "LOKY_MAX_CPU_COUNT",
@@ -47,9 +50,30 @@ def make_home(local: Path, *, is_private: bool) -> None:
     home.mkdir(exist_ok=True)
     (home / "ray_bootstrap_config.yaml").write_text("{}\n")  # without it a Ray head probes the clouds' metadata
     os.environ.update(HOME=str(home), PYTHONUSERBASE=site.getuserbase())
-    if (cache := os.environ.get("ORCH_PYTHON_CACHE")) and not (home / ".cache").is_symlink():
-        Path(cache, "models").mkdir(exist_ok=True)
-        (home / ".cache").symlink_to(Path(cache, "models"))
+    if cache := os.environ.get("ORCH_PYTHON_CACHE"):
+        shared = Path(cache, "models")
+        shared.mkdir(exist_ok=True)
+        if not (home / ".cache").is_symlink():
+            (home / ".cache").symlink_to(shared)
+        _keep_logins_private(shared, Path(os.environ.get("NOMAD_SECRETS_DIR") or home))
+
+
+def _keep_logins_private(shared: Path, secrets: Path) -> None:
+    """Redirect the logins that libraries save in `~/.cache` to the task's secrets, and delete saved logins.
+
+    In isolated tasks a link also redirects libraries that ignore the variable: each task has its own `/secrets`.
+    """
+    if not (os.environ.get("HF_HOME") or os.environ.get("XDG_CACHE_HOME")):
+        os.environ.setdefault("HF_TOKEN_PATH", str(secrets / HF_TOKEN_FILE))
+    for name in LOGIN_FILES:
+        login = shared / name
+        with suppress(OSError):  # the link exists, or another run of the namespace is doing the same
+            if not login.is_symlink():
+                login.unlink(missing_ok=True)
+            (secrets / name).parent.mkdir(exist_ok=True)
+            if secrets == Path("/secrets"):
+                login.parent.mkdir(exist_ok=True)
+                login.symlink_to(secrets / name)
 
 
 def prefer(python: str) -> None:
