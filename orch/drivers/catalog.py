@@ -40,7 +40,6 @@ from orch.options.drivers import (
     MOCK_DRIVER,
     PLUGIN_DIR,
     PODMAN_SOCKET,
-    PYTHON_CACHE_MB,
     RAW_EXEC,
     RAW_EXEC_LIMITS,
 )
@@ -114,8 +113,7 @@ def _built_in(config: ClientConfig, supervisors: Supervisors) -> dict[str, Drive
         )
     if not WINDOWS:
         runner = drivers.get("exec", drivers["raw_exec"])
-        budget = PYTHON_CACHE_MB.of(options)
-        drivers["python"] = cast(Driver, PythonDriver(runner, plain, config.data_dir / "python", budget))
+        drivers["python"] = cast(Driver, PythonDriver(runner, plain, config.data_dir / "python", options))
     return drivers
 
 

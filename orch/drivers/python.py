@@ -1,16 +1,17 @@
 """python: runs the agent's own interpreter, with the packages of its environment, as `@orch.function` does.
 
-The task is isolated as by `exec` and sees the environment read-only. A node that cannot isolate runs the task as
-`raw_exec` would, if that driver is enabled. Each namespace has a package cache that only its own tasks can write.
+The task is isolated as by `exec` and sees the environment read-only. A node that is not set up to isolate runs the task
+as `raw_exec` would, if that driver is enabled. Each namespace has a package cache that only its own tasks can write.
 """
 
 from __future__ import annotations
 
 import json
+import logging
 import os
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -25,11 +26,11 @@ from orch.drivers.supervised import user_identity
 from orch.interfaces import Driver, Mount, TaskConfig, TaskHandle
 from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
-from orch.options.drivers import PYTHON_CACHE_MB
-from orch.platform import users
-from orch.runtime import cgroups
+from orch.options.drivers import PYTHON_CACHE_MB, PYTHON_ISOLATE
+from orch.platform import LINUX, users
 from orch.runtime.executor import SYSTEM_PATH
 
+log: Final = logging.getLogger("orch.drivers")
 CACHE_INSIDE: Final = "/python-cache"
 LAUNCHER: Final = Path(__file__).parents[1] / "sdk/task"
 LAUNCHER_INSIDE: Final = "/python-launcher"
@@ -64,20 +65,35 @@ def interpreter_mounts() -> tuple[Mount, ...]:
     return tuple(Mount(host_path=str(path.resolve()), task_path=str(path), read_only=True) for path in chosen[2:])
 
 
+def _why_unisolated(record: Path) -> str:
+    """Why this node is not set up to isolate, or "". Whether isolation works at the moment plays no part.
+
+    The file `record` remembers a container runtime, which may be missing later while its package is upgraded.
+    """
+    if not (LINUX and users.is_root()):
+        return "the agent does not run as root on Linux"
+    if any(shutil.which(name, path=SYSTEM_PATH) for name in RUNTIMES):
+        with suppress(OSError):  # an agent must start on a full disk
+            record.touch()
+        return ""
+    return "" if record.exists() else f"neither {' nor '.join(RUNTIMES)} is installed"
+
+
 class PythonDriver:
     """Translates a task for `exec` or `raw_exec`, and leaves everything else to that driver."""
 
     name = "python"
 
-    def __init__(
-        self, isolated: Driver, plain: Driver | None, cache: Path, budget_mb: int = PYTHON_CACHE_MB.default
-    ) -> None:
-        # Not by the runtime's probe: a probe that fails once must not end the isolation of all later tasks.
-        has_runtime = any(shutil.which(name, path=SYSTEM_PATH) for name in RUNTIMES)
-        can_isolate = users.is_root() and has_runtime and bool(cgroups.controllers())
-        self._runner = isolated if can_isolate or plain is None else plain
+    def __init__(self, isolated: Driver, plain: Driver | None, cache: Path, options: Mapping[str, str]) -> None:
+        self._reason = _why_unisolated(cache.with_suffix(".isolated"))
+        if not PYTHON_ISOLATE.of(options):
+            self._reason = f"the node option {PYTHON_ISOLATE.name} is 0"
+        self._runner = isolated
+        if self._reason and plain is not None:
+            log.warning("python tasks run without isolation, as the agent's user: %s", self._reason)
+            self._runner = plain
         self._has_plain = plain is not None
-        self.caches = PythonCaches(cache, budget_mb, is_isolated=self._runner.has_own_root)
+        self.caches = PythonCaches(cache, PYTHON_CACHE_MB.of(options), is_isolated=self._runner.has_own_root)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._runner, name)
@@ -86,7 +102,7 @@ class PythonDriver:
         info = self._runner.fingerprint()
         if not info.healthy:
             advice = (
-                "; repair the container runtime, or remove it to use raw_exec"
+                f"; repair the host, or set the node option {PYTHON_ISOLATE.name}=0 to use raw_exec"
                 if self._has_plain
                 else ", and raw_exec is off"
             )
@@ -96,6 +112,8 @@ class PythonDriver:
             "driver.python.version": "{}.{}.{}".format(*sys.version_info),
             "driver.python.isolated": str(int(self._runner.has_own_root)),
         }
+        if not self._runner.has_own_root:
+            info = replace(info, health_description=f"Healthy, but tasks are not isolated: {self._reason}")
         return replace(info, attributes=attributes)
 
     def validate(self, config: Written) -> tuple[str, ...]:

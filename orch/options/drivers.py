@@ -209,6 +209,7 @@ JAVA = tuple(
     one.copy("java", one.help.replace("exec", "java"))
     for one in (EXEC_CAPS, EXEC_PID_MODES, EXEC_IPC_MODES, EXEC_PID_MODE, EXEC_IPC_MODE)
 )
+PYTHON_ISOLATE = switch("python.isolate", "1", "`0`: `python` tasks run unisolated where `raw_exec` is enabled")
 PYTHON_CACHE_MB = Option(
     "python.cache_mb",
     COUNT,

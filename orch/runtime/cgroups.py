@@ -31,6 +31,9 @@ INIT: Final = "init"
 CONTROLLERS: Final = ("pids", "memory", "cpu", "cpuset")
 MIN_SHARES, MAX_SHARES = 2, 262_144
 _preparing: Final = threading.Lock()
+_versions: Final[dict[Path, str]] = {}
+_controllers: Final[dict[Path, frozenset[str]]] = {}
+"""What probes have found, by root. A failure is never remembered, because later tasks would run without limits."""
 
 
 class Limits(NamedTuple):
@@ -50,12 +53,16 @@ class Limits(NamedTuple):
 NO_LIMITS: Final = Limits()
 
 
-@cache
 def version(root: Path = ROOT) -> str:
     """`v2` for the unified hierarchy; `v1` for one hierarchy per controller, also in hybrid mode; else ""."""
     if not LINUX:
         return ""
-    return "v2" if (root / "cgroup.controllers").exists() else "v1"
+    if root not in _versions:
+        if (root / "cgroup.controllers").exists():
+            _versions[root] = "v2"
+        elif any((root / name / "tasks").exists() for name in CONTROLLERS):
+            _versions[root] = "v1"
+    return _versions.get(root, "v1")
 
 
 @cache
@@ -67,25 +74,33 @@ def default_limit() -> int:
     return min(map(int, highest)) // TASK_SHARE
 
 
-@cache
 def controllers(root: Path = ROOT) -> frozenset[str]:
-    """Set up the parent of the task cgroups, once. Returns the controllers that can limit tasks on this host."""
+    """The controllers that can limit tasks on this host. Each call tries again to set up the missing controllers."""
     if not LINUX:
         return frozenset()
     with _preparing:
+        known = _controllers.get(root, frozenset())
+        missing = [name for name in CONTROLLERS if name not in known]
         if version(root) == "v1":
-            return frozenset(name for name in CONTROLLERS if _prepare_v1(root / name))
-        try:
-            (root / PARENT / SUPERVISORS).mkdir(parents=True, exist_ok=True)
-        except OSError:
-            return frozenset()
-        if not os.access(root / PARENT, os.W_OK):
-            return frozenset()
-        if _vacate(root):
-            for group in (root, root / PARENT):
-                for name in set(CONTROLLERS) - set(_read(f"{group}/cgroup.subtree_control").split()):
-                    write_control(f"{group}/cgroup.subtree_control", f"+{name}")
-        return frozenset(_read(f"{root}/{PARENT}/cgroup.subtree_control").split()).intersection(CONTROLLERS)
+            known |= {name for name in missing if _prepare_v1(root / name)}
+        elif missing:
+            known |= _prepare_v2(root)
+        _controllers[root] = known
+        return known
+
+
+def _prepare_v2(root: Path) -> frozenset[str]:
+    try:
+        (root / PARENT / SUPERVISORS).mkdir(parents=True, exist_ok=True)
+    except OSError:
+        return frozenset()
+    if not os.access(root / PARENT, os.W_OK):
+        return frozenset()
+    if _vacate(root):
+        for group in (root, root / PARENT):
+            for name in set(CONTROLLERS) - set(_read(f"{group}/cgroup.subtree_control").split()):
+                write_control(f"{group}/cgroup.subtree_control", f"+{name}")
+    return frozenset(_read(f"{root}/{PARENT}/cgroup.subtree_control").split()).intersection(CONTROLLERS)
 
 
 def _prepare_v1(tree: Path) -> bool:
@@ -120,7 +135,10 @@ def _vacate(root: Path) -> bool:
 
 
 def create(name: str, max_processes: int = 0, root: Path = ROOT, limits: Limits = NO_LIMITS) -> tuple[str, ...]:
-    """Create a task's cgroup, with the limits that the host can enforce. Returns its directories; none without root."""
+    """Create a task's cgroup, with the limits that the host can enforce. Returns its directories; none without root.
+
+    Raises: OSError if a controller that has worked before fails.
+    """
     available = controllers(root)
     groups = []
     for tree, files in _settings(root, max_processes, limits).items():
@@ -128,15 +146,30 @@ def create(name: str, max_processes: int = 0, root: Path = ROOT, limits: Limits 
             continue
         group = f"{root}/{tree}/{PARENT}/{name}" if tree else f"{root}/{PARENT}/{name}"
         try:
-            os.mkdir(group)  # noqa: PTH102  # on the path of every task start
-        except FileExistsError:
-            pass
-        except OSError:
-            continue
+            _make_group(group, root)
+        except OSError as error:
+            if not available:
+                continue
+            remove(tuple(groups))
+            raise OSError(error.errno, f"cannot create the task's cgroup {group}: {error.strerror}") from None
         for file, value in files.items():
             write_control(f"{group}/{file}", str(value))
         groups.append(group)
     return tuple(groups)
+
+
+def _make_group(group: str, root: Path) -> None:
+    """Create a cgroup, and its parent if another program has removed the parent. Idempotent. Raises: OSError."""
+    try:
+        os.mkdir(group)  # noqa: PTH102  # on the path of every task start
+    except FileExistsError:
+        pass
+    except FileNotFoundError:
+        if (root / "cgroup.controllers").exists():
+            _prepare_v2(root)
+        else:
+            _prepare_v1(Path(group).parents[1])
+        Path(group).mkdir()
 
 
 def _settings(root: Path, max_processes: int, limits: Limits) -> dict[str, dict[str, int | str]]:

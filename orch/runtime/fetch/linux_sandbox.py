@@ -8,6 +8,7 @@ processes. Without Landlock (before Linux 5.13) only file permissions apply.
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import pwd
 import signal
@@ -42,7 +43,7 @@ SCOPES: Final = 3
 
 def confine(directory: Path) -> Path:
     """Confine this process to `directory`, and return the directory's path inside the sandbox."""
-    if os.getuid() == 0 and LIBC.unshare(CLONE_NEWNS) == 0:
+    if os.getuid() == 0 and _is_offered(LIBC.unshare(CLONE_NEWNS)):
         directory = _become_nobody(directory)
     LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)  # exit with the node agent
     _forbid_other_files(directory)
@@ -62,7 +63,7 @@ def _become_nobody(directory: Path) -> Path:
 
 def _forbid_other_files(directory: Path) -> None:
     version = LIBC.syscall(CREATE_RULESET, None, ctypes.c_size_t(0), 1)
-    if version < 1:
+    if not _is_offered(version):
         return
     access = ABI_1_ACCESS | (REFER if version >= 2 else 0) | (TRUNCATE if version >= 3 else 0)
     wanted = struct.pack("=QQQ", access, 0, SCOPES) if version >= 6 else struct.pack("=Q", access)
@@ -86,6 +87,14 @@ def _allow(rules: int, path: str, access: int) -> None:
         access &= ~READ_DIR
     _must(LIBC.syscall(ADD_RULE, rules, 1, struct.pack("=Qi", access, place), 0))
     os.close(place)
+
+
+def _is_offered(result: int) -> bool:
+    """False if the kernel lacks the call or forbids it. Raises: OSError for other failures, which may be transient."""
+    if result < 0 and ctypes.get_errno() in (errno.ENOSYS, errno.EOPNOTSUPP, errno.EPERM, errno.EACCES):
+        return False
+    _must(result)
+    return True
 
 
 def _must(result: int) -> int:
