@@ -11,6 +11,7 @@ It has the same methods as the client in `sync_client.py`, and supports any numb
 from __future__ import annotations
 
 import io
+import os
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
 from http.client import BadStatusLine
@@ -26,12 +27,15 @@ from orch.client.base import Caller, Reply, as_body, error_of, read_reply
 MAX_LINE: Final = 64 << 10
 LARGE_BODY: Final = 1 << 20
 """Bytes above which a body is sent in pieces, so that the event loop keeps running."""
+_INHERITED: Final[list[aiohttp.ClientSession]] = []
+"""Sessions from before a fork. Closing or collecting them would take their sockets out of the parent's event loop."""
 
 
 class AsyncClient(Caller, AwaitedCalls):
     """An async client of the HTTP API. Close it at the end, or use it in `async with`."""
 
     _session: aiohttp.ClientSession | None = None
+    _pid = 0
 
     async def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request and read its whole response.
@@ -68,6 +72,7 @@ class AsyncClient(Caller, AwaitedCalls):
 
     async def close(self) -> None:
         """Close all connections."""
+        self._drop_inherited()
         if self._session is not None:
             await self._session.close()
             self._session = None
@@ -80,7 +85,14 @@ class AsyncClient(Caller, AwaitedCalls):
     ) -> None:
         await self.close()
 
+    def _drop_inherited(self) -> None:
+        if self._session is not None and self._pid != os.getpid():
+            _INHERITED.append(self._session)
+            self._session = None
+        self._pid = os.getpid()
+
     def _connected(self) -> aiohttp.ClientSession:
+        self._drop_inherited()
         if self._session is None:
             self._session = aiohttp.ClientSession(connector=connector_of(self), max_line_size=MAX_LINE)
         return self._session

@@ -17,6 +17,7 @@ the async version.
 from __future__ import annotations
 
 import http.client
+import os
 from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -35,7 +36,16 @@ class Client(Caller, Calls):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         """Takes the same arguments as `Caller`."""
         super().__init__(*arguments, **options)
-        self._idle: deque[http.client.HTTPConnection] = deque(maxlen=IDLE_CONNECTIONS)
+        self._pool: deque[http.client.HTTPConnection] = deque(maxlen=IDLE_CONNECTIONS)
+        self._pid = os.getpid()
+
+    @property
+    def _idle(self) -> deque[http.client.HTTPConnection]:
+        """The idle connections. On a socket inherited through a fork, either process could get a response."""
+        if self._pid != os.getpid():
+            self._pool = deque(maxlen=IDLE_CONNECTIONS)
+            self._pid = os.getpid()
+        return self._pool
 
     def request(self, method: str, path: str, body: Any, params: Mapping[str, object]) -> Reply:
         """Send one request, and read the whole response.

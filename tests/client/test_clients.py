@@ -224,5 +224,5 @@ def test_a_thread_that_loses_the_last_idle_connection_opens_another(address: str
             return True
 
     client = orch.Client(address)
-    client._idle = Taken()
+    client._pool = Taken()
     assert client.leader()
