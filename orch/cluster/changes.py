@@ -9,11 +9,22 @@ from typing import Final
 
 from orch.agent.config import Layer, Setting
 from orch.agent.config.joins import with_region_joins
-from orch.agent.config.layers import ACL, HOST_ONLY, ROLES, SERVER_OPTION, flag, incomplete, is_agent_only
+from orch.agent.config.layers import (
+    ACL,
+    HOST_ONLY,
+    OPTION,
+    ROLES,
+    SERVER_OPTION,
+    flag,
+    incomplete,
+    is_agent_only,
+    under,
+)
 from orch.agent.stored import StoredSettings
 from orch.agent.survey import CLUSTER_WIDE, PROTECTIONS
 from orch.model.errors import UserError
 from orch.options.kinds import is_true
+from orch.options.legacy import valid_spelling
 
 KEYRING: Final = f"{SERVER_OPTION}keyring_file"
 
@@ -67,6 +78,7 @@ def apply(stored: Layer, files: Layer, changes: Changes, hosts: Mapping[str, Lay
         for name in changes.unset
         if not any(key == name or key.startswith(f"{name}.") for key in stored)
     ]
+    warnings += _respell(into=layer)
     for label, own in hosts.items():
         warnings += _adopt(label, own, changes.flags, into=layer)
     for block, main in (("tls.", "tls.http"), ("audit.", "audit.enabled")):
@@ -76,6 +88,17 @@ def apply(stored: Layer, files: Layer, changes: Changes, hosts: Mapping[str, Lay
     if problems := [*_weakened(stored, layer, changes.flags), *incomplete(layer)]:
         raise UserError("\n".join(problems))
     return layer, warnings
+
+
+def _respell(*, into: dict[str, Setting]) -> Iterator[str]:
+    """Replace the invalid option values that an earlier release stored; yields warnings."""
+    for name, text in under(into, OPTION).items():
+        if (valid := valid_spelling(name, text)) != text:
+            into[OPTION + name] = Setting(value=valid, source=into[OPTION + name].source)
+            yield (
+                f'the stored value "{text}" of {name} is invalid, and counts as {valid}; '
+                f"change it with -option {name}=VALUE"
+            )
 
 
 def _is_from(setting: Setting, paths: tuple[str, ...]) -> bool:
