@@ -23,7 +23,7 @@ import cloudpickle
 
 from orch.model.errors import BadRequest
 from orch.sdk import modules, upload
-from orch.sdk.module_state import unsent_changes
+from orch.sdk.module_state import ModuleState, TaskEnvironment
 from orch.sdk.task import pickling, program
 from orch.sdk.task.calls import STANDIN
 from orch.sdk.task.runner import MAX_BYTES, PACKAGE
@@ -32,8 +32,6 @@ from orch.sdk.task.standin import by_name, is_named
 log: Final = logging.getLogger("orch.sdk")
 
 Call = tuple[tuple[Any, ...], Mapping[str, object]]
-Variable = tuple[str, str, object, bytes]
-"""A module, the name of one of its variables, the variable's literal, and its pickled value."""
 GENERATORS: Final = (("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))
 STANDIN_SOURCE: Final = f"import sys, {PACKAGE}.standin\nsys.modules[__name__] = {PACKAGE}.standin\n"
 
@@ -52,6 +50,8 @@ class _Uses:
     modules: set[str] = field(default_factory=set)
     definitions: dict[str, object] = field(default_factory=dict)
     """Functions and classes of `__main__`. They travel once, with the function, and arguments name them."""
+    names: set[str] = field(default_factory=set)
+    """The names of functions and classes, and the names in pickled code."""
     files: set[str] = field(default_factory=set)
     generators: set[str] = field(default_factory=set)
 
@@ -75,6 +75,10 @@ def _imports(code: types.CodeType) -> frozenset[str]:
     return frozenset(names).union(*(_imports(one) for one in code.co_consts if isinstance(one, types.CodeType)))
 
 
+def _names(code: types.CodeType) -> set[str]:
+    return set(code.co_names).union(*(_names(inner) for inner in code.co_consts if isinstance(inner, types.CodeType)))
+
+
 class _Pickler(pickling.Pickler):
     """Notes what it refers to. Only the function's pickler `defines` the names of `__main__`."""
 
@@ -83,6 +87,10 @@ class _Pickler(pickling.Pickler):
         self._uses, self._defines = uses, defines
 
     def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, types.CodeType):
+            self._uses.names.update(_names(value))
+        elif callable(value) and isinstance(qualname := getattr(value, "__qualname__", None), str):
+            self._uses.names.add(qualname.partition(".")[0])
         is_defined = callable(value) and getattr(value, "__module__", None) == "__main__" and is_named(value)
         if is_defined:
             name = value.__qualname__.partition(".")[0]
@@ -153,30 +161,23 @@ def _check_size(size: int) -> None:
         raise BadRequest(f"the function and its arguments exceed {MAX_BYTES >> 20} MiB; pass a path or URL instead")
 
 
-def _variables(own: modules.OwnModules, uses: _Uses) -> Iterator[Variable]:
-    """What the caller has changed in its own modules. A module's variables travel together or not at all."""
-    for module, changed in own.changed_variables():
+def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnvironment, free_bytes: int) -> bytes:
+    """The arguments of the task's `Restorer`. Also notes the generators that own modules create at import."""
+
+    def pickled(value: object, limit: int) -> bytes:
+        buffer = pickling.LimitedBuffer(limit)
         try:
-            yield from [
-                (module, name, literal, _pickled(value, f"{module}.{name}", uses)) for name, literal, value in changed
-            ]
-        except BadRequest as error:
-            if len(changed) > 1:
-                names = ", ".join(name for name, _, _ in changed)
-                log.warning("calls see %s of module %s as its import sets them, because %s", names, module, error)
+            _Pickler(buffer, uses, defines=False).dump(value)
+        except Exception as error:  # any class may raise anything while it is pickled
+            raise BadRequest(f"cannot be sent ({error})") from error
+        return buffer.getvalue()
 
-
-def _warn_of_lost_state(own: modules.OwnModules, sent: Sequence[Variable], uses: _Uses) -> None:
-    """Also notes the generators that own modules create when they are imported."""
-    loaded, kinds = own.loaded(), (random.Random, *itertools.starmap(by_name, GENERATORS))
+    loaded = own.loaded()
+    kinds = (random.Random, *itertools.starmap(by_name, GENERATORS))
     for name, module in loaded.items():
         uses.generators.update(f"{name}.{key}" for key, value in vars(module).copy().items() if type(value) in kinds)
-    if changes := unsent_changes(loaded, {one[:2] for one in sent}):
-        log.warning(
-            "calls import your modules again, so they do not see what this program assigns to %s; "
-            "pass such values as arguments",
-            ", ".join(changes),
-        )
+    state = ModuleState(loaded, environment, pickled)
+    return pickling.dumps((state.variables(uses.names, free_bytes), state.inputs()))
 
 
 def _main_names(base: Path) -> tuple[dict[str, object], str]:
@@ -192,6 +193,7 @@ def pickle_calls(
     *,
     setup: Callable[[], Any] | None = None,
     working_dir: Path | None = None,
+    environment: TaskEnvironment | None = None,
 ) -> Bundle:
     """The input of a function run, apart from the files of `working_dir`. Raises: BadRequest."""
     uses, own, buffer, base = _Uses(), modules.OwnModules(), io.BytesIO(), (working_dir or Path.cwd()).resolve()
@@ -200,14 +202,15 @@ def pickle_calls(
     _dump(pickler, (function, setup, dict(uses.definitions)), what)
     try:
         own.add(uses.modules)
-        variables, (names, script) = list(_variables(own, uses)), _main_names(base)
-        _dump(pickler, ({**names, **uses.definitions}, script, variables), what)
+        free_bytes = MAX_BYTES - buffer.tell() - sum(map(len, arguments))
+        state = _module_state(own, uses, environment or TaskEnvironment(), free_bytes)
+        names, script = _main_names(base)
+        _dump(pickler, ({**names, **uses.definitions}, script), what)
         own.add(uses.modules)
         entries, paths = own.entries(base, frozenset(upload.files_of(base) if working_dir else ()))
     except OSError as error:
         raise BadRequest(f"cannot upload the function's modules: {error}; list the file in .gitignore") from error
     _check_size(buffer.tell() + sum(map(len, arguments)))
-    _warn_of_lost_state(own, variables, uses)
     if uses.generators and len(calls) > 1:
         log.warning(
             "the function uses a random generator (%s) that was created outside it, so its calls draw the same "
@@ -217,6 +220,7 @@ def pickle_calls(
     sources = {name: linecache.getlines(name) for name in uses.files if not modules.is_installed(Path(name))}
     data = {
         "function": buffer.getvalue(),
+        "variables": state,
         "sources": json.dumps(sources).encode(),
         "arguments": b"".join(arguments),
         "offsets": b"".join(map(program.OFFSET.pack, itertools.accumulate(map(len, arguments), initial=0))),

@@ -21,6 +21,8 @@ from orch.model.errors import BadRequest
 from orch.model.values import SECOND
 from orch.sdk import bundle, cluster
 from orch.sdk.handle import JobHandle
+from orch.sdk.module_state import TaskEnvironment
+from orch.sdk.run_inputs import secret_values
 from orch.sdk.runs import RunOptions
 from orch.sdk.sweeps import check_max_parallel
 from orch.sdk.task.plan import Plan
@@ -103,7 +105,10 @@ class Function(LocalFunction, Generic[P, R]):
             raise BadRequest(nested_run_error(method))
         own, run = _options_of(self._settings)
         uploaded = None if run.working_dir is None and run.project is None else run.root
-        entries, paths = bundle.pickle_calls(self._function, calls, setup=own.setup, working_dir=uploaded)
+        environment = TaskEnvironment(run.task.get("env") or (), secret_values(run.secrets))
+        entries, paths = bundle.pickle_calls(
+            self._function, calls, setup=own.setup, working_dir=uploaded, environment=environment
+        )
         plan: Plan = {"calls": len(calls), "workers": workers, "paths": paths, "timeout": own.seconds or None}
         name = getattr(self._function, "__name__", "function")
         return run.start(name, {**plan, "reuse": bool(own.reuse) or own.setup is not None}, entries)

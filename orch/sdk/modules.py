@@ -18,13 +18,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
-from typing import Final, NamedTuple
+from typing import Final
 
 from pathspec import GitIgnoreSpec
 
 from orch.model.errors import BadRequest
 from orch.sdk import upload
-from orch.sdk.task.pickling import is_literal
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -37,13 +36,6 @@ LARGE_BYTES: Final = 16 << 20
 """A larger package is uploaded with a warning, and only if the code names it."""
 ELSEWHERE: Final = "lib/own"
 """The entries of modules that are outside the working directory."""
-
-
-class Source(NamedTuple):
-    """A file's imports, by top-level name, and the variables that it sets once, to a literal."""
-
-    imports: frozenset[str] = frozenset()
-    literals: Mapping[str, object] = {}
 
 
 @dataclass(frozen=True)
@@ -64,17 +56,18 @@ def is_installed(path: Path) -> bool:
     return not SITE_DIRECTORIES.isdisjoint(path.parts) or any(map(path.is_relative_to, libraries))
 
 
-def _source(path: Path) -> Source:
+def _imports(path: Path) -> frozenset[str]:
+    """A file's imports, by top-level name."""
     status = path.stat()
     return _scan(path, status.st_mtime_ns, status.st_size)
 
 
 @functools.lru_cache(maxsize=10_000)
-def _scan(path: Path, *version: int) -> Source:
+def _scan(path: Path, *version: int) -> frozenset[str]:
     try:
         tree = ast.parse(path.read_bytes())
     except (SyntaxError, ValueError, RecursionError):  # such as a template; importing it fails in the task as here
-        return Source()
+        return frozenset()
     imports: set[str] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
@@ -84,22 +77,7 @@ def _scan(path: Path, *version: int) -> Source:
         elif isinstance(node, ast.Call) and getattr(node.func, "attr", getattr(node.func, "id", "")) in DYNAMIC_IMPORTS:
             named = node.args[0].value if node.args and isinstance(node.args[0], ast.Constant) else ANY_MODULE
             imports.add(str(named))
-    return Source(frozenset(one.partition(".")[0] for one in imports), dict(_literals(tree)))
-
-
-def _literals(tree: ast.Module) -> Iterator[tuple[str, object]]:
-    assigned = [
-        (target.id, node.value)
-        for node in tree.body
-        if isinstance(node, ast.Assign | ast.AnnAssign) and node.value is not None
-        for target in (node.targets if isinstance(node, ast.Assign) else [node.target])
-        if isinstance(target, ast.Name) and not target.id.startswith("__")
-    ]
-    counts = Counter(name for name, _ in assigned)
-    for name, value in assigned:
-        if counts[name] == 1:
-            with suppress(ValueError, TypeError):
-                yield name, ast.literal_eval(value)
+    return frozenset(one.partition(".")[0] for one in imports)
 
 
 def _loaded(top: str) -> dict[str, Path]:
@@ -179,25 +157,11 @@ class OwnModules:
             elif (package := _package(name) if is_named else _small_package(name)) is not None:
                 self.packages.append(package)
                 sources = (path for paths in package.files.values() for path in paths if path.suffix == ".py")
-                (named if is_named else guessed).update(*(_source(path).imports for path in sources))
+                (named if is_named else guessed).update(*(_imports(path) for path in sources))
 
     def loaded(self) -> dict[str, ModuleType]:
         """The modules of the packages that the caller has imported."""
         return {name: sys.modules[name] for package in self.packages for name in _loaded(package.name)}
-
-    def changed_variables(self) -> Iterator[tuple[str, list[tuple[str, object, object]]]]:
-        """For each imported module: the variables that differ from their literals, with the literal and the value."""
-        for package in self.packages:
-            for module, path in _loaded(package.name).items():
-                values = vars(sys.modules[module])
-                literals = _source(path).literals if path.suffix == ".py" and path.is_file() else {}
-                changed = [
-                    (name, literal, values[name])
-                    for name, literal in literals.items()
-                    if name in values and not is_literal(values[name], literal)
-                ]
-                if changed:
-                    yield module, changed
 
     def entries(self, base: Path, uploaded: frozenset[Path]) -> tuple[dict[str, bytes], list[str]]:
         """The archive entries, and the directories to import from. A module below `base` keeps its place there."""

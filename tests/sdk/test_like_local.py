@@ -10,9 +10,25 @@ pytestmark = pytest.mark.slow
 
 DEFINITIONS = """
 import abc, asyncio, collections, dataclasses, enum, functools, multiprocessing, pathlib, pickle, random
-import orch
+import os, sys, orch
 
 OFFSET = 1
+RATE = int(os.environ.get("LIKE_LOCAL_RATE", "0"))
+EPOCHS = int(sys.argv[-1]) if sys.argv[-1].isdecimal() else 0
+with open("layers.txt") as file:
+    LAYERS = int(file.read())
+del file
+TOTAL = RATE * EPOCHS + LAYERS
+SEEN = collections.Counter()
+
+class Scaler:
+    mean = 0
+    def fit(self, value): self.mean = value
+SCALER = Scaler()
+
+def see(n): SEEN["sum"] += n
+def centre(n, rate=RATE): return n * rate + SCALER.mean + SEEN["sum"]
+
 Pair = collections.namedtuple("Pair", "left right")
 
 class Sign(enum.Enum):
@@ -63,8 +79,10 @@ STEPS = (
     "{0}Box({1}).area()", "{0}Sign({1} % 2).value", "sum({0}Pair({1}, {0}OFFSET))", "asyncio.run({0}later({1}))",
     "pickle.loads(pickle.dumps({0}Box({1}))).side", "pickle.loads(pickle.dumps({0}shift))({1})",
     "{0}pooled('fork', {0}Box({1})).side", "{0}pooled('spawn', {0}Box({1})).side", "random.Random({1}).randrange(99)",
-    "isinstance(box, {0}Shape) + box.area() + {1}", "6 // ({1} % 2)",
+    "isinstance(box, {0}Shape) + box.area() + {1}", "6 // ({1} % 2)", "{0}centre({1})", "{0}TOTAL + {1}",
+    "{0}pooled('spawn', {0}centre)({1})", "{0}SCALER.mean * {0}EPOCHS + {1}",
 )  # fmt: skip
+CHANGES = ("{0}SCALER.fit({1})", "{0}see({1})", "{0}TOTAL = {1}", "{0}RATE = {1}", "{0}Scaler.mean = {1}")
 ENDS = ("{1}", "{0}Box({1})", "[{0}Sign({1} % 2)]", "{{'pair': {0}Pair({1}, box)}}", "({0}Box, {1})")
 DRIVER = """
 import json, package.inner, single
@@ -75,12 +93,15 @@ def local(function, item):
     except Exception as error:
         return type(error).__name__ + ": " + str(error)
 
+def state(n, box): return [(home.centre(n), home.TOTAL) for home in (single, package.inner)]
+
 def name_of(value):
     return value.traceback.splitlines()[-1].rpartition(".")[2] if isinstance(value, orch.RemoteError) else value
 
 if __name__ == "__main__":
     OFFSET, single.OFFSET, package.inner.OFFSET = {offsets}
-    cases = [(function, item) for function in ({functions},) for item in {items}]
+    {changes}
+    cases = [(function, item) for function in ({functions}, state) for item in {items}]
     run = orch.function(lambda function, item, box: function(item, box), cpu=100, memory="400MiB", reuse={reuse})
     boxes = [{box}Box(item) for _, item in cases]
     values = run.map(*zip(*cases), boxes, max_parallel=2).results(120, return_errors=True)
@@ -103,7 +124,9 @@ def programs(draw):
         forms = (f"def f{number}(n, box): return {expression}", f"f{number} = lambda n, box: {expression}")
         lines.append(draw(st.sampled_from(forms)))
         names.append(f"f{number}")
+    changes = draw(st.lists(st.sampled_from(CHANGES), min_size=1, max_size=6))
     driver = DRIVER.format(
+        changes="; ".join(change.format(draw(homes), draw(st.integers(1, 9))) for change in changes),
         box=draw(homes),
         offsets=draw(st.tuples(*[st.integers(1, 3)] * 3)),
         functions=", ".join(names),
@@ -115,8 +138,8 @@ def programs(draw):
 
 def compare(running, directory, program):
     files = {"main.py": program, "single.py": DEFINITIONS, "package/__init__.py": "", "package/inner.py": DEFINITIONS}
-    write(directory, {**files, "extras/table.py": "", "extras/table.txt": "7"})
-    is_unchanged, compared, differences = output(running, directory, "main.py")
+    write(directory, {**files, "extras/table.py": "", "extras/table.txt": "7", "layers.txt": "12"})
+    is_unchanged, compared, differences = output(running, directory, "main.py", "30", env={"LIKE_LOCAL_RATE": "5"})
     assert is_unchanged and compared >= 4 and differences == []
 
 

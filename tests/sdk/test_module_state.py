@@ -1,5 +1,8 @@
-"""A caller is warned of module state that calls will not have."""
+"""Calls see the caller's or the node's value of a module's globals, and a doubtful choice gives a warning."""
 
+import json
+import os
+import re
 import subprocess
 import sys
 
@@ -7,32 +10,120 @@ import pytest
 
 from tests.sdk.projects import write
 
-CORE = """
-    import random, types
-    RATE, OTHER = 1e-3 * 2, 1
-    LITERAL = 1
-    CONFIG = types.SimpleNamespace(lr=1)
-    RANDOM = random.Random(0)
-    class Model:
-        size = 8
-    def work(item): ...
-"""
-MAIN = """
-    import os, core
-    from core import Model
-    from orch.sdk.bundle import pickle_calls
-    core.LITERAL = 2
-    core.RATE = 7
-    core.CONFIG.lr = 9
-    Model.size = 64
-    os.environ["UNRELATED"] = "1"
-    pickle_calls(core.work, [((1,), {}), ((2,), {})])
+pytestmark = pytest.mark.slow
+
+CASES = {
+    # name: (the module's top level, what the program does after the import, an expression, its value, the warning)
+    "environment": ('X = float(os.environ.get("RATE", "0.1"))', "", "X", 0.5, None),
+    "required": ('X = os.environ["RATE"]\nassert X', "", "X", "0.5", None),
+    "helper": ('def env(name): return os.getenv(name)\nX = env("RATE")', "", "X", "0.5", None),
+    "imported": ("from case_required import X\nY = X * 2", "", "[X, Y]", ["0.5", "0.50.5"], None),
+    "arguments": (
+        'p = argparse.ArgumentParser()\np.add_argument("--epochs", type=int, required=True)\nX = p.parse_args()',
+        "", "X.epochs", 30, None,
+    ),
+    "file": ('X = json.load(open("config.json"))\nY = X["layers"] + 1', "", "Y", 13, None),
+    "unused_file": ('UNUSED = open("config.json").read()', "", "1", 1, None),
+    "fitted": (
+        "class S:\n  def fit(self): self.mean = 20\n  def move(self): self.cuda()\nX = S()",
+        "M.X.fit()", "X.mean", 20, None,
+    ),
+    "dataclass": ('@dataclasses.dataclass\nclass C:\n  lr: str = os.getenv("RATE")', "", "C().lr", "0.5", None),
+    "attribute": ("class C:\n  size = 8", "M.C.size = 64", "C.size", 64, None),
+    "default": ('def f(x=os.getenv("RATE")): return x', "", "f()", "0.5", None),
+    "branch": ('if os.getenv("RATE"):\n  def f(): return 1\nelse:\n  def f(): return 2', "", "f()", 1, None),
+    "optional": ('X = 0\nif os.path.exists("config.json"): X = len(open("config.json").read())', "", "X", 14, None),
+    "probe": ('X = os.path.exists("config.json")', "", "X", False, "node"),
+    "created": ("def init():\n  global X\n  X = 4", "M.init()", "X", 4, None),
+    "patched": ("def f(): return 1", "M.f = lambda: 2", "f()", 2, None),
+    "sentinel": ("S = object()\nX = {'a': S}", "M.X['b'] = 1", "[X['a'] is S, X['b']]", [True, 1], None),
+    "array": ("import numpy\nX = numpy.arange(3.0)\nR = re.compile('a')", "", "[X.sum(), R.pattern]", [3, "a"], None),
+    "lock": ("X = threading.Lock()", "", "X.locked()", False, None),
+    "device": ('import gpu\nX = "cuda" if gpu.cuda.is_available() else "cpu"', "", "X", "cuda", None),
+    "forced": ('import gpu\nX = "cuda" if gpu.cuda.is_available() else "cpu"', "M.X = 'cpu'", "X", "cpu", None),
+    "path": ("X = os.path.dirname(__file__)", "", "X == os.path.dirname(__file__)", True, None),
+    "rank": ('X = os.environ.get("RANK", "0")', "", "X", "0", None),
+    "given": ('X = os.environ.get("MODE")', "", "X", "remote", None),
+    "secret": ('X = os.environ["TOKEN"]', "", "X", "sesame", None),
+    "mixed": ('X = os.getenv("MODE", "") + os.getenv("RATE", "")', "", "X", "remote", "node"),
+    "unknown": ("X = [time.time()]", "M.X.clear()", "X", [], "caller"),
+    "connection": ("X = sqlite3.connect(':memory:')", "", "X.total_changes", 0, "node"),
+}  # fmt: skip
+IMPORTS = "import argparse, dataclasses, json, os, re, sqlite3, threading, time"
+GPU = "import os\nclass cuda:\n  def is_available(): return 'ORCH_CALL' in os.environ"
+SUBMIT = """
+remote = orch.function(cpu=100, memory="400MiB", env={"MODE": "remote"}, secrets=["TOKEN"])
+print(json.dumps(remote(lambda: {name: read() for name, read in readers.items()}).submit().result(120)))
 """
 
 
-@pytest.mark.slow
-def test_changes_that_do_not_travel_and_generators_of_modules_are_named(tmp_path):
-    write(tmp_path, {"core.py": CORE, "main.py": MAIN})
-    done = subprocess.run([sys.executable, "main.py"], cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert "assigns to core.RATE, core.CONFIG.lr, Model.size; pass" in done.stderr
+def run(running, directory, *arguments):
+    cluster = {"ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token}
+    environment = {**os.environ, **cluster, "RATE": "0.5", "RANK": "7", "TOKEN": "sesame"}
+    command = [sys.executable, *arguments]
+    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=200)
+    assert done.returncode == 0, done.stderr
+    return done
+
+
+@pytest.fixture(scope="module")
+def program(running, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("state")
+    lines = ["import json, orch", "readers = {}"]
+    for name, (source, change, expression, _, _) in CASES.items():
+        module = f"case_{name}"
+        write(directory, {f"{module}.py": f"{IMPORTS}\n{source}\ndef value(): return {expression}"})
+        lines += [f"import {module}", change.replace("M.", f"{module}."), f"readers[{name!r}] = {module}.value"]
+    files = {"main.py": "\n".join([*lines, SUBMIT]), "config.json": '{"layers": 12}', "gpu.py": GPU}
+    write(directory, files)
+    return run(running, directory, "main.py", "--epochs", "30")
+
+
+def test_each_variable_has_the_value_of_the_right_side(program):
+    assert json.loads(program.stdout) == {name: case[3] for name, case in CASES.items()}
+
+
+def test_only_doubtful_variables_are_named_with_their_side(program):
+    warned = re.findall(r"calls use the (\w+)'s value of ([\w.]+).*To choose", program.stderr)
+    assert sorted(warned) == sorted((case[4], f"case_{name}.X") for name, case in CASES.items() if case[4])
+
+
+def test_secrets_and_unused_variables_are_not_uploaded_and_a_shared_generator_is_named(running, tmp_path):
+    core = """
+        import os, random
+        UNUSED = "unused" + os.environ["RATE"]
+        HEADERS = {"token": os.environ["TOKEN"]}
+        RANDOM = random.Random(0)
+        def work(item): return HEADERS
+    """
+    main = """
+        import core
+        from orch.sdk.bundle import TaskEnvironment, pickle_calls
+        environment = TaskEnvironment(secrets={"TOKEN": "sesame"})
+        data = b"".join(pickle_calls(core.work, [((1,), {})] * 2, environment=environment).entries.values())
+        print(b"sesame" in data, b"unused0.5" in data)
+    """
+    write(tmp_path, {"core.py": core, "main.py": main})
+    done = run(running, tmp_path, "main.py")
+    assert done.stdout == "False False\n"
     assert "random generator (core.RANDOM)" in done.stderr
+
+
+def test_a_result_is_read_by_a_process_without_the_modules_of_its_classes(running, tmp_path):
+    scores = """
+        import dataclasses, enum, units
+        class Grade(enum.Enum):
+            GOOD = 1
+        @dataclasses.dataclass
+        class Score:
+            value: int
+            grade: Grade
+            def scaled(self): return units.scale(self.value)
+        def score(value): return Score(value, Grade.GOOD)
+    """
+    main = "import orch, scores\nprint(orch.function(scores.score, cpu=100).map([2, 2], max_parallel=1).id)"
+    write(tmp_path, {"scores.py": scores, "units.py": "def scale(value): return 10 * value", "main.py": main})
+    first, second = running.cluster.job(run(running, tmp_path, "main.py").stdout.strip()).results(120)
+    assert (first.scaled(), first.grade.name) == (20, "GOOD")
+    assert first == second
+    assert "scores" not in sys.modules

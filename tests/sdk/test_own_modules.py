@@ -121,11 +121,13 @@ def write(directory, files):
         (directory / name).write_text(text)
 
 
-def output(running, directory, *arguments):
+def output(running, directory, *arguments, env=None):
     """The JSON that a program prints."""
     environment = {**os.environ, "ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token}
     command = [sys.executable, *arguments]
-    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=300)
+    done = subprocess.run(
+        command, cwd=directory, env=environment | (env or {}), capture_output=True, text=True, timeout=300
+    )
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 

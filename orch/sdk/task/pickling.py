@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib
 import io
+import logging
 import marshal
+import os
 import pickle
 import random
+import struct
 import sys
 import types
+import zlib
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import cloudpickle
@@ -22,6 +28,14 @@ PACKAGES = ("orch.sdk.task.", "orch_task.")
 CACHED = type(functools.cache(abs))
 TRACKER_POSITIONS = {"_make_skeleton_class": 4, "_make_skeleton_enum": 5}
 """cloudpickle's class constructors, and which argument identifies the class across processes."""
+UPLOADED = tuple(f"{Path(__file__).parents[2] / name}{os.sep}" for name in ("code", "lib/own"))
+"""Where a task has the caller's modules."""
+TRAILER_MARK = b"orch"
+"""No pickle ends with these bytes."""
+TRAILER_END = struct.Struct("<I4s")
+MAX_DEFINITION_BYTES = 256 << 10
+WARNINGS: list[str] = []
+"""What this process of a task tells the readers of its results."""
 
 
 def namespace(module: str) -> dict[str, object]:
@@ -73,14 +87,21 @@ def is_decorated(value: object) -> bool:
 class Unpickler(pickle.Unpickler):
     """Leaves the classes of this process as they are: cloudpickle would overwrite them with the pickled copies."""
 
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: bytes, definitions: bytes = b"") -> None:
         super().__init__(io.BytesIO(data))
+        self._definitions = definitions
         self._known: list[type] = []
 
     def find_class(self, module: str, name: str) -> Any:
         if module.startswith(PACKAGES):
             module = f"{__package__}.{module.rpartition('.')[2]}"
-        found = super().find_class(module, name)
+        try:
+            found = super().find_class(module, name)
+        except (Exception, SystemExit):  # the module is missing, or its import needs the submitter's files
+            copies = loads(zlib.decompress(self._definitions)) if self._definitions else {}
+            if (module, name) not in copies:
+                raise
+            return copies[module, name]
         if module.startswith("cloudpickle") and name in TRACKER_POSITIONS:
             return functools.partial(self._make_class, found, TRACKER_POSITIONS[name])
         if module.startswith("cloudpickle") and name == "_class_setstate":
@@ -95,6 +116,19 @@ class Unpickler(pickle.Unpickler):
         return known
 
 
+class LimitedBuffer(io.BytesIO):
+    """Stops a pickler before it has copied a large value."""
+
+    def __init__(self, limit: int) -> None:
+        super().__init__()
+        self._limit = limit
+
+    def write(self, data: Any) -> int:
+        if self.tell() + memoryview(data).nbytes > self._limit:
+            raise OverflowError(f"larger than {self._limit >> 20} MiB")
+        return super().write(data)
+
+
 def dumps(value: object) -> bytes:
     buffer = io.BytesIO()
     Pickler(buffer).dump(value)
@@ -102,12 +136,74 @@ def dumps(value: object) -> bytes:
 
 
 def loads(data: bytes) -> Any:
-    return Unpickler(data).load()
+    """The value of `dumps` or `dumps_result`. Logs the warnings of a result."""
+    if not data.endswith(TRAILER_MARK):
+        return Unpickler(data).load()
+    size, _ = TRAILER_END.unpack(data[-TRAILER_END.size :])
+    warnings, definitions = pickle.loads(data[-TRAILER_END.size - size : -TRAILER_END.size])
+    for warning in warnings:
+        _log_once(warning)
+    return Unpickler(data, definitions).load()
 
 
-def is_literal(value: object, literal: object) -> bool:
-    """Whether a module's variable still has the value that its source gives it."""
+@functools.cache
+def _log_once(warning: str) -> None:
+    logging.getLogger("orch.sdk").warning("%s", warning)
+
+
+def dumps_result(value: object) -> bytes:
+    """A pickle, and if needed a trailer with warnings and definitions, which a plain unpickler does not read."""
+    buffer = io.BytesIO()
+    pickler = _ResultPickler(buffer)
+    pickler.dump(value)
+    if WARNINGS or pickler.uploaded:
+        trailer = pickle.dumps((WARNINGS, _definitions(frozenset(pickler.uploaded))))
+        buffer.write(trailer + TRAILER_END.pack(len(trailer), TRAILER_MARK))
+    return buffer.getvalue()
+
+
+def _is_uploaded(module: object) -> bool:
+    """Whether a task has this module from the caller."""
+    path = getattr(sys.modules.get(str(module)), "__dict__", {}).get("__file__")
+    return module not in ("__main__", "__mp_main__") and isinstance(path, str) and path.startswith(UPLOADED)
+
+
+class _ResultPickler(Pickler):
+    """Notes the classes and functions of uploaded modules, which it pickles by name."""
+
+    def __init__(self, file: io.BytesIO) -> None:
+        super().__init__(file)
+        self.uploaded: set[tuple[str, str]] = set()
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, (type, types.FunctionType)) and _is_uploaded(value.__module__) and is_named(value):
+            self.uploaded.add((value.__module__, value.__qualname__))
+        return super().reducer_override(value)
+
+
+class _DefinitionPickler(Pickler):
+    """Identifies a class by its source, so that the results of all calls share one class in their reader."""
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, type) and _is_uploaded(value.__module__) and is_named(value):
+            checksum = zlib.crc32(Path(by_name(value.__module__, "__file__")).read_bytes())
+            identity = f"{value.__module__}:{value.__qualname__}:{checksum}"
+            cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_CLASS[value] = identity
+        return super().reducer_override(value)
+
+
+@functools.cache
+def _definitions(names: frozenset[tuple[str, str]]) -> bytes:
+    """These classes and functions by value, for a reader without their modules. Empty if they cannot travel."""
+    registered = cloudpickle.list_registry_pickle_by_value()
+    modules = {module for name, module in sys.modules.copy().items() if _is_uploaded(name) and name not in registered}
+    buffer = LimitedBuffer(MAX_DEFINITION_BYTES)
     try:
-        return type(value) is type(literal) and bool(value == literal)
-    except Exception:  # an element's comparison may raise anything
-        return False
+        with contextlib.ExitStack() as registrations:
+            for module in modules:
+                cloudpickle.register_pickle_by_value(module)
+                registrations.callback(cloudpickle.unregister_pickle_by_value, module)
+            _DefinitionPickler(buffer).dump({name: by_name(*name) for name in names})
+    except Exception:  # a global that a method uses may raise anything; a reader with the modules needs no copy
+        return b""
+    return zlib.compress(buffer.getvalue())

@@ -19,7 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
-from .pickling import dumps
+from .pickling import dumps_result
 from .program import Program
 from .runner import MAX_BYTES
 
@@ -65,7 +65,7 @@ def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
         args, kwargs = program.arguments(number)
         value = program.awaited(program.function(*program.state, *args, **kwargs))
         try:
-            data = dumps(value)
+            data = dumps_result(value)
         except Exception as error:
             raise TypeError(f"the return value cannot be pickled: {error}") from None
         if len(data) > MAX_BYTES:

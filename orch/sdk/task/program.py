@@ -5,7 +5,6 @@ The function's part of the caller's `__main__` becomes this process's `__main__`
 
 from __future__ import annotations
 
-import importlib
 import json
 import linecache
 import os
@@ -17,14 +16,15 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .pickling import Unpickler, is_literal, loads
+from .pickling import Unpickler, loads
 from .standin import leading_arguments
+from .variables import Restorer
 
 if TYPE_CHECKING:
     import asyncio
 
 DIRECTORY = "orch_calls"
-"""Below `lib`: the files `function`, `sources`, `arguments` and `offsets`."""
+"""Below `lib`: the files `function`, `variables`, `sources`, `arguments` and `offsets`."""
 OFFSET = struct.Struct("<Q")
 LOCAL = Path(__file__).parents[2]
 DATA = LOCAL / "lib" / DIRECTORY
@@ -35,33 +35,16 @@ def load(main: types.ModuleType) -> tuple[Callable[..., Any], Callable[[], Any] 
     sys.modules["__main__"] = sys.modules["__mp_main__"] = main
     for name, lines in json.loads((DATA / "sources").read_bytes()).items():
         linecache.cache[name] = (0, None, lines, name)
+    restorer = Restorer(*loads((DATA / "variables").read_bytes()))
+    sys.meta_path.insert(0, restorer)
     stream = Unpickler((DATA / "function").read_bytes())
     function, setup, _ = stream.load()
-    definitions, script, variables = stream.load()
+    definitions, script = stream.load()
     vars(main).update(definitions)
     if script:
         main.__file__ = str(LOCAL / script)
-    for module, name, literal, data in variables:
-        try:
-            imported = importlib.import_module(module)
-        except ImportError:  # the function may not need this module of its package; if it does, its own import fails
-            continue
-        restore(vars(imported), name, literal, data)
+    restorer.finish()
     return function, setup
-
-
-def restore(variables: dict[str, object], name: str, literal: object, data: bytes) -> None:
-    """Give a module's variable the caller's value, unless the import itself has changed the variable here."""
-    if not is_literal(variables.get(name), literal):
-        return
-    value, present = loads(data), variables[name]
-    if not is_literal(present, literal):
-        return
-    if isinstance(present, (dict, list, set)) and type(value) is type(present):  # other modules may have imported it
-        present.clear()
-        (present.extend if isinstance(present, list) else present.update)(value)
-    else:
-        variables[name] = value
 
 
 class Program:

@@ -1,0 +1,216 @@
+"""Which top-level statements of the user's modules set each global variable, and what those statements read."""
+
+from __future__ import annotations
+
+import ast
+import functools
+import importlib.util
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import ModuleType
+from typing import Final
+
+Key = tuple[str, str]
+"""A module, and the name of one of its globals."""
+
+FUNCTIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
+_SCOPES: Final = (*FUNCTIONS, ast.ClassDef, ast.Lambda, ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
+_LOG_METHODS: Final = frozenset({"debug", "info", "warning", "error", "exception", "critical"})
+
+
+@dataclass
+class Reads:
+    """What some code mentions, with the definitions that the code refers to."""
+
+    globals: set[Key] = field(default_factory=set)
+    words: set[str] = field(default_factory=set)
+    """The names of attributes, built-in functions and imported objects."""
+    libraries: set[str] = field(default_factory=set)
+    keys: set[str] = field(default_factory=set)
+    """Strings that may name environment variables."""
+
+
+def dotted(node: ast.AST) -> list[str]:
+    """`a.b[0].c` gives a, b and c."""
+    if isinstance(node, ast.Attribute):
+        return [*dotted(node.value), node.attr]
+    if isinstance(node, ast.Subscript):
+        return dotted(node.value)
+    return [getattr(node, "id", "")]
+
+
+def in_scope(node: ast.AST) -> Iterator[ast.AST]:
+    """A node and its descendants, without the insides of functions, classes and comprehensions."""
+    yield node
+    if not isinstance(node, _SCOPES):
+        for child in ast.iter_child_nodes(node):
+            yield from in_scope(child)
+
+
+def is_store(node: ast.AST) -> bool:
+    return isinstance(getattr(node, "ctx", None), ast.Store)
+
+
+@functools.lru_cache(maxsize=1000)
+def _statements(path: Path, *version: int) -> list[ast.stmt]:
+    """The statements that an import runs."""
+    body = ast.parse(path.read_bytes()).body
+    return [
+        node for node in body if not (isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'")
+    ]
+
+
+def _locals(function: ast.AST) -> set[str]:
+    if not isinstance(function, FUNCTIONS):
+        return set()
+    nodes = [node for statement in (function.args, *function.body) for node in in_scope(statement)]
+    names = {node.arg for node in nodes if isinstance(node, ast.arg)}
+    names -= {node.id for node in ast.walk(function.args) if isinstance(node, ast.Name)}
+    names |= {node.id for node in nodes if isinstance(node, ast.Name) and is_store(node)}
+    return names.difference(*(node.names for node in nodes if isinstance(node, ast.Global)))
+
+
+def _environment_key(node: ast.AST) -> str:
+    """The string in `environ["x"]`, `getenv("x")` or `"x" in environ`; for any other lookup, only in upper case."""
+    match node:
+        case (
+            ast.Call(func=source, args=[ast.Constant(value=str(key)), *_])
+            | ast.Subscript(value=source, slice=ast.Constant(value=str(key)))
+            | ast.Compare(left=ast.Constant(value=str(key)), comparators=[source])
+        ) if key.isupper() or {"environ", "getenv"} & {*dotted(source)}:
+            return key
+    return ""
+
+
+class ModuleGraph:
+    """The globals of imported modules, from their source."""
+
+    def __init__(self, modules: Mapping[str, ModuleType]) -> None:
+        self.modules = modules
+        self.writers: defaultdict[Key, list[ast.stmt]] = defaultdict(list)
+        """The top-level statements that set or fill a global, also through the module's functions."""
+        self.imports: dict[Key, Key] = {}
+        self.effects: list[tuple[str, ast.AST]] = []
+        """Top-level statements that set no global, such as `random.seed(SEED)`."""
+        self.changeable: set[Key] = set()
+        """The globals that a function sets or fills."""
+        for name, module in modules.items():
+            path = Path(module.__file__ or "")
+            with suppress(OSError, SyntaxError, ValueError, RecursionError):  # no source to judge by
+                if path.suffix == ".py":
+                    self._add(name, _statements(path, path.stat().st_mtime_ns, path.stat().st_size))
+
+    def _add(self, module: str, statements: list[ast.stmt]) -> None:
+        functions = {node.name: node for node in statements if isinstance(node, FUNCTIONS)}
+        for statement in statements:
+            for node in ast.walk(statement):
+                if isinstance(node, ast.Import | ast.ImportFrom):
+                    self._add_import(module, node)
+                elif isinstance(node, FUNCTIONS):
+                    self.changeable.update((module, name) for name in _written_by(node, {}))
+            values = vars(self.modules[module])
+            names = [name for name in _written(statement, dict(functions)) if name]
+            names = [name for name in names if not isinstance(values.get(name), ModuleType)]
+            for name in names:
+                self.writers[module, name].append(statement)
+            if not names:
+                self.effects.append((module, statement))
+        for key in self.changeable - self.writers.keys() - self.imports.keys():
+            self.writers[key] = []
+
+    def _add_import(self, module: str, node: ast.Import | ast.ImportFrom) -> None:
+        if isinstance(node, ast.Import):
+            for alias in node.names:
+                imported = alias.name if alias.asname else alias.name.partition(".")[0]
+                self.imports[module, alias.asname or imported] = (imported, "")
+            return
+        with suppress(ImportError):
+            relative = "." * node.level + (node.module or "")
+            source = importlib.util.resolve_name(relative, self.modules[module].__package__)
+            for alias in node.names:
+                is_star = alias.name == "*" and source in self.modules
+                for name in dir(self.modules[source]) if is_star else [alias.name]:
+                    self.imports[module, alias.asname or name] = (source, name)
+
+    def _resolve(self, module: str, path: list[str], *, into: Reads) -> Iterator[Key]:
+        """The globals behind a dotted name, through imports. A module that is used as a value gives all of its own."""
+        visited = set()
+        while path and (key := (module, path[0])) not in visited:
+            visited.add(key)
+            if key in self.writers:
+                yield key
+            elif key not in self.imports or path[0].startswith("__"):
+                into.words.add(path[0])
+            value = vars(self.modules[module]).get(path[0])
+            if isinstance(value, ModuleType):
+                module, name = value.__name__, ""
+            elif key in self.imports:
+                module, name = self.imports[key]
+            else:
+                return
+            if module not in self.modules:
+                into.libraries.add(module.partition(".")[0])
+                into.words.update((name, *module.split(".")))
+                return
+            path = [name, *path[1:]] if name else path[1:]
+        if not path:
+            yield from (key for key in self.writers if key[0] == module)
+
+    def reads(self, code: Iterable[tuple[str, ast.AST]], *, all_methods: bool = False) -> Reads:
+        """What some code reads. Unless `all_methods`, a method counts only if the code mentions its name."""
+        reads = Reads()
+        pending = [(module, node, set[str]()) for module, node in code]
+        methods: defaultdict[str, list[tuple[str, ast.AST, set[str]]]] = defaultdict(list)
+        while pending:
+            module, node, local = pending.pop()
+            if isinstance(node, ast.Constant) and str(node.value).startswith(("/proc/", "/sys/", "/dev/")):
+                reads.words.add("platform")
+            if environment_key := _environment_key(node):
+                reads.keys.add(environment_key)
+            if isinstance(node, ast.Name | ast.Attribute) and _is_plain_name(node):
+                path = dotted(node)
+                reads.words.update(path[1:])
+                keys = set() if path[0] in local else set(self._resolve(module, path, into=reads))
+                pending += [(key[0], writer, set()) for key in keys - reads.globals for writer in self.writers[key]]
+                reads.globals |= keys
+            else:
+                reads.words.add(getattr(node, "attr", ""))
+                local = local | _locals(node)
+                for child in ast.iter_child_nodes(node):
+                    is_optional = isinstance(node, ast.ClassDef) and not all_methods
+                    if is_optional and isinstance(child, FUNCTIONS) and not child.name.startswith("__"):
+                        methods[child.name].append((module, child, local))
+                    else:
+                        pending.append((module, child, local))
+            if not pending:
+                pending = [method for name in methods.keys() & reads.words for method in methods.pop(name)]
+        return reads
+
+
+def _is_plain_name(node: ast.AST) -> bool:
+    return _is_plain_name(node.value) if isinstance(node, ast.Attribute) else isinstance(node, ast.Name)
+
+
+def _written(statement: ast.stmt, functions: dict[str, ast.FunctionDef | ast.AsyncFunctionDef]) -> set[str]:
+    """The names that a statement binds, or whose objects it may change. Follows each of `functions` once."""
+    names = set()
+    for node in in_scope(statement):
+        match node:
+            case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name) | ast.ClassDef(name=name):
+                names.add(name)
+            case ast.Call(func=ast.Name(id=name)) if name in functions:
+                names |= _written_by(functions.pop(name), functions)
+            case ast.Expr(value=ast.Call(func=ast.Attribute(attr=method) as target)) if method not in _LOG_METHODS:
+                names.add(dotted(target)[0])
+            case _ if is_store(node):
+                names.add(dotted(node)[0])
+    return names
+
+
+def _written_by(
+    function: ast.FunctionDef | ast.AsyncFunctionDef, functions: dict[str, ast.FunctionDef | ast.AsyncFunctionDef]
+) -> set[str]:
+    return {name for statement in function.body for name in _written(statement, functions)} - _locals(function)
