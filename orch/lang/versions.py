@@ -77,16 +77,15 @@ def _compare_pre(left: str, right: str) -> int:
 
 def _compare_part(left: str, right: str) -> int:
     """Compare pre-release identifiers. Numbers sort before words; a missing part, before a number and after a word."""
-    left_number, right_number = _number(left), _number(right)
-    if not left:
-        return -1 if right_number is not None else 1
-    if not right:
-        return 1 if left_number is not None else -1
-    if left_number is None and right_number is None:
-        return 1 if left > right else -1
-    if left_number is None or right_number is None:
-        return 1 if left_number is None else -1
-    return 1 if left_number > right_number else -1
+    if not (left and right):
+        is_word = _number(left or right) is None
+        return -1 if is_word == bool(left) else 1
+    return 1 if _part_key(left) > _part_key(right) else -1
+
+
+def _part_key(part: str) -> tuple[str, int]:
+    number = _number(part)
+    return (part, 0) if number is None else ("", number)
 
 
 def _number(text: str) -> int | None:

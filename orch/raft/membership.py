@@ -58,34 +58,34 @@ def apply_change(conf: ConfState, change: ConfChange) -> Changed | Rejection:
 def simple(conf: ConfState, changes: Iterable[Change]) -> Changed | Rejection:
     """Apply changes that add or remove at most one voter, and any number of learners."""
     if conf.voters_outgoing:
-        return _reject("can't apply simple config change in joint config")
+        return _reject("a single change must wait until the joint membership is left")
     draft = _Draft(conf)
     draft.apply(changes)
     if not draft.voters:
-        return _reject("removed all voters")
+        return _reject("no voter would remain")
     if len(draft.voters ^ set(conf.voters)) > 1:
-        return _reject("more than one voter changed without entering joint config")
+        return _reject("a change of several voters needs a joint membership")
     return draft.freeze(auto_leave=False)
 
 
 def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool) -> Changed | Rejection:
     """Keep the current voters as the outgoing half, and apply `changes` to the incoming half."""
     if conf.voters_outgoing:
-        return _reject("config is already joint")
+        return _reject("a joint membership must be left before the next is entered")
     if not conf.voters:
-        return _reject("can't make a zero-voter config joint")
+        return _reject("a joint membership needs an existing voter")
     draft = _Draft(conf)
     draft.outgoing = frozenset(conf.voters)
     draft.apply(changes)
     if not draft.voters:
-        return _reject("removed all voters")
+        return _reject("no voter would remain")
     return draft.freeze(auto_leave=auto_leave)
 
 
 def leave_joint(conf: ConfState) -> Changed | Rejection:
     """Drop the outgoing half. Its voters that were demoted become learners."""
     if not conf.voters_outgoing:
-        return _reject("can't leave a non-joint config")
+        return _reject("there is no joint membership to leave")
     learners = tuple(sorted({*conf.learners, *conf.learners_next}))
     return Changed(ConfState(voters=conf.voters, learners=learners))
 

@@ -1,4 +1,4 @@
-"""The data-driven tests of etcd's raft: quorums and membership to the byte, interaction scripts by meaning."""
+"""The data-driven tests of etcd's raft: quorums and membership to the byte, rejections and scripts by meaning."""
 
 from __future__ import annotations
 
@@ -20,6 +20,16 @@ DIFFERS: dict[str, str] = {}
 
 UNSUPPORTED = {"async_storage_writes", "async_storage_writes_append_aba_race", "forget_leader_read_only_lease_based"}
 """Scripts for modes that orch's Raft does not have: storage workers, and leases inside the core."""
+
+REASONS = {
+    "a single change must wait until the joint membership is left": "simple config",
+    "no voter would remain": "all voters",
+    "a change of several voters needs a joint membership": "more than one voter",
+    "a joint membership must be left before the next is entered": "already joint",
+    "a joint membership needs an existing voter": "zero-voter",
+    "there is no joint membership to leave": "non-joint",
+}
+"""For each rejection of a membership change, words of etcd's message for the same reason."""
 
 _VOTES = {Vote.PENDING: "VotePending", Vote.LOST: "VoteLost", Vote.WON: "VoteWon"}
 
@@ -127,6 +137,8 @@ class MembershipBook:
                 return f"unknown directive {unknown}"
         response = changed.message if isinstance(changed, Rejection) else self._accept(changed)
         self.last += 1
+        if response in REASONS and REASONS[response] in stanza.expected:
+            return None
         return compare(response, stanza.expected)
 
     def _accept(self, changed: Changed) -> str:

@@ -64,18 +64,13 @@ def untitle(text: str) -> str:
 
 def swap_case(text: str) -> str:
     """Swap upper and lower case, except that a word never starts in lower case."""
-    result, is_start = [], True
-    for char in text:
-        if char.isupper() or char.istitle():
-            result.append(lower(char))
-            is_start = False
-        elif char.islower():
-            result.append(_title(char) if is_start else upper(char))
-            is_start = False
-        else:
-            result.append(char)
-            is_start = char in SPACES
-    return "".join(result)
+    return "".join(map(_swapped, text, f" {text}"))
+
+
+def _swapped(char: str, previous: str) -> str:
+    if not char.islower():
+        return lower(char)
+    return _title(char) if previous in SPACES else upper(char)
 
 
 def initials(text: str) -> str:
@@ -104,158 +99,75 @@ def wrap(text: str, width: int, line_end: str = "\n", *, cuts_words: bool = Fals
     """Wrap at spaces to lines of a maximum length in bytes; `cuts_words` also splits longer words."""
     data, width, end = to_bytes(text), max(width, 1), to_bytes(line_end or "\n")
     check_size(len(data) + len(data) // width * len(end))
-    lines, at = [], 0
-    while len(data) - at > width:
-        if data[at] == 0x20:
-            at += 1
-            continue
-        space = data.rfind(b" ", at, at + width + 1)
-        if space >= at:
-            lines += [data[at:space], end]
-            at = space + 1
-        elif cuts_words:
-            lines += [data[at : at + width], end]
-            at += width
-        elif (space := data.find(b" ", at + width)) >= 0:
-            lines += [data[at:space], end]
-            at = space + 1
-        else:
-            lines.append(data[at:])
-            at = len(data)
-    return from_bytes(b"".join([*lines, data[at:]]))
+    if len(data) <= width:
+        return text
+    long_word = b"(.{%d})" % width if cuts_words else b"([^ ]++) "
+    line = b"(?=.{%d})(?: |(.{1,%d}) |%s)|(?P<rest>.+)" % (width + 1, width, long_word)
+
+    def ended(match: re.Match[bytes]) -> bytes:
+        content = match[1] or match[2]
+        return content + end if content else match["rest"] or b""
+
+    return from_bytes(re.sub(line, ended, data, flags=re.DOTALL))
 
 
 def abbreviate(text: str, offset: int, width: int) -> str:
-    """Shorten to a maximum length in bytes, with `...` for the omitted part."""
+    """A window of `width` bytes from about `offset`, with `...` for each omitted end. Empty if only dots would fit."""
     data = to_bytes(text)
-    if len(data) <= width or width < 4:
-        return text if width >= 4 else ""
-    offset = min(offset, len(data))
-    if len(data) - offset < width - 3:
-        offset = len(data) - (width - 3)
-    if offset <= 4:
-        return from_bytes(data[: width - 3]) + "..."
-    if width < 7:
+    start = min(offset, len(data) - width + 3)
+    prefix = b"..." if start > 4 and len(data) > width else b""
+    if width < len(prefix) + 4:
         return ""
-    if offset + width - 3 < len(data):
-        return "..." + abbreviate(from_bytes(data[offset:]), 0, width - 3)
-    return "..." + from_bytes(data[len(data) - (width - 3) :])
+    window = prefix + data[start:] if prefix else data
+    return from_bytes(window if len(window) <= width else window[: width - 3] + b"...")
 
 
 # --- snake, kebab, camel -----------------------------------------------------------------------------------
 
 
-def _is_connector(char: str) -> bool:
-    return char in "-_" or char in SPACES
+_CONNECTORS: Final = f"-_{SPACES}"
+_PIECE: Final = re.compile(
+    r"(?P<connectors>[-_]+)|(?P<punctuation>\.[.-]*)"
+    r"|0[0a]*|(?:A?a+|A+(?!a)|\?+)(?:0++(?!a))?"
+)
+"""A piece of a string of `_symbol`s. Digits belong to the word before them, unless lowercase letters follow."""
+_CAMEL_WORD: Final = re.compile(f"[{_CONNECTORS}]?([^{_CONNECTORS}]+)")
 
 
-def _kind(char: str) -> str:
-    """connector, punctuation, capital, letter, number, other."""
-    category = unicodedata.category(char)
-    if _is_connector(char):
-        return "connector"
-    if category[0] == "P":
-        return "punctuation"
+def _symbol(char: str) -> str:
+    """A character's class: `A`, `a`, `0`, `-` for `-` and `_`, `_` for a space, `.` for punctuation, or else `?`."""
+    if char in _CONNECTORS:
+        return "_" if char in SPACES else "-"
     if char.isupper():
-        return "capital"
-    if char.isalpha() or category[0] == "M":
-        return "letter"
-    return "number" if category[0] == "N" else "other"
-
-
-def _are_marks(*chars: str) -> bool:
-    """Whether these are punctuation. `-` and `_` count as punctuation after other punctuation."""
-    return not _is_connector(chars[0]) and all(unicodedata.category(char)[0] == "P" for char in chars)
-
-
-def _words(text: str) -> list[tuple[str, str]]:
-    """Pieces with their kind: `HTTPServer2` is HTTP, Server and 2."""
-    found: list[tuple[str, str]] = []
-    at = 0
-    while at < len(text):
-        kind, end = _kind(text[at]), at + 1
-        follows = "letter" if kind == "capital" and text[end : end + 1] and _kind(text[end]) == "letter" else kind
-        while end < len(text) and (_kind(text[end]) == follows or _are_marks(text[at], text[end])):
-            end += 1
-        if kind == follows == "capital" and end - at > 1 and end < len(text) and _kind(text[end]) == "letter":
-            end -= 1
-        found.append((kind, text[at:end]))
-        at = end
-    return found
+        return "A"
+    return {"L": "a", "M": "a", "N": "0", "P": "."}.get(unicodedata.category(char)[0], "?")
 
 
 def separate(text: str, connector: str) -> str:
     """`snake_case` and similar styles: lowercase words joined by a connector."""
-    words, at, result = _words(text), 0, []
-
-    def kind(place: int) -> str:
-        return words[place][0] if place < len(words) else ""
-
-    def put(place: int) -> None:
-        name, word = words[place]
-        if name == "connector":
-            result.append(connector * len(word))
-        else:
-            result.append(lower(word) if name == "capital" else word)
-
-    while at < len(words) - 1:
-        name = kind(at)
-        if name == "connector":
-            put(at)
-            at += 1
-            continue
-        put(at)
-        at += 1
-        if name == "number":
-            while kind(at) in ("letter", "number"):
-                put(at)
-                at += 1
-            if kind(at) not in ("", "punctuation", "connector"):
-                result.append(connector)
-        elif name == "punctuation":
-            continue
-        elif kind(at) != "number":
-            if kind(at) not in ("connector", "punctuation"):
-                result.append(connector)
-        elif at + 1 < len(words):
-            at = _number_behind(words, at, connector, into=result)
-    if at < len(words):
-        put(at)
-    return "".join(result)
-
-
-def _number_behind(words: list[tuple[str, str]], at: int, connector: str, *, into: list[str]) -> int:
-    """A number after letters joins them, unless lowercase letters follow. Returns the next piece."""
-    number, at = words[at][1], at + 1
-    if words[at][0] != "letter":
-        into.append(number)
-        if words[at][0] not in ("connector", "punctuation"):
-            into.append(connector)
-        return at
-    into += [connector, number]
-    while at < len(words) and words[at][0] in ("letter", "number"):
-        into.append(words[at][1])
-        at += 1
-    if at < len(words) and words[at][0] not in ("connector", "punctuation"):
-        into.append(connector)
-    return at
+    parts = []
+    word_end = -1
+    for piece in _PIECE.finditer("".join(map(_symbol, text))):
+        part = text[piece.start() : piece.end()]
+        if piece["connectors"]:
+            part = connector * len(part)
+        elif not piece["punctuation"]:
+            if piece.start() == word_end:
+                parts.append(connector)
+            word_end = piece.end()
+        parts.append(lower(part) if part[:1].isupper() else part)
+    return "".join(parts)
 
 
 def camel_case(text: str) -> str:
     """`some_words` as `SomeWords`. Connectors at the ends, and all but one in a row, stay."""
-    start = next((at for at, char in enumerate(text) if not _is_connector(char)), len(text))
-    if start >= len(text) - 1:
-        return text[:start] + upper(text[start:] or text[-1:])
-    result, last, was_upper = [text[:start]], upper(text[start]), text[start].isupper()
-    for char in text[start + 1 :]:
-        before, last = last, char
-        if _is_connector(char) and _is_connector(before):
-            result.append(before)
-        elif _is_connector(before):
-            was_upper, last = char.isupper(), upper(char)
-        else:
-            if was_upper:
-                was_upper = char.isupper()
-                last = lower(char)
-            result.append(before)
-    return "".join([*result, last])
+    words = text.lstrip(_CONNECTORS)
+    if not words:
+        return text + text[-1:]  # as sprig does
+    return text.removesuffix(words) + _CAMEL_WORD.sub(lambda match: _one_capital(match[1]), words)
+
+
+def _one_capital(word: str) -> str:
+    """`HTTPServer` as `Httpserver`, and `fooBar` as `FooBar`."""
+    end = next((at for at, char in enumerate(word, 1) if not char.isupper()), len(word))
+    return upper(word[0]) + lower(word[1:end]) + word[end:]

@@ -22,6 +22,15 @@ INDENT: Final = 2
 _OPENS: Final = frozenset({"{", "[", "(", t.INTERPOLATION, t.DIRECTIVE})
 _CLOSES: Final = frozenset({"}", "]", ")", t.SEQUENCE_END})
 _IN_TEXT: Final = frozenset({t.QUOTED, t.LITERAL})
+_TIGHT_BEFORE: Final = _IN_TEXT | {t.NEWLINE, t.CLOSE_QUOTE, t.CLOSE_HEREDOC, ".", ",", "..."}
+_TIGHT_AFTER: Final = _IN_TEXT | {t.OPEN_QUOTE, t.OPEN_HEREDOC, ".", "!"}
+_PAIRS: Final = {
+    **dict.fromkeys([(t.IDENT, "("), (t.IDENT, "::"), ("::", t.IDENT), ("{", "}")], False),
+    **{(indexed, "["): False for indexed in (t.IDENT, t.NUMBER, *_CLOSES)},
+    **{(t.SEQUENCE_END, opener): False for opener in (t.INTERPOLATION, t.DIRECTIVE)},
+    **dict.fromkeys([(t.INTERPOLATION, "{"), (t.DIRECTIVE, "{"), ("}", t.SEQUENCE_END)], True),
+}
+"""Whether a space separates two kinds of token, where that does not follow from either kind alone."""
 _BEFORE_SIGN: Final = frozenset(
     {"", "(", "{", "[", "=", ":", ",", "?", "+", "*", "/", "%", "-", "==", "!=", ">", ">=", "<", "<=", "&&", "||", "!"}
 )
@@ -109,25 +118,13 @@ def _split(tokens: list[_Token]) -> _Line:
 def _indents(lines: list[_Line]) -> list[int]:
     """How far each line is indented; several brackets opened on one line indent once."""
     result: list[int] = []
-    levels: list[int] = []
-    for line in lines:
-        if line.lead[0].kind is t.NEWLINE:
-            result.append(0)
-            continue
+    openers: list[int] = []  # the line of each open bracket
+    for number, line in enumerate(lines):
         change = _change(line)
-        if change >= 0:
-            result.append(INDENT * len(levels))
-            if change:
-                levels.append(change)
-            continue
-        closed = -change
-        while closed > 0 and levels:
-            taken = min(closed, levels[-1])
-            closed -= taken
-            levels[-1] -= taken
-            if not levels[-1]:
-                levels.pop()
-        result.append(INDENT * len(levels))
+        if change < 0:
+            del openers[change:]
+        result.append(0 if line.lead[0].kind is t.NEWLINE else INDENT * len(set(openers)))
+        openers += [number] * change
     return result
 
 
@@ -168,39 +165,14 @@ def _join(tokens: tuple[_Token, ...]) -> str:
 
 
 def _has_space(before: _Token, token: _Token, after: _Token) -> bool:
-    """Whether a space follows `token`; the first rule that applies decides."""
-    kind, following = token.kind, after.kind
-    if following is t.NEWLINE:
+    """Tokens are a space apart, unless either token or the pair is tight."""
+    if after.kind in _TIGHT_BEFORE or token.kind in _TIGHT_AFTER:
         return False
-    if (kind is t.IDENT and following in ("(", "::")) or (kind == "::" and following is t.IDENT):
-        return False
-    if "." in (kind, following) or following in (",", "..."):
-        return False
-    if kind == ",":
-        return True
-    if kind in _IN_TEXT or kind in (t.OPEN_QUOTE, t.OPEN_HEREDOC):
-        return False
-    if following in _IN_TEXT or following in (t.CLOSE_QUOTE, t.CLOSE_HEREDOC):
-        return False
-    if kind is t.IDENT and token.text == "in" and before.kind is t.IDENT:
-        return True
-    if following == "[" and (kind in (t.IDENT, t.NUMBER) or token.change < 0):
-        return False
-    if kind == "!":
-        return False
-    if kind == "-":
+    if token.kind == "-":
         return before.kind not in _BEFORE_SIGN
-    if kind == "{" or following == "}":
-        return not (kind == "{" and following == "}")
-    return _has_space_at_bracket(token, after)
-
-
-def _has_space_at_bracket(token: _Token, after: _Token) -> bool:
-    kind, following = token.kind, after.kind
-    if kind in (t.INTERPOLATION, t.DIRECTIVE) and following == "{":
+    is_loop_keyword = token.text == "in" and before.kind is t.IDENT and after.kind not in ("(", "::")
+    if is_loop_keyword or token.kind == ",":
         return True
-    if kind == "}" and following is t.SEQUENCE_END:
-        return True
-    if kind is t.SEQUENCE_END and following in (t.INTERPOLATION, t.DIRECTIVE):
-        return False
-    return token.change <= 0 and after.change >= 0
+    is_inside_bracket = token.kind in _OPENS or after.kind in _CLOSES
+    is_inside_brace = token.kind == "{" or after.kind == "}"
+    return _PAIRS.get((token.kind, after.kind), is_inside_brace or not is_inside_bracket)

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from graphlib import CycleError, TopologicalSorter
+from itertools import combinations, permutations
 from typing import Final
 
 from orch.lang.hcl.types import DYNAMIC, STRING, Kind, Type, list_of, map_of
 
 _SEQUENCES: Final = (Kind.LIST, Kind.SET)
+_BETTER: Final = frozenset({
+    *combinations((Kind.LIST, Kind.TUPLE, Kind.SET), 2),
+    (Kind.MAP, Kind.OBJECT), (Kind.STRING, Kind.NUMBER), (Kind.STRING, Kind.BOOL),
+    *((kind, Kind.DYNAMIC) for kind in Kind),
+})  # fmt: skip
+"""Pairs of kinds in which the first makes the better common type."""
 
 
 def is_convertible(given: Type, wanted: Type, *, unsafe: bool) -> bool:
@@ -134,56 +143,29 @@ def _unify_mixed(collection: Kind, literal: Kind, types: tuple[Type, ...], *, un
     return found if found is not None and found.kind is collection else None
 
 
-def _by_preference(types: tuple[Type, ...]) -> list[Type]:
+def _by_preference(types: tuple[Type, ...]) -> Iterator[Type]:
     """Sort topologically with more general types first. Equally preferred types keep their order."""
-    count = len(types)
-    behind: list[list[int]] = [[] for _ in types]
-    waits = [0] * count
-    for i in range(count):
-        for j in range(i + 1, count):
-            order = _compare(types[i], types[j])
-            if order:
-                first, then = (i, j) if order < 0 else (j, i)
-                behind[first].append(then)
-                waits[then] += 1
-    ready = [i for i in range(count) if not waits[i]]
-    for i in ready:  # the list grows during iteration
-        for j in behind[i]:
-            waits[j] -= 1
-            if not waits[j]:
-                ready.append(j)
-    return [types[i] for i in ready]
+    sorter = TopologicalSorter[Type](dict.fromkeys(types, ()))
+    for better, worse in permutations(types, 2):
+        if _preference(better, worse) > 0:
+            sorter.add(worse, better)
+    with suppress(CycleError):  # the types before a cycle are still candidates
+        sorter.prepare()
+    while ready := sorter.get_ready():
+        yield from ready
+        sorter.done(*ready)
 
 
-def _compare(one: Type, other: Type) -> int:
-    """Negative if `one` is the better common type, positive if `other` is, and 0 if neither is preferred."""
-    if one.kind is Kind.DYNAMIC or other.kind is Kind.DYNAMIC:
-        return (one.kind is Kind.DYNAMIC) - (other.kind is Kind.DYNAMIC)
-    if one.is_primitive and other.is_primitive:
-        return (other == STRING) - (one == STRING)
-    if one.kind is other.kind and one.is_collection:
-        return _compare(one.of, other.of)
-    rank = {Kind.SET: 0, Kind.LIST: 1, Kind.TUPLE: 2}
-    if one.kind in rank and other.kind in rank and one.kind is not other.kind:
-        # a list or tuple is preferred to a set, a list to a tuple
-        if Kind.SET in (one.kind, other.kind):
-            return 1 if one.kind is Kind.SET else -1
-        return rank[one.kind] - rank[other.kind]
-    if {one.kind, other.kind} == {Kind.MAP, Kind.OBJECT}:
-        return -1 if one.kind is Kind.MAP else 1
-    return _compare_parts(one, other)
-
-
-def _compare_parts(one: Type, other: Type) -> int:
-    if one.kind is Kind.TUPLE and other.kind is Kind.TUPLE and len(one.items) == len(other.items):
-        orders = [_compare(a, b) for a, b in zip(one.items, other.items, strict=True)]
-    elif (
-        one.kind is Kind.OBJECT
-        and other.kind is Kind.OBJECT
-        and [n for n, _ in one.attributes] == [n for n, _ in other.attributes]
-    ):
-        orders = [_compare(a, b) for (_, a), (_, b) in zip(one.attributes, other.attributes, strict=True)]
-    else:
+def _preference(first: Type, second: Type) -> int:
+    """1 if `first` is the better common type, -1 if `second` is, or 0. Parts that disagree cancel out."""
+    if first.kind is not second.kind:
+        return ((first.kind, second.kind) in _BETTER) - ((second.kind, first.kind) in _BETTER)
+    own = _parts(first)
+    other = _parts(second)
+    if own.keys() != other.keys():
         return 0
-    better, worse = any(order < 0 for order in orders), any(order > 0 for order in orders)
-    return 0 if better and worse else -1 if better else 1 if worse else 0
+    return sum({_preference(part, other[key]) for key, part in own.items()})
+
+
+def _parts(whole: Type) -> dict[object, Type]:
+    return {None: whole.of} if whole.is_collection else dict((*enumerate(whole.items), *whole.attributes))

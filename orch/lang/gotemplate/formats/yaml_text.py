@@ -6,6 +6,7 @@ import base64
 import functools
 import re
 from collections.abc import Iterator
+from itertools import takewhile
 from typing import Any, Final
 
 from orch.lang.gotemplate.errors import describe
@@ -147,27 +148,20 @@ def _order(left: Any, right: Any) -> int:
 
 
 def _text_order(left: str, right: str) -> int:
-    for at, (a, b) in enumerate(zip(left, right, strict=False)):
-        if a == b:
-            continue
-        if a.isalpha() or b.isalpha():
-            return (-1 if a < b else 1) if a.isalpha() and b.isalpha() else -1 if b.isalpha() else 1
-        digits = [_digits(text, at) for text in (left, right)]
-        before = re.match(r"\d*", left[:at][::-1])
-        if "0" in (a, b) and before and before[0].strip("0"):
-            digits = [f"1{one}" for one in digits]
-        values = [int(one or 0) for one in digits]
-        if values[0] != values[1]:
-            return -1 if values[0] < values[1] else 1
-        if len(digits[0]) != len(digits[1]):
-            return -1 if len(digits[0]) < len(digits[1]) else 1
-        return -1 if a < b else 1
-    return len(left) - len(right)
+    shared = len(list(takewhile(bool, map(str.__eq__, left, right))))
+    first = _rank(left, shared)
+    second = _rank(right, shared)
+    return (first > second) - (first < second)
 
 
-def _digits(text: str, at: int) -> str:
-    found = re.compile(r"\d*").match(text, at)
-    return found[0] if found else ""
+def _rank(text: str, at: int) -> tuple[int, int, int, str]:
+    """Orders strings that first differ at `at`: an end, then numbers by value and length, then letters."""
+    char = text[at : at + 1]
+    if not char or char.isalpha():
+        return (2 if char else 0, 0, 0, char)
+    before = "".join(takewhile(str.isdecimal, reversed(text[:at])))
+    digits = before[::-1] + "".join(takewhile(str.isdecimal, text[at:]))
+    return (1, int(digits or 0), len(digits), char)
 
 
 # --- reading -----------------------------------------------------------------------------------------------

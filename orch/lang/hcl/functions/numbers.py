@@ -39,72 +39,22 @@ def _log(host: Host, value: Value, base: Value) -> Value:
     return _from_machine(top / bottom)
 
 
-_LOG_SERIES: Final = (
-    6.666666666666735130e-01, 3.999999999940941908e-01, 2.857142874366239149e-01, 2.222219843214978396e-01,
-    1.818357216161805012e-01, 1.531383769920937332e-01, 1.479819860511658591e-01,
-)  # fmt: skip
-
-
 def _natural_log(value: float) -> float:
-    """The natural logarithm by FreeBSD's series. C libraries differ in the last digit, and results must be portable."""
-    if value <= 0 or math.isinf(value):
-        return -math.inf if value == 0 else math.nan if value < 0 else value
-    mantissa, exponent = math.frexp(value)
-    if mantissa < math.sqrt(2) / 2:
-        mantissa, exponent = mantissa * 2, exponent - 1
-    f = mantissa - 1
-    s = f / (2 + f)
-    s2 = s * s
-    s4 = s2 * s2
-    l1, l2, l3, l4, l5, l6, l7 = _LOG_SERIES
-    odd = s2 * (l1 + s4 * (l3 + s4 * (l5 + s4 * l7)))
-    even = s4 * (l2 + s4 * (l4 + s4 * l6))
-    half = 0.5 * f * f
-    low = s * (half + odd + even) + exponent * 1.90821492927058770002e-10
-    return exponent * 6.93147180369123816490e-01 - ((half - low) - f)
+    if value > 0:
+        return math.log(value)
+    return -math.inf if value == 0 else math.nan
 
 
 def _pow(host: Host, value: Value, power: Value) -> Value:
-    return _from_machine(_power(machine_float(value), machine_float(power)))
-
-
-def _power(base: float, exponent: float) -> float:
-    """A power by repeated squaring, so that the last digits are the same on every machine."""
-    if base == 0 or math.isinf(base) or math.isinf(exponent) or abs(exponent) >= 2**63:
-        try:
-            return math.pow(base, exponent)
-        except ValueError:  # zero to a negative power
-            return math.inf
-        except OverflowError:
-            return math.inf
-    if abs(exponent) == 0.5 and base > 0:
-        return math.sqrt(base) if exponent > 0 else 1 / math.sqrt(base)
-    fraction, whole_part = math.modf(abs(exponent))
-    if fraction and base < 0:
-        return math.nan
-    result, scale = 1.0, 0
-    if fraction:
-        if fraction > 0.5:
-            fraction, whole_part = fraction - 1, whole_part + 1
-        result = math.exp(fraction * _natural_log(base))
-    mantissa, binary = math.frexp(base)
-    remaining = int(whole_part)
-    while remaining:
-        if abs(binary) > 1 << 12:
-            scale += binary
-            break
-        if remaining & 1:
-            result, scale = result * mantissa, scale + binary
-        mantissa, binary = mantissa * mantissa, binary * 2
-        if mantissa < 0.5:
-            mantissa, binary = mantissa * 2, binary - 1
-        remaining >>= 1
-    if exponent < 0:
-        result, scale = 1 / result, -scale
+    base = machine_float(value)
+    exponent = machine_float(power)
     try:
-        return math.ldexp(result, scale)
+        result = math.pow(base, exponent)
+    except ValueError:  # zero to a negative power, or a root of a negative number
+        result = math.inf if base == 0 else math.nan
     except OverflowError:
-        return math.copysign(math.inf, result)
+        result = -math.inf if base < 0 and exponent % 2 == 1 else math.inf
+    return _from_machine(result)
 
 
 def _signum(host: Host, value: Value) -> Value:
