@@ -54,8 +54,7 @@ def is_store(node: ast.AST) -> bool:
     return isinstance(getattr(node, "ctx", None), ast.Store)
 
 
-@functools.lru_cache(maxsize=1000)
-def _statements(path: Path, *version: int) -> list[ast.stmt]:
+def _statements(path: Path) -> list[ast.stmt]:
     """The statements that an import runs."""
     body = ast.parse(path.read_bytes()).body
     return [
@@ -63,9 +62,8 @@ def _statements(path: Path, *version: int) -> list[ast.stmt]:
     ]
 
 
-def _locals(function: ast.AST) -> set[str]:
-    if not isinstance(function, FUNCTIONS):
-        return set()
+@functools.lru_cache(maxsize=10_000)
+def _locals(function: ast.FunctionDef | ast.AsyncFunctionDef) -> set[str]:
     nodes = [node for statement in (function.args, *function.body) for node in in_scope(statement)]
     names = {node.arg for node in nodes if isinstance(node, ast.arg)}
     names -= {node.id for node in ast.walk(function.args) if isinstance(node, ast.Name)}
@@ -85,23 +83,39 @@ def _environment_key(node: ast.AST) -> str:
     return ""
 
 
+def graph_of(modules: Mapping[str, ModuleType]) -> ModuleGraph:
+    """The graph is kept until a module changes, because a program may submit many runs."""
+    versions = set()
+    for name, module in modules.items():
+        with suppress(OSError):
+            versions.add((name, module, Path(module.__file__ or "").stat().st_mtime_ns))
+    return _graph(frozenset(versions))
+
+
+@functools.lru_cache(maxsize=4)
+def _graph(versions: frozenset[tuple[str, ModuleType, int]]) -> ModuleGraph:
+    return ModuleGraph({name: module for name, module, _ in versions})
+
+
 class ModuleGraph:
     """The globals of imported modules, from their source."""
 
     def __init__(self, modules: Mapping[str, ModuleType]) -> None:
         self.modules = modules
+        self._cached_reads = functools.cache(self._reads)
+        self._name = functools.cache(ast.Name)
         self.writers: defaultdict[Key, list[ast.stmt]] = defaultdict(list)
         """The top-level statements that set or fill a global, also through the module's functions."""
         self.imports: dict[Key, Key] = {}
         self.effects: list[tuple[str, ast.AST]] = []
-        """Top-level statements that set no global, such as `random.seed(SEED)`."""
+        """Top-level statements that set no global, such as `set_seed(SEED)`."""
         self.changeable: set[Key] = set()
         """The globals that a function sets or fills."""
         for name, module in modules.items():
             path = Path(module.__file__ or "")
             with suppress(OSError, SyntaxError, ValueError, RecursionError):  # no source to judge by
                 if path.suffix == ".py":
-                    self._add(name, _statements(path, path.stat().st_mtime_ns, path.stat().st_size))
+                    self._add(name, _statements(path))
 
     def _add(self, module: str, statements: list[ast.stmt]) -> None:
         functions = {node.name: node for node in statements if isinstance(node, FUNCTIONS)}
@@ -159,8 +173,16 @@ class ModuleGraph:
         if not path:
             yield from (key for key in self.writers if key[0] == module)
 
-    def reads(self, code: Iterable[tuple[str, ast.AST]], *, all_methods: bool = False) -> Reads:
-        """What some code reads. Unless `all_methods`, a method counts only if the code mentions its name."""
+    def reads(self, code: Iterable[tuple[str, ast.AST]]) -> Reads:
+        """What some code reads. A method counts only if the code mentions its name."""
+        return self._cached_reads(tuple(code), all_methods=False)
+
+    def reachable(self, keys: Iterable[Key]) -> Reads:
+        """What the imports and any use of these globals may read."""
+        names = ((module, self._name(name)) for module, name in keys)
+        return self._cached_reads((*self.effects, *names), all_methods=True)
+
+    def _reads(self, code: tuple[tuple[str, ast.AST], ...], all_methods: bool) -> Reads:
         reads = Reads()
         pending = [(module, node, set[str]()) for module, node in code]
         methods: defaultdict[str, list[tuple[str, ast.AST, set[str]]]] = defaultdict(list)
@@ -178,7 +200,8 @@ class ModuleGraph:
                 reads.globals |= keys
             else:
                 reads.words.add(getattr(node, "attr", ""))
-                local = local | _locals(node)
+                if isinstance(node, FUNCTIONS):
+                    local = local | _locals(node)
                 for child in ast.iter_child_nodes(node):
                     is_optional = isinstance(node, ast.ClassDef) and not all_methods
                     if is_optional and isinstance(child, FUNCTIONS) and not child.name.startswith("__"):

@@ -6,9 +6,9 @@ A task imports the modules again. `task/variables.py` then compares the values, 
 from __future__ import annotations
 
 import ast
+import functools
 import io
 import linecache
-import logging
 import re
 import sys
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -18,11 +18,10 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Final, NamedTuple
 
 from orch.model.errors import BadRequest
-from orch.sdk.module_graph import FUNCTIONS, Key, ModuleGraph, Reads, dotted, in_scope, is_store
+from orch.sdk.module_graph import FUNCTIONS, Key, Reads, dotted, graph_of, in_scope, is_store
+from orch.sdk.task.pickling import log_once
 from orch.sdk.task.standin import is_named
 from orch.sdk.task.variables import ABSENT, ADVICE, Variable, is_same, look_up
-
-log: Final = logging.getLogger("orch.sdk")
 
 ENVIRONMENT: Final = re.compile(r"environb?|getenv|expandvars")
 INPUTS: Final = re.compile(
@@ -74,7 +73,7 @@ class ModuleState:
     def __init__(
         self, modules: Mapping[str, ModuleType], environment: TaskEnvironment, pickled: Callable[[object, int], bytes]
     ) -> None:
-        self._graph = ModuleGraph(modules)
+        self._graph = graph_of(modules)
         self._environment = environment
         self._pickled = pickled
         self._assigned = set(_assigned_by_program(modules))
@@ -121,7 +120,7 @@ class ModuleState:
         graph = self._graph
         named = [key for key in (*graph.writers, *graph.imports) if key[1] in names]
         named = [key for key in named if not isinstance(look_up(key[0], key[1:]), ModuleType)]
-        reads = graph.reads([*graph.effects, *((module, ast.Name(name)) for module, name in named)], all_methods=True)
+        reads = graph.reachable(named)
         if REFLECTION & (reads.words | names) or {"getattr", "vars", "__dict__"} & names:
             return {*graph.writers, *self._assigned}
         literals = {key for key, code in graph.writers.items() if _literal(code) is not ABSENT}
@@ -181,9 +180,8 @@ class ModuleState:
 
 
 def _warn_unsent(module: str, path: tuple[str, ...], reason: str) -> None:
-    log.warning(
-        "calls use the node's value of %s, because the caller's value %s. %s", ".".join((module, *path)), reason, ADVICE
-    )
+    name = ".".join((module, *path))
+    log_once(f"calls use the node's value of {name}, because the caller's value {reason}. {ADVICE}")
 
 
 def _environment_keys(reads: Reads) -> set[str]:
@@ -256,5 +254,12 @@ def _targets(namespace: Mapping[str, object]) -> Iterator[ast.AST]:
     cells = namespace.get("In")
     script = "".join(linecache.getlines(str(namespace.get("__file__", ""))))
     for source in (script, *(cells if isinstance(cells, list) else ())):
-        with suppress(SyntaxError, ValueError, TypeError):
-            yield from (node for node in ast.walk(ast.parse(source)) if is_store(node))
+        yield from _targets_in(str(source))
+
+
+@functools.lru_cache(maxsize=10_000)
+def _targets_in(source: str) -> list[ast.AST]:
+    try:
+        return list(filter(is_store, ast.walk(ast.parse(source))))
+    except (SyntaxError, ValueError):
+        return []

@@ -142,12 +142,12 @@ def loads(data: bytes) -> Any:
     size, _ = TRAILER_END.unpack(data[-TRAILER_END.size :])
     warnings, definitions = pickle.loads(data[-TRAILER_END.size - size : -TRAILER_END.size])
     for warning in warnings:
-        _log_once(warning)
+        log_once(warning)
     return Unpickler(data, definitions).load()
 
 
 @functools.cache
-def _log_once(warning: str) -> None:
+def log_once(warning: str) -> None:
     logging.getLogger("orch.sdk").warning("%s", warning)
 
 

@@ -70,8 +70,9 @@ def _parts(value: Any) -> Sequence[Any]:
     if isinstance(value, types.FunctionType):
         return [value.__code__, value.__defaults__, *(cell.cell_contents for cell in value.__closure__ or ())]
     if type(value).__module__ == "torch.storage":  # its pickle contains its address
+        storage = getattr(value, "_untyped_storage", value)  # `untyped()` prints a deprecation warning
         torch = sys.modules["torch"]
-        return [torch.empty(0, dtype=torch.uint8).set_(value.untyped().cpu()).numpy()]
+        return [torch.empty(0, dtype=torch.uint8).set_(storage.cpu()).numpy()]
     reduce = copyreg.dispatch_table.get(type(value))
     reduced = reduce(value) if reduce else value.__reduce_ex__(4)
     return [list(part) if isinstance(part, Iterator) else part for part in reduced]
