@@ -81,6 +81,8 @@ def _open_server(settings: ServerSettings) -> Receiver:
     freeze_modules()
     cluster = unpack(settings.fleet, ClusterSettings)
     server = open_server(settings, RayPeers(), RayLauncher(cluster, settings.cluster_id, settings.data_dir))
+    address = ray.util.get_node_ip_address()  # type: ignore[no-untyped-call]
+    server.run_data.gateway.host = address
     api = asyncio.create_task(listen(server, settings))
     keeper = asyncio.create_task(
         watch_hosts(
@@ -95,7 +97,7 @@ def _open_server(settings: ServerSettings) -> Receiver:
     start_background(server)
     shrinking = shrink_server(lambda: len(server.state().rows("allocs")), server.replica.need_snapshot)
     server.keep([asyncio.create_task(shrinking)])
-    server.keep([api, keeper, *tie(server, ray.util.get_node_ip_address())])  # type: ignore[no-untyped-call]
+    server.keep([api, keeper, *tie(server, address)])
     return server
 
 

@@ -1,8 +1,7 @@
 """The leader hands out the calls of function runs, and keeps each run's claims and outcomes as a log of blobs.
 
-An entry's name has the Raft term and a counter, so no name is written twice, and each entry names its predecessor. A
-new leader follows the chain from the highest name. An exchange is acknowledged once its entry is on a quorum and the
-leader has confirmed its leadership, so every later leader's chain has that entry.
+An entry's name has the Raft term and a counter, so no name is written twice. Each entry names its predecessor, because
+an entry whose write timed out may still be committed. A new leader follows the chain from the highest name.
 """
 
 from __future__ import annotations
@@ -20,18 +19,20 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.rpc.transport import NoActor
 from orch.model.calls import CALLS_KEY, LOG_PREFIX, MAX_CALLS, ROUND_KEY, Exchange, LogEntry, Outcome, OutcomePage
 from orch.model.codec import pack, unpack
-from orch.model.errors import BadRequest, DiskFull, NoLeader, NotFound, OrchError, StorageError
+from orch.model.errors import BadRequest, DataLost, DiskFull, NoLeader, NotFound, OrchError, Unavailable
 from orch.model.job import Job
 from orch.model.record import Record
-from orch.model.run_data import CacheSum
+from orch.model.stored import JobKey, Owner
+from orch.rundata.core.chunks import INLINE_BYTES
+from orch.rundata.server.store import RunDataStore
 from orch.state.snapshot import Snapshot
-from orch.storage.blob_rules import Identity, JobKey
-from orch.storage.blobs import BlobStore
 from orch.watch.calls import CallQueue, Standing, standing
 
-METHOD: Final = "blob.calls"
+METHOD: Final = "calls"
 CALL_SECONDS: Final = 45.0
 PAGE_BYTES: Final = 4 << 20
+INLINE_CALL_BYTES: Final = 256
+"""An entry whose outcomes are no larger on average is a part of its record in the Raft log."""
 LOAD_AT_ONCE: Final = 50
 IDLE_SECONDS: Final = 600.0
 """How long the leader keeps an unused log in memory."""
@@ -47,35 +48,22 @@ class CallRequest(Record):
     counts_only: bool = False
 
 
-class Owner(Protocol):
-    """The server that blobs and call logs belong to."""
+class Host(Protocol):
+    """The server that call logs belong to."""
 
     id: int
     replica: Replica
 
     def state(self) -> Snapshot: ...
 
-    async def cached_bytes(self, which: CacheSum) -> dict[str, int]: ...
-
     async def ask_server(self, server_id: int, method: str, payload: bytes = b"", *, timeout: float = 2.0) -> bytes: ...
-
-
-class Storage(Protocol):
-    """The replicated blobs."""
-
-    store: BlobStore
-
-    async def identity(self, job: JobKey) -> Identity: ...
-    async def write(self, owner: Identity, name: str, data: bytes) -> None: ...
-    async def read(self, owner: Identity, name: str) -> bytes | None: ...
-    async def listing(self, owner: Identity) -> list[str]: ...
 
 
 @dataclass
 class _Log:
     """One run, as the leader of one term knows it."""
 
-    owner: Identity
+    owner: Owner
     term: int
     queue: CallQueue
     is_loaded: bool = False
@@ -111,10 +99,10 @@ def _number(job: Job, key: str) -> int | None:
 class CallLogs:
     """One server's part; only the leader's has logs."""
 
-    def __init__(self, server: Owner, blobs: Storage) -> None:
+    def __init__(self, server: Host, store: RunDataStore) -> None:
         self._server = server
-        self._blobs = blobs
-        self._logs: dict[tuple[Identity, int, int], _Log] = {}
+        self._store = store
+        self._logs: dict[tuple[Owner, int], _Log] = {}
         self._counter = itertools.count()
 
     async def ask(self, request: CallRequest) -> bytes:
@@ -151,6 +139,12 @@ class CallLogs:
             raise NoLeader
         return pack(grant)
 
+    async def run(self) -> None:
+        """Trim until cancelled."""
+        while True:
+            await asyncio.sleep(IDLE_SECONDS / 10)
+            self.trim()
+
     def trim(self) -> None:
         """Drop the logs of earlier terms, and those that are unused."""
         term, oldest = self._server.replica.core.status().term, time.monotonic() - IDLE_SECONDS
@@ -167,13 +161,13 @@ class CallLogs:
         return standing(self._server.state().alloc(worker))
 
     async def _open(self, key: JobKey) -> tuple[_Log, Job]:
-        owner = await self._blobs.identity(key)
+        owner = await self._store.owner(key)
         if (job := self._server.state().job(*key)) is None:
             raise NotFound("job not found")
         if (total := _number(job, CALLS_KEY)) is None or total > MAX_CALLS:
             raise BadRequest(f"job {job.id!r} does not run an @orch.function, so it has no calls")
         term = self._term()
-        log = self._logs.setdefault((owner, job.create_index, term), _Log(owner, term, CallQueue(total)))
+        log = self._logs.setdefault((owner, term), _Log(owner, term, CallQueue(total)))
         log.used = time.monotonic()
         if not log.is_loaded:
             async with log.lock:
@@ -184,15 +178,15 @@ class CallLogs:
         return log, job
 
     async def _load(self, log: _Log) -> None:
-        names = [one for one in await self._blobs.listing(log.owner) if one.startswith(LOG_PREFIX)]
-        # The newest entries may be partial writes. Reading one completes it, or finds that a quorum lacks it.
-        while names and await self._blobs.read(log.owner, names[-1]) is None:
-            names.pop()
-        name, chain = names[-1] if names else "", []
+        names = (record.name for record in self._server.state().data_records(log.owner))
+        name = max((name for name in names if name.startswith(LOG_PREFIX)), default="")
+        chain = []
         while name:
             entry = await self._entry(log, name)
             chain.append((name, replace(entry, outcomes=tuple(replace(one, head=b"") for one in entry.outcomes))))
             name = entry.previous
+            if len(chain) % LOAD_AT_ONCE == 0:
+                await asyncio.sleep(0)
         for number, (name, entry) in enumerate(reversed(chain), 1):
             log.add(name, entry)
             if number % LOAD_AT_ONCE == 0:
@@ -200,17 +194,17 @@ class CallLogs:
         log.is_loaded = True
 
     async def _entry(self, log: _Log, name: str) -> LogEntry:
-        data = await asyncio.to_thread(self._blobs.store.get, log.owner, name)
-        if (data := data or await self._blobs.read(log.owner, name)) is None:
-            raise StorageError(f"no quorum of servers has blob {name} of job {log.owner.job[1]!r}")
+        if (data := await self._store.read(log.owner, name)) is None:
+            raise DataLost(f"stored run data is lost: no server has blob {name} of job {log.owner[1]!r}")
         return unpack(data, LogEntry)
 
     async def _append(self, log: _Log, entry: LogEntry) -> None:
         name = f"{LOG_PREFIX}{log.term:012}-{next(self._counter):012}"
         try:
-            await self._blobs.write(log.owner, name, pack(entry))
+            inline_bytes = INLINE_BYTES + INLINE_CALL_BYTES * len(entry.outcomes) + 5 * len(entry.holding)
+            await self._store.contents.write(log.owner, {name: pack(entry)}, inline_bytes=inline_bytes)
         except OrchError as error:
-            log.trouble = str(error) if isinstance(error, DiskFull) else ""
+            log.trouble = str(error) if isinstance(error, DiskFull | Unavailable) else ""
             raise
         log.trouble = ""
         log.add(name, entry)

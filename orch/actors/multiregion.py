@@ -12,16 +12,16 @@ from typing import Any, Final, Protocol, TypeVar, final
 
 from msgspec.structs import replace
 
-from orch.actors.blobs import Blobs
 from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
+from orch.actors.regions import uploads
 from orch.actors.regions.wire import Reply
 from orch.actors.tasks import drop_tasks
 from orch.actors.telemetry import RESTART_SECONDS
 from orch.model import evaluation as evals
 from orch.model import multiregion as states
 from orch.model.codec import pack, unpack
-from orch.model.errors import NoLeader, NotFound, OrchError, SystemFailure
+from orch.model.errors import NoLeader, OrchError, SystemFailure
 from orch.model.federation import UnknownRegion
 from orch.model.values import SECOND
 from orch.requests import Context, Settings
@@ -29,6 +29,7 @@ from orch.requests.base import Operation, R
 from orch.requests.multiregion import documents, driver, offers, parts, status
 from orch.requests.multiregion.driver import Driver, Task
 from orch.requests.multiregion.messages import UNKNOWN_REGION, Call, Conversation, Message, Report, region_operation
+from orch.rundata.server.store import RunDataStore
 from orch.scheduling.view import ClusterView
 from orch.state.snapshot import Snapshot
 
@@ -37,10 +38,8 @@ T = TypeVar("T")
 log: Final = logging.getLogger("orch.multiregion")
 
 ROUTE: Final = "/v1/multiregion/call"
-BLOB_NAMES: Final = "overflow.blobs"
-BLOB_PUT: Final = "overflow.blob"
 FOR_PEERS: Final = frozenset(
-    {documents.CHECK, parts.STEP, status.DESCRIBE, driver.PING, BLOB_NAMES, BLOB_PUT}
+    {documents.CHECK, parts.STEP, status.DESCRIBE, driver.PING, *uploads.OPERATIONS}
     | {offers.PROBE, offers.OFFER, offers.REVOKE, offers.POLL}
 )
 """The operations that another region may call."""
@@ -65,7 +64,7 @@ class Owner(Protocol):
     operation_settings: Settings
     clock: Clock
     replica: Replica
-    blobs: Blobs
+    run_data: RunDataStore
 
     @property
     def regions(self) -> Federation: ...
@@ -177,7 +176,7 @@ class Multiregion:
         has_failed = False
         try:
             if call.operation == offers.OFFER:
-                await self._copy_blobs(call)
+                await self._copy_upload(call)
             return await self._send(call)
         except UnknownRegion:
             known = ", ".join(self._server.regions.names())
@@ -199,31 +198,21 @@ class Multiregion:
             raise SystemFailure(f'region "{call.region}" responded: {reply.text}')
         return unpack(b64decode(reply.json()["Report"]), Report)
 
-    async def _copy_blobs(self, offer: Call) -> None:
-        """Copy the input of a Python function to the region that is offered the job."""
-        message, blobs = offer.message, self._server.blobs
-        names = {name for name in await blobs.names((message.namespace, message.job_id)) if name.startswith("part-")}
-        if not names:
-            return
-        bare = replace(message, request=b"")
-        names -= set((await self._send(Call(offer.region, BLOB_NAMES, bare))).details["Names"])
-        for name in sorted(names):
-            data = await blobs.get((message.namespace, message.job_id), name)
-            blob = replace(bare, goal=name, request=data or b"")
-            await self._send(Call(offer.region, BLOB_PUT, blob, BLOB_SECONDS))
+    async def _copy_upload(self, offer: Call) -> None:
+        async def send(operation: str, name: str, data: bytes) -> Report:
+            message = replace(offer.message, goal=name, request=data)
+            return await self._send(Call(offer.region, operation, message, BLOB_SECONDS))
+
+        job = (offer.message.namespace, offer.message.job_id)
+        await uploads.copy_upload(self._server.run_data, self._server.state, job, send)
 
     # --- serving calls -----------------------------------------------------------------------------------------------
 
     async def serve(self, operation: str, message: Message, request_id: str = "") -> Report:
         """Execute an operation in this region. Raises: OrchError."""
-        server, job = self._server, (message.namespace, message.job_id)
-        if operation == BLOB_NAMES:
-            return Report(details={"Names": await server.blobs.names(job)})
-        if operation == BLOB_PUT:
-            if not message.goal.startswith("part-"):
-                raise NotFound(f"{message.goal!r} is not the name of an input blob")
-            await server.blobs.put(job, message.goal, message.request)
-            return Report()
+        server = self._server
+        if operation in uploads.OPERATIONS:
+            return await uploads.receive_upload(server.run_data, operation, message)
         if operation in (offers.PROBE, offers.OFFER):
             return unpack(await server.handle("overflow.measure", pack(replace(message, goal=operation))), Report)
         return await server.execute(region_operation(operation, message), request_id=request_id)

@@ -402,7 +402,7 @@ class NodeAgent:
         ):
             await asyncio.sleep(POLL_SECONDS)
         try:
-            return unpack(await self._servers.call("blob.flush", pack(self.client.node_id)), bool)
+            return unpack(await self._servers.call("history.flush", pack(self.client.node_id)), bool)
         except OrchError:
             return False
 

@@ -16,8 +16,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from orch.acl.principals import is_on
-from orch.actors import job_intake
-from orch.actors.blobs import Blobs
+from orch.actors import calls, job_intake
 from orch.actors.broker import broker_name
 from orch.actors.catalog import CATALOG
 from orch.actors.clock import Sources
@@ -59,6 +58,7 @@ from orch.actors.rpc.transport import NoActor, Peers
 from orch.actors.rpc.tunnels import TunnelEnds
 from orch.actors.secrets import Secrets, active_key
 from orch.actors.stalls import forwarded_write, metered, note_stall
+from orch.actors.store_host import StoreHost, serve_node
 from orch.actors.tasks import end_tasks
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, encrypt_reply
 from orch.broker.stats import Delivery
@@ -73,6 +73,8 @@ from orch.requests.base import R, from_arguments, operation_type
 from orch.requests.bootstrap import bootstrap
 from orch.requests.jobs import RegisterJob
 from orch.requests.multiregion.messages import Message
+from orch.rundata.core.protocol import PREFIX as STORE
+from orch.rundata.server.store import RunDataStore
 from orch.state.snapshot import Snapshot
 from orch.storage.audit_log import open_audit_log
 from orch.storage.keyring import Keyring
@@ -128,7 +130,12 @@ class Server:
         self._writes = Writes(self.context)
         self._delegation = job_intake.Delegation(self.ask_server)
         self._observers: list[Callable[[int, Iterable[Event]], None]] = []
+        self.run_data = RunDataStore(StoreHost(self), settings)
+        self.call_logs = calls.CallLogs(self, self.run_data)
+        self.history_calls: dict[str, Callable[[bytes], Awaitable[bytes]]] = {}
+        """The `history.*` methods, if this server keeps history."""
         self._lead: Final[Mapping[str, tuple[type, Handler]]] = {
+            **self.run_data.leader_handlers(),
             "eval.dequeue": (Dequeue, lambda m: self._leader_state.dequeue(m)),
             "eval.refresh": (Refresh, lambda m: _done(self._leader_state.refresh(m))),
             "eval.view": (LoadView, lambda m: _done(self._leader_state.load_view(m))),
@@ -139,7 +146,7 @@ class Server:
             "node.leave": (LeaveNode, lambda m: self._leading.nodes.leave(m)),
             "node.poll": (PollNode, lambda m: self._leading.nodes.poll(m)),
             "node.report": (ReportAllocs, lambda m: self._leading.nodes.report(m)),
-            "node.caches": (ReportCaches, lambda m: self._leading.caches.report(m, self.blobs.store)),
+            "node.caches": (ReportCaches, lambda m: self._leading.caches.report(m)),
             "caches.usage": (str, lambda which: _done(self._leading.caches.usage(which))),
             ENCRYPTED: (EncryptedCall, self._handle_encrypted),
             "fleet.sync": (FakeNodeCall, lambda m: self._leading.fake_nodes.sync(m)),
@@ -150,7 +157,6 @@ class Server:
             "group.health": (Nothing, lambda _: _done(self._leading.membership.health())),
         }
         self.replica: Replica
-        self.blobs = Blobs(self, settings.get("data_dir", ""))
         self.regions = Regions(self)
         self.multiregion = Multiregion(self)
         self.tunnels = TunnelEnds(f"server-{server_id}")
@@ -166,6 +172,7 @@ class Server:
         """Join the cluster with this replica."""
         self.replica = replica
         replica.start()
+        self.run_data.start()
         self._tasks.append(asyncio.create_task(self._find_place()))
 
     async def _find_place(self) -> None:
@@ -191,6 +198,7 @@ class Server:
     async def close(self) -> None:
         """Give up leadership and stop."""
         await end_tasks(self._tasks)
+        self.run_data.close()
         self._on_role(False)
         await self.replica.close()
 
@@ -299,10 +307,14 @@ class Server:
             return pack(CATALOG[method](self.state(), payload))
         if method == ENCRYPTED and (call := unpack(payload, EncryptedCall)).method != "volume.claim":
             return pack(await self._handle_encrypted(call))
-        if method.startswith("blob."):
-            return await self.blobs.handle(method, payload)
+        if method == calls.METHOD:
+            return await self.call_logs.serve(unpack(payload, calls.CallRequest))
+        if method in self.history_calls:
+            return await self.history_calls[method](payload)
+        if method.startswith(STORE) and method not in self._lead:
+            return await self.run_data.handle(method, payload)
         if method.startswith("run_data."):
-            return await self.blobs.serve_node(method, unpack(payload, NodeBlob))
+            return await serve_node(self, method, unpack(payload, NodeBlob))
         if method.startswith("tunnel."):
             return await self.tunnels.handle(method, payload)
         if method == "server.facts":
@@ -321,6 +333,8 @@ class Server:
 
     async def _handle_encrypted(self, call: EncryptedCall) -> EncryptedReply:
         """The calls of nodes whose responses hold secrets. They have no unencrypted form."""
+        if call.method.startswith(STORE):
+            return encrypt_reply(call, await self.run_data.handle(call.method, call.payload, is_encrypted=True))
         if call.method == "volume.claim":
             response: Any = await self._leader_state.volumes.claim(unpack(call.payload, ClaimVolume))
         elif call.method == "variable.read":
@@ -476,6 +490,7 @@ class Server:
                 settings=self.settings,
                 launcher=self.fleet,
                 facts_of=self.facts_of,
+                guard=self.run_data.changing,
             )
             for command in tuple(bootstrap(self.state(), now=self.clock.now(), ids=self.ids)):
                 self.replica.offer(command)

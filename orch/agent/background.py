@@ -11,11 +11,12 @@ from orch.api.notifier import Notifier
 
 
 def start_background(server: Server) -> None:
-    """Maintain blobs, keep job history and deliver notifications, until the server closes."""
+    """Maintain run data, keep job history and deliver notifications, until the server closes."""
     duties = {
-        "blobs": server.blobs.run,
+        "blobs": server.run_data.run,
         "history": HistoryKeeper(server).run,
         "archive": Uploader(server).run,
         "notifications": Notifier(server).run,
     }
+    server.keep([asyncio.create_task(server.call_logs.run())])
     server.keep([asyncio.create_task(server.replica.telemetry.supervised(*duty)) for duty in duties.items()])

@@ -17,7 +17,10 @@ from typing import Any, Final, NamedTuple, Protocol
 from orch.client.environment import variable
 from orch.model.errors import (
     BadRequest,
+    ChunksMissing,
     Conflict,
+    DataLost,
+    DiskFull,
     Forbidden,
     NoLeader,
     NotFound,
@@ -49,6 +52,9 @@ _ERRORS: Final[Mapping[int, type[OrchError]]] = {
     403: Forbidden,
     404: NotFound,
     409: Conflict,
+    410: DataLost,
+    424: ChunksMissing,
+    507: DiskFull,
     413: BadRequest,
     TOO_MANY_REQUESTS: Unavailable,
     502: Unavailable,

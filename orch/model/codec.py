@@ -24,7 +24,7 @@ from orch.model.task_states import PackedStates
 
 T = TypeVar("T")
 
-FORMAT_VERSION: Final = 3
+FORMAT_VERSION: Final = 4
 """Each format added only commands and optional fields, so earlier formats are read unchanged."""
 MAX_SHARED: Final = 16 << 10
 """Size in bytes of the largest task groups that jobs share in memory."""

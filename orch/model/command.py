@@ -58,6 +58,7 @@ from orch.model.node import DrainStrategy, Node, NodeEvent, NodePool
 from orch.model.record import Record
 from orch.model.security import Namespace
 from orch.model.service import ServiceRegistration
+from orch.model.stored import DATA_CODES
 
 # --- nodes ---------------------------------------------------------------------------------------------------
 
@@ -442,6 +443,7 @@ CODES: Final[Mapping[int, type[Command]]] = {
     241: RegionsMerge,
     242: ObjectsReplicate,
     243: ReplicationStop,
+    **DATA_CODES,
     **HISTORY_CODES,
 }
 

@@ -15,7 +15,7 @@ import msgspec
 
 from orch.model.alloc import Allocation
 from orch.model.calls import CALLS_KEY
-from orch.model.errors import OrchError
+from orch.model.errors import DataLost
 from orch.model.gang import rank_of
 from orch.model.job import Job
 from orch.model.record import Record
@@ -112,13 +112,13 @@ CacheSum: TypeAlias = Literal["all", "kept", "in use"]
 
 
 def read_archive(archive: Archive, head: Head, get: Callable[[str], bytes]) -> Iterator[bytes]:
-    """The parts. Raises: OrchError after the last part if they do not match the head."""
+    """The parts. Raises: DataLost after the last part if they do not match the head."""
     digest = hashlib.sha256()
     for number in range(head.parts):
         digest.update(part := get(archive.part(number)))
         yield part
     if digest.hexdigest() != head.sha256:
-        raise OrchError(f"the stored {archive.kind} does not match its checksum")
+        raise DataLost(f"the stored {archive.kind} does not match its checksum")
 
 
 def archive_of(kind: Kind, job: Job, alloc: Allocation, task: str) -> Archive:

@@ -113,6 +113,20 @@ KEEP_REGIONS = Option(
     "`1`: trust the regions that [joined](federation.md#joining) before the ACL bootstrap",
 )
 
+RUN_DATA_URL = Option(
+    "run_data.url",
+    _ARCHIVE,
+    "",
+    "[Store of run data](run-data.md): a shared directory, `s3://` or `gs://`; default: the servers' disks",
+)
+RUN_DATA_KEY = Option("run_data.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of that bucket")
+RUN_DATA_ENDPOINT = Option("run_data.endpoint", WEB_ADDRESS, "", "URL of a store that is compatible with S3 or GCS")
+RUN_DATA_REGION = Option("run_data.region", str, "us-east-1", "Region of that S3 bucket")
+RUN_DATA_PORT = Option("run_data.port", number(0, 65535), "0", "Port for run data from other hosts; `0`: any free port")
+RUN_DATA_DELETION_DELAY = Option(
+    "run_data.deletion_delay", DURATION, "24h", "How long run data stays after garbage collection or a restore"
+)
+
 HISTORY_MAX_MB = Option("history.max_mb", number(1, 2000), "1024", "MiB of [job history](history.md) on each server")
 HISTORY_LOG_KB = Option("history.log_kb", number(1, 4096), "128", "KiB that history keeps of the end of each log")
 HISTORY_MAX_JOBS = Option("history.max_jobs", _POSITIVE, "50000", "Jobs in history, also in the archive")

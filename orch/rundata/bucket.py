@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
@@ -128,6 +129,10 @@ class Bucket:
             return
         with self._cloud() as store, suppress(FileNotFoundError):
             store.delete(name)
+
+    def room(self) -> int:
+        """The bytes that may still be written."""
+        return sys.maxsize if self._directory is None else self._directory.room()
 
     def _check_marker(self) -> None:
         if not self.has(MARKER):

@@ -33,18 +33,9 @@ class Objects(Protocol):
     def delete(self, name: str) -> None: ...
 
 
-class Disk(Objects, Protocol):
-    """A server's own copies."""
-
-    def names(self) -> set[str]: ...
-
-    def room(self) -> int:
-        """The bytes that may still be written; negative below the reserve."""
-
-
 @final
 class ChunkDirectory:
-    """Implements `Disk`. Thread-safe."""
+    """Implements `Objects`. Thread-safe."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -77,7 +68,10 @@ class ChunkDirectory:
             raise StorageError(f"cannot read run data in {self._root}: {error.strerror}") from None
 
     def has(self, name: str) -> bool:
-        return os.access(f"{self._root}/{name}", os.F_OK)
+        try:
+            return (self._root / name).stat().st_size > 0
+        except OSError:
+            return False
 
     def delete(self, name: str) -> None:
         try:
@@ -98,8 +92,10 @@ class ChunkDirectory:
         return names
 
     def room(self) -> int:
+        """The bytes that may still be written; negative below the reserve."""
         try:
-            return shutil.disk_usage(self._root if self._root.exists() else self._root.parent).free - RESERVED_BYTES
+            existing = next(path for path in (self._root, *self._root.parents) if path.exists())
+            return shutil.disk_usage(existing).free - RESERVED_BYTES
         except OSError as error:
             raise StorageError(f"cannot store run data in {self._root}: {error.strerror}") from None
 

@@ -57,7 +57,7 @@ class Remote:
         self._scope = Scope(namespace=job[0], space=space)
         self._is_node = is_node
         self._retry = retry
-        wanted = protocol.AskAccess(scope=self._scope, may_write=True, is_node=is_node)
+        wanted = protocol.AskAccess(scope=self._scope, is_node=is_node)
         self._link = Link(lambda: control(protocol.ACCESS, wanted), addresses)
         self._bucket: Bucket | None = None
         self._avoids_bucket = not is_node

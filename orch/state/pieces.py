@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from orch.model import stored
 from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
 from orch.model.command_base import IdempotencyRecord
@@ -105,6 +106,11 @@ ROWS: Final[Mapping[str, Any]] = {
     "webhooks": tuple[Webhook, ...],
     "notifications": tuple[Notification, ...],
     "degraded_jobs": tuple[DegradedJob, ...],
+    stored.RECORDS: tuple[stored.DataRecord, ...],
+    stored.CHUNKS: tuple[stored.Chunk, ...],
+    stored.USAGE: tuple[stored.DataUsage, ...],
+    stored.GARBAGE: tuple[str, ...],
+    stored.CLOCK: tuple[int, ...],
     "receipts": tuple[IdempotencyRecord, ...],
 }
 """The row type of each table."""

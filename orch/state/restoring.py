@@ -21,6 +21,7 @@ from orch.model.command_base import IdempotencyRecord
 from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.history import RestorePart
+from orch.state.apply_stored import carry_over
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
 from orch.state.snapshot import Snapshot
@@ -76,6 +77,7 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
         rows[name] = list(view.rows(name).values())
     for name, table in tables.all.items():
         table.fill(_renewed(name, rows.get(name, ()), index), index)
+    carry_over(view, Snapshot(tables, index), into=tables)
     return Restored(tables, index)
 
 

@@ -29,6 +29,7 @@ from orch.model.security import (
     StoredVariable,
 )
 from orch.model.service import ServiceRegistration
+from orch.model.stored import DataRecord, Owner
 from orch.model.usage import DailyUsage, NamespaceUsage
 from orch.model.volume import CSIPlugin, CSIVolume, HostVolume, HostVolumeClaim
 from orch.state.tables import Tables
@@ -449,6 +450,10 @@ class Snapshot:
     def table_names(self) -> tuple[str, ...]:
         """Nomad's names of all tables."""
         return tuple(self._tables.all)
+
+    def data_records(self, owner: Owner) -> tuple[DataRecord, ...]:
+        """The run data of one job."""
+        return self._tables.records_by_owner.find(owner)
 
     def rows(self, table: str) -> Mapping[Any, Any]:
         """A whole table by its Nomad name, for exports and tests."""

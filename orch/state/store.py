@@ -14,7 +14,7 @@ from orch.model import command_csi as csi
 from orch.model import command_history as history
 from orch.model import command_quota as quota
 from orch.model import command_restore as restore
-from orch.model import federation, multiregion
+from orch.model import federation, multiregion, stored
 from orch.model.bundle import ViewDelta
 from orch.model.codec import parts_of
 from orch.model.command import Command, Event, Together
@@ -36,6 +36,7 @@ from orch.state import (
     apply_plans,
     apply_quotas,
     apply_security,
+    apply_stored,
     job_history,
     notifications,
     restoring,
@@ -129,6 +130,9 @@ HANDLERS: Final[Mapping[type[Command], Callable[..., None]]] = {
     history.WebhookDelete: notifications.delete_webhook,
     history.NotificationsSettle: notifications.settle_notifications,
     history.DegradedJobsUpdate: notifications.update_degraded,
+    stored.ChunksReserve: apply_stored.reserve_chunks,
+    stored.DataCommit: apply_stored.commit_records,
+    stored.DataSweep: apply_stored.sweep,
     restore.RestorePartUpload: restoring.keep_part,
     restore.StateRestore: restoring.end_upload,
 }
@@ -212,6 +216,7 @@ class StateStore:
             release_starts(self._view, into=self._tables)
             account(part, into=self._tables)
             job_history.follow_purges(part, into=self._tables)
+            apply_stored.follow_jobs(part, self._view, before, into=self._tables)
             notifications.notify(self._view, before, into=self._tables)
             parts.append((type(part), changes[before:]))
         return Events(index, parts)

@@ -7,6 +7,7 @@ from itertools import repeat
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, TypeVar, final
 
+from orch.model import stored
 from orch.model.alloc import Allocation
 from orch.model.command_base import IdempotencyRecord
 from orch.model.deployment import Deployment
@@ -268,6 +269,7 @@ class Tables:
         self.purged_allocs: Table[str, PurgedAlloc] = Table("purged_allocs", attrgetter("alloc.id"), journal)
         self._add_multiregion_tables(journal)
         self._add_history_tables(journal)
+        self._add_run_data_tables(journal)
         self.receipts: Table[int, IdempotencyRecord] = Table("receipts", lambda r: r.index % IDEMPOTENCY_SLOTS, journal)
         self.all: dict[str, Table[Any, Any]] = {
             table.name: table for table in vars(self).values() if isinstance(table, Table)
@@ -292,6 +294,16 @@ class Tables:
         self.notifications: Table[str, Notification] = Table(NOTIFICATIONS, attrgetter("id"), journal)
         self.backlogs = self.notifications.by(attrgetter("namespace", "webhook"))
         self.degraded_jobs: Table[JobKey, DegradedJob] = Table(DEGRADED_JOBS, of_job, journal)
+
+    def _add_run_data_tables(self, journal: Journal) -> None:
+        key = attrgetter("key")
+        self.data_records: Table[stored.RecordKey, stored.DataRecord] = Table(stored.RECORDS, key, journal)
+        self.records_by_owner = self.data_records.by(attrgetter("owner"))
+        self.records_by_slot = self.data_records.by(lambda r: (r.owner, r.part.slot) if r.part else None)
+        self.data_chunks: Table[stored.ChunkKey, stored.Chunk] = Table(stored.CHUNKS, key, journal)
+        self.data_usage: Table[str, stored.DataUsage] = Table(stored.USAGE, attrgetter("namespace"), journal)
+        self.data_garbage: Table[str, str] = Table(stored.GARBAGE, str, journal)
+        self.data_clock: Table[str, int] = Table(stored.CLOCK, lambda _: stored.CLOCK, journal)
 
     def _add_indexes(self) -> None:
         of_job, is_live = attrgetter("namespace", "job_id"), lambda r: not r.is_terminal

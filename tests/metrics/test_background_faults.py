@@ -11,7 +11,6 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from orch.actors import supervisor
-from orch.actors.blobs import Blobs
 from orch.actors.history.keeper import HistoryKeeper
 from orch.actors.history.uploads import Uploader
 from orch.actors.leadership.lost_hosts import LostHosts
@@ -29,6 +28,7 @@ from orch.api.notifier import Notifier
 from orch.model.errors import Timeout
 from orch.model.node import Node
 from orch.requests.multiregion.driver import Driver
+from orch.rundata.server.upkeep import Upkeep
 from orch.runtime import executor
 from orch.runtime.consul import queries, upkeep
 from orch.runtime.node_health import CheckProgram
@@ -45,7 +45,8 @@ from tests.support.secured import job_of, shell_task
 pytestmark = pytest.mark.slow
 
 PAUSES: Final = (
-    "actors.telemetry.RESTART_SECONDS", "actors.multiregion.RESTART_SECONDS", "actors.blobs.MAINTAIN_SECONDS",
+    "actors.telemetry.RESTART_SECONDS", "actors.multiregion.RESTART_SECONDS",
+    "rundata.server.store.ROUND_SECONDS",
     "actors.history.keeper.ROUND_SECONDS", "actors.history.keeper.RUNNING_SECONDS",
     "actors.history.uploads.ROUND_SECONDS", "api.notifier.POLL_SECONDS", "agent.ray_launcher.HOST_POLL_SECONDS",
     "agent.ledger.autoscaler.PERIOD", "agent.ledger.keeper.TICK", "runtime.consul.upkeep.PERIOD",
@@ -82,7 +83,7 @@ async def test_history_and_notifications_survive_faults(
     probe: Probe, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     places = [
-        (Blobs, "maintain"), (HistoryKeeper, "_round"), (Uploader, "_round"),
+        (Upkeep, "round"), (HistoryKeeper, "_round"), (Uploader, "_round"),
         (Notifier, "_start_senders"), (Notifier, "_check_health"), (Notifier, "_attempt"),
     ]  # fmt: skip
     later = [calls_after_fault(monkeypatch, *place) for place in places]

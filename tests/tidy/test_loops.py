@@ -13,14 +13,15 @@ from tests.metrics.fault_places import COVERED
 
 SOURCE: Final = Path(__file__).parents[2] / "orch"
 PLACES: Final = (
-    "actors/leadership/*.py", "actors/history/*.py", "actors/regions/*.py", "actors/multiregion.py", "actors/blobs.py",
+    "actors/leadership/*.py", "actors/history/*.py", "actors/regions/*.py", "actors/multiregion.py",
+    "rundata/server/store.py",
     "actors/node.py", "agent/background.py", "agent/host_watcher.py", "agent/ledger/*.py", "api/notifier.py",
     "runtime/*.py", "runtime/consul/*.py", "runtime/csi/*.py", "runtime/health/*.py", "runtime/vault/*.py",
     "actors/host/*.py", "actors/rpc/tunnels.py", "storage/node_db.py",
 )  # fmt: skip
 """The code of the leader's duties and of the node's agent."""
 LABELS: Final = {
-    "actors/blobs.py run": "blobs",
+    "rundata/server/store.py run": "blobs",
     "actors/history/keeper.py run": "history",
     "actors/history/uploads.py run": "archive",
     "actors/host/cache_reports.py run": "agent",

@@ -23,11 +23,12 @@ from orch.model.calls import CALLS_KEY, Outcome, OutcomePage
 from orch.model.codec import pack, unpack
 from orch.model.command import Event
 from orch.model.command_history import HistoryUpdate
-from orch.model.errors import OrchError, StorageError, UserError
+from orch.model.errors import DataLost, OrchError, UserError
 from orch.model.holds import dependencies_of
 from orch.model.job import DEAD, Job
 from orch.model.job_history import HISTORY, OUTPUT_PREFIX, SHORT_ID, HistoryKey, HistoryPiece, JobHistory, LogTail
 from orch.state import job_history as index
+from orch.state import stored
 from orch.state.outcome import job_outcome
 from orch.watch.history import is_pending, trim
 
@@ -81,7 +82,7 @@ class HistoryKeeper:
         self._wake = asyncio.Event()
         self._error = ""
         server.observe(self._observe)
-        server.blobs.flush_history = self.flush
+        server.history_calls["history.flush"] = self._serve_flush
 
     def _observe(self, _: int, events: Iterable[Event]) -> None:
         if not self._server.replica.is_leader:
@@ -122,6 +123,9 @@ class HistoryKeeper:
             log.warning("cannot store job history, and will try again: %s", error)
         self._error = str(error)
 
+    async def _serve_flush(self, payload: bytes) -> bytes:
+        return pack(await self.flush(unpack(payload, str)))
+
     async def flush(self, node_id: str) -> bool:
         """Wait a limited time until a node's logs are stored, or without a node, all that belongs to finished jobs.
 
@@ -129,7 +133,7 @@ class HistoryKeeper:
         """
         server, deadline = self._server, time.monotonic() + (NODE_FLUSH_SECONDS if node_id else FLUSH_SECONDS)
         if not server.replica.is_leader:
-            asked = server.ask_server(server.replica.leader, "blob.flush", pack(node_id), timeout=FLUSH_SECONDS + 5)
+            asked = server.ask_server(server.replica.leader, "history.flush", pack(node_id), timeout=FLUSH_SECONDS + 5)
             return unpack(await asked, bool)
 
         def is_unfinished() -> bool:
@@ -145,7 +149,7 @@ class HistoryKeeper:
     async def _round(self) -> None:
         server = self._server
         if self._term != (term := server.replica.core.status().term):
-            await server.replica.read_barrier()
+            await server.run_data.catch_up()
             if not server.state().table_index(HISTORY):
                 await server.replica.propose(HistoryUpdate())
             self._changed |= {(job.namespace, job.id) for job in server.state().jobs() if index.has_history(job)}
@@ -169,7 +173,7 @@ class HistoryKeeper:
 
     async def trim(self, now: int) -> None:
         """Evict what exceeds the limits."""
-        run_data = await asyncio.to_thread(self._server.blobs.store.usage, with_history=False)
+        run_data = stored.usage(self._server.state(), with_history=False)
         run_data.update(await self._server.cached_bytes("kept"))  # history also makes way for caches
         state, policy = self._server.state(), self._pieces.policy
         if (update := trim(state, policy, run_data, now=now)) == HistoryUpdate():
@@ -197,7 +201,7 @@ class HistoryKeeper:
         record = index.final_record(state, job)
         try:
             piece = await self._pieces.write(job.namespace, replace(record, calls=await self._calls(job)))
-            size = await self._output_bytes(key) if index.has_outputs(job) else 0
+            size = self._output_bytes(key)
         except OrchError as error:
             self._changed.add(job_key)
             self._report(error)
@@ -211,7 +215,7 @@ class HistoryKeeper:
 
         async def read(cursor: str = "", *, counts_only: bool = False) -> OutcomePage:
             request = CallRequest(job=(job.namespace, job.id), cursor=cursor, counts_only=counts_only)
-            return unpack(await self._server.blobs.call_logs.serve(request), OutcomePage)
+            return unpack(await self._server.call_logs.serve(request), OutcomePage)
 
         failures: dict[int, Outcome] = {}
         try:
@@ -220,14 +224,16 @@ class HistoryKeeper:
                 page = await read(page.cursor)
                 failures |= {one.call: one for one in page.outcomes if one.is_error}
                 size = sum(len(one.head) for one in failures.values())
-        except (UserError, StorageError):  # the job is no function run, or its call log is gone
+        except (UserError, DataLost):  # the job is no function run, or its call log is gone
             return None
         return replace(page, outcomes=tuple(failures.values()), cursor="", has_more=False, claimed=0, trouble="")
 
-    async def _output_bytes(self, key: HistoryKey) -> int:
-        """This server's copy may still be incomplete, so the size is at least 1."""
-        sizes = await asyncio.to_thread(self._server.blobs.store.sizes, self._pieces.owner(*key))
-        return sum(size for name, size in sizes.items() if name.startswith(OUTPUT_PREFIX)) or 1
+    def _output_bytes(self, key: HistoryKey) -> int:
+        """The size of what history keeps of the job's run data."""
+        state = self._server.state()
+        kept = [record for generation in stored.newest_generations(state, key) for record in generation]
+        kept += [record for record in state.data_records(key) if record.name.startswith(OUTPUT_PREFIX)]
+        return stored.size_of(state, kept)
 
     # --- logs --------------------------------------------------------------------------------------------------------
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import shutil
-from collections import Counter
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -16,11 +15,12 @@ from orch.actors.server import Server
 from orch.model.codec import pack
 from orch.model.command_history import HistoryUpdate
 from orch.model.errors import DiskFull, OrchError
-from orch.model.job_history import OUTPUT_PREFIX, HistoryKey, JobHistory
+from orch.model.job_history import DIRECTORY, OUTPUT_PREFIX, HistoryKey, JobHistory
 from orch.model.node import READY
+from orch.rundata.disk import RESERVED_BYTES
+from orch.state import stored
 from orch.state.job_history import histories, is_in_state
-from orch.storage.blobs import MAX_JOB_BYTES, RESERVED_BYTES
-from orch.watch.history import Excess, over_budget, stored_bytes
+from orch.watch.history import Excess, over_budget
 
 log: Final = logging.getLogger("orch.server")
 
@@ -60,28 +60,21 @@ async def overflow(server: Server) -> None:
 
 async def _excess(server: Server) -> list[Excess]:
     """What waits for the archive and exceeds a limit. Neither a full disk nor a full directory may reject new blobs."""
-    policy, store = pieces_of(server).policy, server.blobs.store
-    run_data = await asyncio.to_thread(store.usage, with_history=False)
+    policy = pieces_of(server).policy
+    run_data = stored.usage(server.state(), with_history=False)
     run_data.update(await server.cached_bytes("kept"))  # history also makes way for caches
     if (await asyncio.to_thread(shutil.disk_usage, server.settings.get("data_dir") or ".")).free < LOW_DISK:
         policy = replace(policy, max_pending_mb=0)
-    found = [one for one in over_budget(server.state(), policy, run_data) if one.is_pending]
-    used: Counter[str] = Counter()
-    for row in (one for one in reversed(list(histories(server.state()).values())) if one.awaits_archive):
-        used[row.namespace] += (size := stored_bytes(row))
-        if size and used[row.namespace] > (MAX_JOB_BYTES - (policy.max_mb << 20)) // 2:
-            found.append(Excess(row.key, is_outputs=False, is_pending=True))
-    return found
+    return [one for one in over_budget(server.state(), policy, run_data) if one.is_pending]
 
 
 async def _copy(server: Server, row: JobHistory, *, is_outputs: bool) -> tuple[HistoryKey, str, tuple[str, ...]] | None:
     """The node that now has the blobs, and their names as `HistoryUpdate.kept` wants them; None if no node can."""
-    pieces = pieces_of(server)
     if is_outputs and row.outputs_kept_on:
         return row.key, row.outputs_kept_on, (OUTPUT_PREFIX,)
-    owner = pieces.owner(*row.key) if is_outputs else pieces.owner(row.namespace)
+    owner = row.key if is_outputs else (row.namespace, DIRECTORY, 0)
     if is_outputs:
-        names = [one for one in await server.blobs.listing(owner) if one.startswith(OUTPUT_PREFIX)]
+        names = [one for one in await server.run_data.names(owner) if one.startswith(OUTPUT_PREFIX)]
     else:
         names = [one.name for one in row.pieces if one.awaits_archive and one.size]
     for node_id in dict.fromkeys(one.node_id for one in reversed(row.logs)):
@@ -89,7 +82,7 @@ async def _copy(server: Server, row: JobHistory, *, is_outputs: bool) -> tuple[H
             continue
         with suppress(DiskFull):  # try the next node
             for name in names:
-                if (data := await server.blobs.read(owner, name)) is not None:
+                if (data := await server.run_data.read(owner, name)) is not None:
                     await server.ask_node(node_id, "host.put_blob", pack({"key": row.key, "name": name, "data": data}))
             return row.key, node_id, (OUTPUT_PREFIX,) if is_outputs else tuple(names)
     return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import time
 import weakref
 import zlib
@@ -28,7 +29,6 @@ from orch.options.server import (
 )
 from orch.state.job_history import has_outputs
 from orch.storage.archive import Archive
-from orch.storage.blob_rules import Identity, digest_of
 from orch.watch.history import HistoryPolicy
 
 T = TypeVar("T")
@@ -50,6 +50,10 @@ def pieces_of(server: Server) -> Pieces:
     return _SHARED[server]
 
 
+def _short_digest(text: str) -> str:
+    return hashlib.sha256(text.encode("utf-8", "replace")).hexdigest()[:16]
+
+
 @final
 class Pieces:
     """One server's access to the content of history."""
@@ -68,27 +72,22 @@ class Pieces:
         self.archive = Archive(options) if self.policy.archive_url else None
         self._cache: OrderedDict[str, bytes] = OrderedDict()
 
-    def owner(self, namespace: str, job_id: str = DIRECTORY, job_index: int = 0) -> Identity:
-        """The owner of a namespace's pieces, or of a job's own blobs. Raises: NotFound."""
-        if (found := self._server.state().namespace(namespace)) is None:
-            raise NotFound(f"namespace {namespace!r} not found")
-        return Identity(job=(namespace, job_id), namespace_index=found.create_index, job_index=job_index)
-
     def prefix(self, row: JobHistory) -> str:
         """Where the archive has the job's objects. The create index tells jobs of one ID apart."""
-        digest = digest_of(row.job_id.encode("utf-8", "replace"))[:16]
+        digest = _short_digest(row.job_id)
         return f"{self._server.state().cluster_id}/{row.namespace}/{row.job_index}-{digest}"
 
     async def write(self, namespace: str, content: object) -> HistoryPiece:
         """Store a piece on a quorum of servers. Raises: OrchError."""
         data = await asyncio.to_thread(lambda: zlib.compress(pack(content), 1))
         name = piece_name(time.time(), self._server.ids())
-        await self._server.blobs.write(self.owner(namespace), name, data)
+        await self._server.run_data.contents.write((namespace, DIRECTORY, 0), {name: data})
         return HistoryPiece(name=name, size=len(data), awaits_archive=self.archive is not None)
 
     async def stored(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
         """The piece as the servers or a node store it; None if neither does. Raises: SystemFailure."""
-        data = await self._server.blobs.read(self.owner(row.namespace), piece.name) if piece.size else None
+        await self._server.run_data.catch_up()
+        data = await self._server.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
         return data or await self._ask(piece.kept_on, "host.blob", bytes, key=row.key, name=piece.name)
 
     def check_reachable(self, node_id: str) -> None:
@@ -153,14 +152,15 @@ class Pieces:
 
     async def stored_outputs(self, row: JobHistory) -> list[str]:
         """The blobs of the job's outputs on the servers, or else on a node. Raises: SystemFailure."""
-        names: list[str] = await self._server.blobs.listing(self.owner(*row.key)) if row.output_bytes else []
+        await self._server.run_data.catch_up()
+        names: list[str] = await self._server.run_data.names(row.key) if row.output_bytes else []
         if not any(name.startswith(OUTPUT_PREFIX) for name in names) and row.outputs_await_archive:
             names = await self._ask(row.outputs_kept_on, "host.blob_names", list[str], key=row.key) or []
         return [name for name in names if name.startswith(OUTPUT_PREFIX)]
 
     async def stored_output(self, row: JobHistory, name: str) -> bytes | None:
         """One of those blobs. Raises: SystemFailure."""
-        data: bytes | None = await self._server.blobs.read(self.owner(*row.key), name) if row.output_bytes else None
+        data: bytes | None = await self._server.run_data.read(row.key, name) if row.output_bytes else None
         if data is None and row.outputs_await_archive:
             return await self._ask(row.outputs_kept_on, "host.blob", bytes, key=row.key, name=name)
         return data
@@ -183,4 +183,4 @@ class Pieces:
 
     def log_path(self, row: JobHistory, alloc_id: str, task: str, kind: str) -> str:
         """Where the archive has a log that is longer than its tail."""
-        return f"{self.prefix(row)}/logs/{alloc_id}/{digest_of(task.encode('utf-8', 'replace'))[:16]}.{kind}"
+        return f"{self.prefix(row)}/logs/{alloc_id}/{_short_digest(task)}.{kind}"

@@ -57,7 +57,7 @@ async def archive_failure(server: Server) -> ArchiveFailure:
         return ArchiveFailure()
     if not server.replica.leader:
         raise NoLeader
-    return unpack(await server.ask_server(server.replica.leader, "blob.archive"), ArchiveFailure)
+    return unpack(await server.ask_server(server.replica.leader, "history.archive"), ArchiveFailure)
 
 
 @final
@@ -72,7 +72,7 @@ class Uploader:
         """Whether the archive has failed in this round."""
         self._failed_rounds = 0
         self._next_overflow = 0.0
-        server.blobs.history_calls |= {"blob.archive": self._serve_failure, "blob.spool": self._serve_spool}
+        server.history_calls |= {"history.archive": self._serve_failure, "history.spool": self._serve_spool}
 
     async def _serve_failure(self, _: bytes) -> bytes:
         return pack(self._failure)
@@ -86,7 +86,7 @@ class Uploader:
         is_held = report.wants_to_park and has_archive and archive_awaits_node(state, report.node_id)
         dropped = {at for at in needed if report.entries[at].is_dropped}
         if dropped and not server.replica.is_leader:
-            return await server.ask_server(server.replica.leader, "blob.spool", payload)
+            return await server.ask_server(server.replica.leader, "history.spool", payload)
         if dropped:
             node = state.node(report.node_id)
             reason = f"the disk of node {node.name if node else report.node_id} was nearly full"

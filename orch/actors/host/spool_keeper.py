@@ -55,4 +55,4 @@ class SpoolKeeper:
             return isinstance(error, NotFound) and not isinstance(error, NoActor)  # the server keeps no history
 
     async def _ask(self, report: SpoolReport) -> SpoolVerdict:
-        return unpack(await self._servers.call("blob.spool", pack(report)), SpoolVerdict)
+        return unpack(await self._servers.call("history.spool", pack(report)), SpoolVerdict)

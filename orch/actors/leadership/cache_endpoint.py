@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import final
 
 from orch.actors.clock import Clock
@@ -10,7 +9,7 @@ from orch.actors.consensus.replica import Replica
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.messages import ReportCaches
 from orch.model.run_data import CacheOrders, CacheSum
-from orch.storage.blobs import BlobStore
+from orch.state import stored
 from orch.watch.caches import Caches
 
 
@@ -22,11 +21,11 @@ class CacheEndpoint:
         self._replica, self._nodes, self._clock = replica, nodes, clock
         self._caches = Caches()
 
-    async def report(self, request: ReportCaches, blobs: BlobStore) -> CacheOrders:
+    async def report(self, request: ReportCaches) -> CacheOrders:
         """What the node must do with its caches. Raises: NotFound, Forbidden, Conflict."""
         self._nodes.check(request.node_id, request.secret_id, request.epoch)
-        run_data = await asyncio.to_thread(blobs.usage, with_history=False)
         state = self._replica.store.snapshot()
+        run_data = stored.usage(state, with_history=False)
         return self._caches.report(state, request.node_id, request.caches, run_data, now=self._clock.now())
 
     def usage(self, which: CacheSum) -> dict[str, int]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -17,7 +18,7 @@ from orch.actors.clock import Clock
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, ServerHealth
 from orch.actors.messages import MembershipChange
-from orch.model.errors import Conflict, NoLeader, NotFound, OrchError
+from orch.model.errors import Conflict, NoLeader, NotFound, OrchError, Timeout
 from orch.model.history import AutopilotConfig
 from orch.raft.membership import members
 from orch.raft.messages import Change, ChangeKind, ConfChange, Rejection, RejectionReason
@@ -31,6 +32,9 @@ CHANGE_TIMEOUT: Final = 10.0
 """Seconds that a change waits for an earlier change to finish."""
 REMOVAL_GRACE_SECONDS: Final = 2.0
 """A removed server may still have to respond to the request for its removal."""
+
+Guard = Callable[[Change], AbstractAsyncContextManager[None]]
+"""Encloses the write of a change of the voters. Raises: Conflict while run data must still be copied."""
 
 
 class ServerLauncher(Protocol):
@@ -61,10 +65,12 @@ class Membership:
         clock: Clock,
         suspect: Callable[[str], None],
         suspect_host: Callable[[str], None] = lambda _: None,
+        guard: Guard = lambda _: nullcontext(),
     ) -> None:
         """`suspect` is called with the actor name of an unreachable server, `suspect_host` with its host."""
         self._replica = replica
         self._ask = ask
+        self._guard = guard
         self._launcher = fleet
         self._clock = clock
         self._suspect = suspect
@@ -119,7 +125,7 @@ class Membership:
         change = peers.removal(self._replica.core.status().conf, server)
         if server == self._replica.core.config.id:
             await self._transfer_before_removal(server)
-        async with self._change_lock:
+        async with self._change_lock, self._guard(change):
             await self._write(lambda: change)
         log.info("server %d was removed", server)
         self._stop_removed(server)
@@ -127,7 +133,7 @@ class Membership:
     async def promote(self, server: int) -> None:
         """Promote a server to voter at once, without waiting until it is stable."""
         change = peers.promotion(self._replica.core.status().conf, server)
-        async with self._change_lock:
+        async with self._change_lock, self._guard(change):
             await self._write(lambda: change)
 
     def transfer(self, server: int) -> None:
@@ -183,7 +189,7 @@ class Membership:
         while True:
             try:
                 await self._maintain()
-            except (Conflict, NoLeader, TimeoutError) as error:
+            except (Conflict, NoLeader, Timeout, TimeoutError) as error:
                 log.info("the Raft peer set was not changed: %s", error)
             except Exception:
                 log.exception("autopilot failed; will retry")
@@ -202,15 +208,16 @@ class Membership:
         self._autopilot.observe(map(_health_sample, facts), config, term=status.term, index=status.last, now=now)
         if self._change_lock.locked() or not self._replica.is_leader:
             return
+        self._leave_full_disk()
         await self._replace_lost()
         async with self._change_lock:
             change = self._autopilot.next_change(self._replica.core.status().conf, config, now=now)
             if change is not None:
-                log.warning("autopilot: %s", _WORDS[change.kind].format(change.server))
-                await self._write(lambda: change)
+                async with self._guard(change):
+                    log.warning("autopilot: %s", _WORDS[change.kind].format(change.server))
+                    await self._write(lambda: change)
                 if change.kind is ChangeKind.REMOVE:
                     self._stop_removed(change.server)
-        self._leave_full_disk()
 
     async def _replace_lost(self) -> None:
         """Replace a server that has lost its disk with a new server on the same host."""

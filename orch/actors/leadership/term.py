@@ -11,7 +11,7 @@ from orch.actors.consensus.server_status import ServerFacts
 from orch.actors.leadership.cache_endpoint import CacheEndpoint
 from orch.actors.leadership.fake_node_endpoint import FakeNodeEndpoint
 from orch.actors.leadership.leader import Leader
-from orch.actors.leadership.membership import Membership, ServerLauncher
+from orch.actors.leadership.membership import Guard, Membership, ServerLauncher
 from orch.actors.leadership.node_endpoint import NodeEndpoint
 from orch.actors.rpc.transport import Peers
 
@@ -29,6 +29,7 @@ class Term:
         settings: Mapping[str, object],
         launcher: ServerLauncher | None,
         facts_of: Callable[[int], Awaitable[ServerFacts]],
+        guard: Guard,
     ) -> None:
         clock, ids = sources.clock, sources.ids
         self.leader = leader = Leader(replica, peers, clock=clock, ids=ids, rng=sources.rng, options=settings)
@@ -44,6 +45,7 @@ class Term:
             clock=clock,
             suspect=leader.hangs.suspect,
             suspect_host=leader.lost_hosts.suspect,
+            guard=guard,
         )
 
     def close(self) -> None:

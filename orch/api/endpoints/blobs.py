@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any, Final
 
 import msgspec
@@ -12,17 +11,20 @@ from msgspec.structs import replace
 from orch.actors.calls import CallRequest
 from orch.actors.server import Server
 from orch.api.endpoints.history import collected_blob, collected_blobs, collected_calls
-from orch.api.server.permissions import DELETE_BLOBS, OWN_JOB, READ_BLOBS, READ_SOME_QUOTA, WRITE_BLOB
+from orch.api.server.permissions import DELETE_BLOBS, OWN_JOB, READ_BLOBS, READ_SOME_QUOTA, WRITE_BLOB, may_read_upload
 from orch.api.server.query import Query
-from orch.api.server.request_body import TooLarge
+from orch.api.server.request_body import MAX_BODY, TooLarge
 from orch.api.server.routes import call, raw
 from orch.model.calls import LOG_PREFIX, MAX_BATCH, Exchange, Grant, OutcomePage
 from orch.model.codec import unpack
-from orch.model.errors import BadRequest, NotFound
+from orch.model.errors import BadRequest, NotFound, OrchError
 from orch.model.job_history import DIRECTORY
 from orch.model.run_data import ARCHIVE_PREFIXES
+from orch.model.stored import DataRecord, JobKey, Owner, split_digests
 from orch.model.values import SECOND
-from orch.storage.blob_rules import JobKey, check_name
+from orch.rundata.core import protocol
+from orch.rundata.core.blobs import check_name
+from orch.state import stored
 
 JOB: Final = {"job": str}
 MAX_WAIT_SECONDS: Final = 10.0
@@ -30,7 +32,7 @@ MAX_EXCHANGE_VALUES: Final = 5 * MAX_BATCH
 """An outcome has four values."""
 
 
-def _job(query: Query) -> JobKey:
+def job_of(query: Query) -> JobKey:
     if not query.text("job"):
         raise BadRequest("missing job: add ?job=ID")
     if query.text("job") == DIRECTORY:
@@ -38,18 +40,18 @@ def _job(query: Query) -> JobKey:
     return query.namespace, query.text("job")
 
 
-async def _existing_job(server: Server, query: Query) -> JobKey:
-    job = _job(query)
+async def existing_job(server: Server, query: Query) -> Owner:
+    """Raises: NotFound."""
+    job = job_of(query)
+    await server.run_data.catch_up()
     if server.state().job(*job) is None:
-        await server.replica.read_barrier()
-        if server.state().job(*job) is None:
-            raise NotFound("job not found")
-    return job
+        raise NotFound("job not found")
+    return stored.owner_of(server.state(), job)
 
 
 @call("/v1/blob/{name}", needs=WRITE_BLOB, is_json=False, gives=None, params=JOB)
 async def put_blob(server: Server, query: Query) -> None:
-    """Store the body on a quorum of servers. Its job may be registered afterwards.
+    """Store the body durably. Its job may be registered afterwards.
 
     A blob is written once: other content gets status 409. A blob named `part-` and a SHA-256 digest must match it.
     """
@@ -58,18 +60,39 @@ async def put_blob(server: Server, query: Query) -> None:
         raise BadRequest(f"blob names that start with {LOG_PREFIX} are reserved for the servers")
     if query.path["name"].startswith(ARCHIVE_PREFIXES):
         raise BadRequest(f"blob names that start with {' or '.join(ARCHIVE_PREFIXES)} are reserved for the nodes")
-    await server.blobs.put(_job(query), query.path["name"], query.body or b"")
+    await server.run_data.write(job_of(query), query.path["name"], query.body or b"")
 
 
 @raw("GET", "/v1/blob/{name}", needs=READ_BLOBS, gives=bytes, params=JOB)
-async def get_blob(server: Server, query: Query, request: web.Request) -> web.Response:
-    """The bytes of a blob."""
+async def get_blob(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
+    """The bytes of a blob. A part of an upload needs `read-fs`."""
     data = await collected_blob(server, query)
     if data is None:
-        data = await server.blobs.get(await _existing_job(server, query), query.path["name"])
+        owner = await existing_job(server, query)
+        record = server.run_data.record(owner, query.path["name"])
+        query.demand(record is None or not record.is_upload or may_read_upload(query))
+        if record is not None and record.content.size > MAX_BODY:
+            return await _stream(server, record, request)
+        data = await server.run_data.read(owner, query.path["name"])
     if data is None:
         raise NotFound("blob not found")
     return web.Response(body=data, content_type="application/octet-stream")
+
+
+async def _stream(server: Server, record: DataRecord, request: web.Request) -> web.StreamResponse:
+    """Send a blob that need not fit in memory."""
+    response = web.StreamResponse(headers={"Content-Type": "application/octet-stream"})
+    response.content_length = record.content.size
+    for digest in split_digests(record.content.chunks):
+        try:
+            block = await server.run_data.contents.block(record.space, digest)
+        except OrchError as error:
+            if response.prepared:
+                raise ConnectionAbortedError from error
+            raise
+        await response.prepare(request)
+        await response.write(block)
+    return response
 
 
 @call("/v1/blobs", methods=("GET",), needs=READ_BLOBS, gives=list[str], params=JOB)
@@ -77,13 +100,13 @@ async def list_blobs(server: Server, query: Query) -> list[str]:
     """The names of a job's blobs. Of a garbage-collected job, history has the outputs."""
     if (names := await collected_blobs(server, query)) is not None:
         return names
-    return await server.blobs.names(await _existing_job(server, query))
+    return await server.run_data.names(await existing_job(server, query))
 
 
 @call("/v1/blobs", methods=("DELETE",), needs=DELETE_BLOBS, gives=None, params=JOB)
 async def discard_blobs(server: Server, query: Query) -> None:
     """Delete what was uploaded for a job that is not registered. Such blobs otherwise expire after an hour."""
-    await server.blobs.discard(_job(query))
+    await server.run_data.ask(protocol.DISCARD, protocol.Describe(job=job_of(query)))
 
 
 @call("/v1/calls", needs=OWN_JOB, is_json=False)
@@ -98,7 +121,7 @@ async def exchange_calls(server: Server, query: Query) -> Any:
         exchange = msgspec.json.decode(query.body or b"", type=Exchange)
     except msgspec.DecodeError as error:
         raise BadRequest(f"the body is not an exchange of calls: {error}") from None
-    response = await server.blobs.call_logs.ask(CallRequest(job=_job(query), exchange=exchange))
+    response = await server.call_logs.ask(CallRequest(job=job_of(query), exchange=exchange))
     return msgspec.to_builtins(unpack(response, Grant))
 
 
@@ -111,22 +134,22 @@ async def read_outcomes(server: Server, query: Query) -> Any:
     if query.flag("collected") and (page := await collected_calls(server, query)) is not None:
         return msgspec.to_builtins(replace(page, outcomes=()) if query.flag("counts_only") else page)
     request = CallRequest(
-        job=_job(query),
+        job=job_of(query),
         cursor=query.text("cursor"),
         wait=min(query.wait / SECOND, MAX_WAIT_SECONDS) if query.text("wait") else 0.0,
         counts_only=query.flag("counts_only"),
     )
-    return msgspec.to_builtins(unpack(await server.blobs.call_logs.ask(request), OutcomePage))
+    return msgspec.to_builtins(unpack(await server.call_logs.ask(request), OutcomePage))
 
 
 @call("/v1/usage/storage", methods=("GET",), needs=READ_SOME_QUOTA, gives=dict[str, int], params={"caches": bool})
 async def stored_bytes(server: Server, query: Query) -> dict[str, int]:
-    """The bytes of run data that this server stores for each namespace whose usage the token may read.
+    """The bytes of run data of each namespace whose usage the token may read.
 
     With `caches`, the bytes of packages and models that the nodes cache instead.
     """
     acl = query.principal.acl
-    used = await (server.cached_bytes() if query.flag("caches") else asyncio.to_thread(server.blobs.store.usage))
+    used = await server.cached_bytes() if query.flag("caches") else stored.usage(server.state())
     return {
         name: size
         for name, size in sorted(used.items())

@@ -23,10 +23,10 @@ from orch.model.calls import OutcomePage
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.job_history import OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail
 from orch.model.record import Record
+from orch.rundata.core.blobs import check_name
 from orch.runtime.fs.frames import FRAME_SIZE, Frame
 from orch.state.job_history import collected_job, histories, history_of_alloc, holds, pieces_to_upload, recent_losses
 from orch.state.prefixes import ID_LENGTH
-from orch.storage.blob_rules import check_name
 
 MAX_LISTED: Final = 1000
 MAX_LOSSES: Final = 20

@@ -103,7 +103,7 @@ async def restore_snapshot(server: Server, query: Query, request: web.Request) -
 async def collect_garbage(server: Server, query: Query) -> None:
     """Run garbage collection now, once history has the jobs that have just finished."""
     with suppress(OrchError):
-        await server.handle("blob.flush", pack(""))
+        await server.handle("history.flush", pack(""))
     await call_leader(server, "gc")
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, final
@@ -20,6 +21,7 @@ from aiohttp.web_protocol import _ErrInfo
 from orch.actors.regions.credentials import is_loopback
 from orch.api.server.grpc_relay import PREFACE
 from orch.model.codec import unpack
+from orch.rundata import wire
 
 log: Final = logging.getLogger("orch.api")
 
@@ -53,6 +55,8 @@ class ConnectionLimiter:
         """Connections whose request was rejected before it had fully arrived."""
         self.take_grpc: Callable[[asyncio.Transport, bytes], None] | None = None
         """Takes over a plaintext gRPC connection and the bytes read from it. None: gRPC is invalid HTTP."""
+        self.take_chunks: Callable[[socket.socket, bytes], None] | None = None
+        """Takes over a connection for run data, which has its own encryption, and the bytes read from it."""
 
     def visitor(self, server: web.Server, loop: asyncio.AbstractEventLoop) -> HTTPConnection:
         """Create the asyncio protocol for a new connection."""
@@ -113,11 +117,22 @@ class HTTPConnection(Passing):
             return
         if not self.has_asked and data.startswith(PREFACE) and self._hand_to_grpc(data):
             return
+        if not self.has_asked and data.startswith(wire.PREFACE) and self._hand_to_chunk_port(data):
+            return
         super().data_received(data)
         newest = self._messages[-1][0] if self._messages else None
         if isinstance(newest, _ErrInfo):
             self.refuse_rest()
             newest.exc.__traceback__ = None  # a reference cycle would keep the data in memory
+
+    def _hand_to_chunk_port(self, data: bytes) -> bool:
+        transport = self.transport
+        if self._limiter.take_chunks is None or transport is None or transport.get_extra_info("sslcontext"):
+            return False
+        connection = transport.get_extra_info("socket").dup()
+        transport.abort()
+        self._limiter.take_chunks(connection, data)
+        return True
 
     def _hand_to_grpc(self, data: bytes) -> bool:
         """Give the connection away if the peer is on loopback: without TLS no other host may federate."""

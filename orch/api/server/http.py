@@ -65,7 +65,7 @@ ROUTE_MODULES: Final = (
     "agent", "monitor", "raft", "operator", "keyring", "services",
     "variables", "volumes", "csi", "event_stream", "metrics", "ui", "openapi", "acl",
     "auth_methods", "login", "blobs", "hardening", "quotas", "usage", "federation", "namespace_plan", "forecast",
-    "history", "webhooks", "csi_plugins", "csi_snapshots",
+    "history", "webhooks", "csi_plugins", "csi_snapshots", "run_data",
 )  # fmt: skip
 """Modules of `api.endpoints` whose import registers handlers."""
 MAX_FORWARDED: Final = 16 << 10
@@ -161,6 +161,7 @@ async def serve(server: Server, host: str, port: int, *, on_open: Callable[[], N
     assert runner.server is not None, "a runner that was set up has a server"
     loop = asyncio.get_running_loop()
     limiter = ConnectionLimiter()
+    limiter.take_chunks = server.run_data.gateway.take
     new_connection = partial(limiter.visitor, runner.server, loop)
     relays = Relays(server.regions.links.listen)
     options: dict[str, Any] = {"loop": loop, "access_log": None, "max_line_size": MAX_FORWARDED}

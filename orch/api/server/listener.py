@@ -23,6 +23,7 @@ from orch.api.server.grpc_relay import Relays, is_grpc_handshake
 from orch.api.server.tls import Certificates, Files
 from orch.model.backoff import Backoff
 from orch.platform import WINDOWS
+from orch.rundata import wire
 
 log: Final = logging.getLogger("orch.api")
 
@@ -35,7 +36,7 @@ PAUSE_SECONDS: Final = 0.5
 """How long accepting pauses when the process is out of file descriptors."""
 HANDSHAKE: Final = b"\x16"
 """The first byte of every TLS connection."""
-HTTPS, GRPC = "https", "grpc"
+HTTPS, GRPC, CHUNKS = "https", "grpc", "chunks"
 ADVICE: Final = b"this port speaks TLS: write its address with https:// instead of http://\n"
 PLAIN: Final = (
     b"HTTP/1.1 426 Upgrade Required\r\nUpgrade: TLS/1.2\r\nContent-Type: text/plain\r\nConnection: close\r\n"
@@ -133,6 +134,8 @@ class HandshakePool:
             protocol = await _protocol(connection)
             if protocol == GRPC and self._relays is not None:
                 await self._relays.take_socket(connection)
+            elif protocol == CHUNKS and self._limiter.take_chunks is not None:
+                self._limiter.take_chunks(connection, b"")
             elif protocol:
                 await self._shake_hands(connection, address)
         finally:
@@ -156,13 +159,15 @@ class HandshakePool:
 
 
 async def _protocol(connection: socket.socket) -> str:
-    """`HTTPS` or `GRPC`. Empty if the client starts no TLS handshake: the connection is then closed, with advice."""
+    """`HTTPS`, `GRPC` or `CHUNKS`. Empty for anything else: the connection is then closed, with advice."""
     try:
         async with asyncio.timeout(HANDSHAKE_SECONDS):
             await _readable(connection)
             first = connection.recv(1, socket.MSG_PEEK)
             if first == HANDSHAKE:
                 return GRPC if await is_grpc_handshake(connection) else HTTPS
+            if connection.recv(len(wire.PREFACE), socket.MSG_PEEK) == wire.PREFACE:
+                return CHUNKS
         if first:
             connection.recv(1 << 16)  # unread data at close would reset the connection and hide the advice
             connection.send(PLAIN)

@@ -128,6 +128,24 @@ def _may_read_blobs(acl: ACL, state: Snapshot, query: Query) -> bool:
     return _is_own_job(acl, query) or (not is_private and acl.allows(query.namespace, "read-logs", "read-fs"))
 
 
+def may_read_upload(query: Query) -> bool:
+    """An upload holds a whole project, which may include credentials, so `read-logs` is not enough."""
+    acl = query.principal.acl
+    return acl.is_management or _is_own_job(acl, query) or acl.allows(query.namespace, "read-fs")
+
+
+def _may_write_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
+    if query.text("space"):
+        return acl.is_management
+    return acl.allows(query.namespace, "submit-job", "register-job")
+
+
+def _may_read_chunks(acl: ACL, state: Snapshot, query: Query) -> bool:
+    if query.text("space"):
+        return acl.is_management
+    return _may_write_chunks(acl, state, query) or _may_read_blobs(acl, state, query)
+
+
 def _may_write_blob(acl: ACL, state: Snapshot, query: Query) -> bool:
     """Submitters upload input. Only the job's own tasks write results, which the caller will unpickle."""
     is_input = query.path["name"].startswith("part-")
@@ -218,6 +236,7 @@ LIST_VOLUMES: Final = Need(_may_list_volumes)
 LIST_WEBHOOKS: Final = Need(_may_list_webhooks)
 OWN_JOB: Final = Need(lambda acl, _, query: _is_own_job(acl, query))
 READ_BLOBS: Final = Need(_may_read_blobs)
+READ_CHUNKS: Final = Need(_may_read_chunks)
 READ_FILES: Final = Need(_may_read_files, finds=_alloc)
 READ_HISTORY_HEALTH: Final = Need(_may_read_history_health)
 READ_NAMESPACE: Final = Need(lambda acl, state, query: acl.knows(query.path["name"]))
@@ -228,4 +247,5 @@ READ_SOME_QUOTA: Final = Need(_may_read_some_quota)
 SEARCH: Final = Need(_may_search)
 SOME_POOL: Final = Need(lambda acl, state, query: acl.knows_pools())
 STOP_JOB: Final = Need(_may_stop_job)
+WRITE_CHUNKS: Final = Need(_may_write_chunks)
 WRITE_BLOB: Final = Need(_may_write_blob)

@@ -14,6 +14,8 @@ R = TypeVar("R")
 PREFIX: Final = "store."
 MAX_BATCH: Final = 2048
 """The most chunks that one message asks about."""
+FULL_BYTES: Final = 8 << 20
+"""With less room, a disk rejects chunks."""
 
 
 @dataclass(frozen=True)
@@ -66,8 +68,9 @@ class Commit(Record):
     records: tuple[DataRecord, ...]
     alloc_id: str = ""
     is_import: bool = False
-    """The data was stored by an earlier release, or is in the archive: no limit applies, and `job_index` counts."""
+    """The data was stored by an earlier release, or is in the archive: no limit applies."""
     job_index: int = 0
+    """The job's create index; 0 for whichever job has the name."""
 
 
 class Describe(Record):
@@ -102,7 +105,6 @@ class AskAccess(Record):
     """`is_node` also asks for the bucket. `is_peer`: a server wants this server's own copies."""
 
     scope: Scope = Scope()
-    may_write: bool = False
     is_node: bool = False
     is_peer: bool = False
 
@@ -134,17 +136,17 @@ class Locate(Record):
 
 
 class Copy(Record):
-    """One server's own copy of a chunk."""
+    """Write one server's own copy of a chunk, or without `stored`, read that copy."""
 
     chunk: Chunk
     stored: bytes = b""
 
 
 class Survey(Record):
-    """Ask which of these chunks a server lacks. With `fetch`, the server first copies them from its peers."""
+    """Ask which of these chunks a server lacks. The server first copies them for up to `fetch` seconds."""
 
     chunks: tuple[Chunk, ...]
-    fetch: bool = False
+    fetch: float = 0.0
 
 
 class LostRecord(Record):
@@ -162,6 +164,7 @@ class CopyStatus(Record):
     server: int = 0
     lacking_bytes: int = 0
     damaged_copies: int = 0
+    is_low: bool = False
     is_full: bool = False
     is_migrating: bool = False
     error: str = ""
@@ -181,8 +184,7 @@ GET: Final = Method("store.get", Transfer, bytes)
 
 # --- between servers -------------------------------------------------------------------------------------------------
 
-PUT_COPY: Final = Method("store.put_copy", Copy, Done)
-GET_COPY: Final = Method("store.get_copy", Copy, bytes)
+COPY: Final = Method("store.copy", Copy, bytes)
 SURVEY: Final = Method("store.survey", Survey, list[int])
 STATUS: Final = Method("store.status", Done, CopyStatus)
 OLD_DIGESTS: Final = Method("store.old_digests", list[str], list[bytes])

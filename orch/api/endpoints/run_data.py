@@ -1,0 +1,195 @@
+"""The run data store for clients (`client/run_data.py`), and its health.
+
+Whoever knows a chunk's digest may read the chunk within its namespace. The permissions therefore guard the manifests.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final, TypeVar
+
+import msgspec
+from aiohttp import web
+from msgspec.structs import replace
+
+from orch.actors.server import Server
+from orch.api.endpoints.blobs import existing_job, job_of
+from orch.api.server import permissions
+from orch.api.server.connection_limits import HTTPConnection
+from orch.api.server.query import Query
+from orch.api.server.routes import call, raw
+from orch.model.errors import BadRequest, Conflict, NotFound
+from orch.model.record import Record
+from orch.model.stored import DIGEST_BYTES, INPUT_NAME, DataRecord
+from orch.rundata.core import protocol
+from orch.rundata.core.blobs import check_name
+from orch.rundata.core.chunks import INLINE_BYTES
+from orch.state.job_history import collected_job
+
+T = TypeVar("T")
+
+SPACE: Final = re.compile(r"[0-9]{1,19}-[A-Za-z0-9-]{1,128}")
+MAX_LOSSES: Final = 20
+MAX_RESERVATION_BYTES: Final = 128 * protocol.MAX_BATCH
+
+
+def _scope(query: Query) -> protocol.Scope:
+    space = query.text("space")
+    if space and not SPACE.fullmatch(space):
+        raise BadRequest(f"{space!r:.100} is not the name of a space of chunks")
+    return protocol.Scope(namespace=query.namespace, space=space)
+
+
+def _body(query: Query, kind: type[T]) -> T:
+    try:
+        return msgspec.json.decode(query.body or b"", type=kind)
+    except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+        raise BadRequest(f"the body is malformed: {error}") from None
+
+
+def _transfer(query: Query) -> protocol.Transfer:
+    if not re.fullmatch(r"[0-9a-f]{64}", query.path["digest"]):
+        raise BadRequest("a chunk's digest has 64 hexadecimal digits")
+    return protocol.Transfer(scope=_scope(query), digest=bytes.fromhex(query.path["digest"]), stored=query.body or b"")
+
+
+@call("/v1/run-data/describe", methods=("GET",), needs=permissions.READ_BLOBS)
+async def describe(server: Server, query: Query) -> Any:
+    """The manifests of a job. The upload is shown only to a token that may read files."""
+    job = job_of(query)
+    data = await server.run_data.ask(protocol.DESCRIBE, protocol.Describe(job=job))
+    if server.state().job(*job) is None and collected_job(server.state(), *job) is None:
+        raise NotFound("job not found")
+    return msgspec.to_builtins(data if permissions.may_read_upload(query) else replace(data, input=None))
+
+
+@call("/v1/run-data/blob/{name}", methods=("GET",), needs=permissions.READ_BLOBS)
+async def locate_blob(server: Server, query: Query) -> Any:
+    """The chunks of a blob."""
+    check_name(query.path["name"])
+    record = server.run_data.record(await existing_job(server, query), query.path["name"])
+    if record is None:
+        raise NotFound("blob not found")
+    query.demand(not record.is_upload or permissions.may_read_upload(query))
+    return msgspec.to_builtins(record.content)
+
+
+@call("/v1/run-data/reserve", needs=permissions.WRITE_CHUNKS, is_json=False)
+async def reserve(server: Server, query: Query) -> Any:
+    """Announce chunks, and learn which of them must be sent."""
+    if len(query.body or b"") > MAX_RESERVATION_BYTES:
+        raise BadRequest(f"a reservation names at most {protocol.MAX_BATCH} chunks")
+    given = _body(query, protocol.Reserve)
+    scope = _scope(query)
+    request = replace(given, scope=scope, replaces=False, pin=given.pin and bool(scope.space))
+    return msgspec.to_builtins(replace(await server.run_data.ask(protocol.RESERVE, request), objects=()))
+
+
+class _Upload(Record):
+    records: tuple[DataRecord]
+
+
+@call("/v1/run-data/commit", needs=permissions.DELETE_BLOBS, is_json=False)
+async def commit(server: Server, query: Query) -> None:
+    """Commit the upload of a job that is registered afterwards."""
+    job = job_of(query)
+    (given,) = _body(query, _Upload).records
+    if given.kind != "input" or given.name != INPUT_NAME:
+        raise BadRequest("a client commits only the upload of a run")
+    if (
+        len(given.content.inline) > INLINE_BYTES
+        or len(given.content.chunks) % DIGEST_BYTES
+        or len(given.needs) % DIGEST_BYTES
+    ):
+        raise BadRequest("the record of the upload is malformed")
+    if not 0 <= given.file_bytes | given.content.size < 1 << 63:
+        raise BadRequest("the record of the upload has an invalid size")
+    if server.state().job(*job) is not None:
+        raise Conflict(f"job {job[1]!r} is registered already, so its upload is fixed")
+    record = DataRecord(
+        name=INPUT_NAME,
+        kind="input",
+        content=given.content,
+        needs=given.needs,
+        file_bytes=given.file_bytes,
+        is_upload=True,
+    )
+    await server.run_data.ask(protocol.COMMIT, protocol.Commit(job=job, records=(record,)))
+
+
+@call("/v1/run-data/resume", needs=permissions.DELETE_BLOBS, is_json=False)
+async def resume(server: Server, query: Query) -> None:
+    """Let a job that is registered afterwards start from the checkpoint of the job `source`."""
+    query.demand(query.principal.acl.allows(query.namespace, "read-logs", "read-fs"))
+    await server.run_data.resume(job_of(query), query.text("source"))
+
+
+@raw("GET", "/v1/run-data/access", needs=permissions.READ_CHUNKS)
+async def access(server: Server, query: Query, request: web.Request) -> web.Response:
+    """A ticket for transfers through this port. Behind a node's proxy, the server's own chunk port is faster."""
+    granted = await server.run_data.ask(protocol.ACCESS, protocol.AskAccess(scope=_scope(query)))
+    peer = request.transport.get_extra_info("peername") if request.transport else None
+    if isinstance(peer, tuple) or not isinstance(request.protocol, HTTPConnection):
+        granted = replace(granted, host="", port=0)
+    return web.Response(body=msgspec.json.encode(granted), content_type="application/json")
+
+
+@call("/v1/run-data/chunk/{digest}", needs=permissions.WRITE_CHUNKS, is_json=False)
+async def put_chunk(server: Server, query: Query) -> None:
+    """Store a reserved chunk: for small chunks, and for clients behind an HTTP proxy."""
+    await server.run_data.ask(protocol.PUT, _transfer(query))
+
+
+@raw("GET", "/v1/run-data/chunk/{digest}", needs=permissions.READ_CHUNKS)
+async def get_chunk(server: Server, query: Query, request: web.Request) -> web.Response:
+    """The stored form of a chunk, for clients behind an HTTP proxy."""
+    data = await server.run_data.ask(protocol.GET, _transfer(query))
+    return web.Response(body=data, content_type="application/octet-stream")
+
+
+class RunDataServer(Record):
+    """One server's copies. `lacking_bytes` are being copied from other servers."""
+
+    id: int
+    lacking_bytes: int
+    damaged_copies: int
+    is_full: bool
+    is_migrating: bool
+    error: str
+
+
+class RunDataHealth(Record):
+    """`losses` are up to 20 of `loss_count` committed records whose bytes are gone."""
+
+    servers: list[RunDataServer]
+    losses: list[protocol.LostRecord]
+    loss_count: int
+
+
+@call("/v1/run-data/health", methods=("GET",), needs=permissions.READ_HISTORY_HEALTH, gives=RunDataHealth)
+async def run_data_health(server: Server, query: Query) -> Any:
+    """Whether the store is full, fails or has lost data.
+
+    Only jobs that the token may list are counted. The text of errors needs `operator:read`.
+    """
+    acl = query.principal.acl
+    statuses = await server.run_data.upkeep.statuses()
+    losses = {
+        (loss.namespace, loss.job_id, loss.kind): loss
+        for status in statuses
+        for loss in status.lost
+        if acl.allows(loss.namespace, "list-jobs")
+    }
+    servers = [
+        RunDataServer(
+            id=status.server,
+            lacking_bytes=status.lacking_bytes,
+            damaged_copies=status.damaged_copies,
+            is_full=status.is_full,
+            is_migrating=status.is_migrating,
+            error=status.error if acl.allows_level("operator", "read") else "",
+        )
+        for status in statuses
+    ]
+    shown = [losses[key] for key in sorted(losses)[:MAX_LOSSES]]
+    return msgspec.to_builtins(RunDataHealth(servers=servers, losses=shown, loss_count=len(losses)))

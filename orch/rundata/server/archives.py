@@ -1,0 +1,154 @@
+"""Checkpoints and outputs in the form of release 0.3.0: tar archives in blobs.
+
+Stored archives become generations when a job's data is first asked for. In the other direction, the blob routes show
+the newest generations as archives.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import posixpath
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from orch.model.errors import DataLost, Unavailable
+from orch.model.run_data import Archive, layers
+from orch.model.stored import DataRecord, Generation, Owner, Part
+from orch.rundata import tar
+from orch.rundata.core import protocol
+from orch.rundata.server.contents import Contents
+from orch.rundata.server.host import Host, Workers
+from orch.rundata.transfer import Sender, read_generation
+from orch.state import stored
+
+VIEWS: Final = 4
+WAIT_SECONDS: Final = 20.0
+
+ReadBlob = Callable[[str], Awaitable[bytes | None]]
+
+
+@final
+class Archives:
+    """Methods raise OrchError."""
+
+    def __init__(self, host: Host, workers: Workers, contents: Contents) -> None:
+        self._host = host
+        self._workers = workers
+        self._contents = contents
+        self._views: OrderedDict[tuple[Owner, Archive], tar.TarView | None] = OrderedDict()
+        self._conversions: dict[Owner, asyncio.Task[None]] = {}
+        self._threads = asyncio.Semaphore(2)
+        """Leaves the event loop's other threads to the rest of the server."""
+
+    async def convert(self, owner: Owner, names: Iterable[str], read: ReadBlob) -> None:
+        """Commit the archives among these blobs as generations. Raises: Unavailable while that continues."""
+        if not (current := layers(names)):
+            return
+        if owner not in self._conversions:
+            self._conversions[owner] = self._workers.spawn(self._convert_all(owner, current, read))
+        conversion = self._conversions[owner]
+        await asyncio.wait([conversion], timeout=WAIT_SECONDS)
+        if not conversion.done():
+            raise Unavailable(f"the data that an earlier release stored for job {owner[1]!r} is being converted")
+        conversion.result()
+
+    async def _convert_all(self, owner: Owner, current: list[Archive], read: ReadBlob) -> None:
+        try:
+            for slot in dict.fromkeys(archive.slot for archive in current):
+                try:
+                    if not self._has_slot(owner, slot):
+                        await self._convert_slot(owner, [archive for archive in current if archive.slot == slot], read)
+                except DataLost:
+                    if not self._has_slot(owner, slot):  # or else another server was faster, and deleted the blobs
+                        raise
+            await self._host.read_barrier()
+        finally:
+            del self._conversions[owner]
+
+    def _has_slot(self, owner: Owner, slot: str) -> bool:
+        return slot in map(stored.slot_of, stored.generations(self._host.state(), owner))
+
+    async def _convert_slot(self, owner: Owner, archives: list[Archive], read: ReadBlob) -> None:
+        state = self._host.state()
+        sink = self._contents.blocking(stored.space_of(state, owner[0]))
+        job = state.job(owner[0], owner[1])
+        tasks = [task for group in job.task_groups for task in group.tasks] if job else []
+        checkpoints = [task.orch.checkpoint for task in tasks if task.orch and task.orch.checkpoint]
+        part = Part(
+            slot=archives[0].slot, attempt=archives[-1].attempt, job_version=job.version if job else 0, is_final=True
+        )
+
+        async def get(name: str) -> bytes:
+            if (data := await read(name)) is None:
+                raise DataLost(f"stored run data is lost: no server had blob {name} of job {owner[1]!r}")
+            return data
+
+        def send() -> DataRecord:
+            with Sender(sink) as sender:
+                manifest, work = tar.convert(archives, lambda name: self._workers.on_loop(get(name)), sender)
+                if not manifest.checkpoint and checkpoints:  # the directory was a part of the outputs
+                    manifest = replace(manifest, checkpoint=os.fsencode(posixpath.normpath(checkpoints[0])))
+                return sender.finish(manifest, "generation", part.name, replace(part, work=work))
+
+        async with self._threads:
+            record = await asyncio.to_thread(send)
+        record = replace(record, time=max(archive.generation for archive in archives) * 1000)
+        commit = protocol.Commit(job=owner[:2], records=(record,), is_import=True, job_index=owner[2])
+        await self._host.call_leader(protocol.COMMIT, commit)
+
+    async def names(self, owner: Owner) -> list[str]:
+        """The heads and parts of the job's newest generations."""
+        names = []
+        for archive, generation in list(_archives_of(stored.newest_generations(self._host.state(), owner))):
+            if (view := await self._view(owner, archive, generation)) is not None:
+                names += [archive.name, *map(archive.part, range(view.parts))]
+        return names
+
+    async def read(self, owner: Owner, name: str) -> bytes | None:
+        """One of those blobs, also of the previous generation."""
+        for archive, generation in list(_archives_of(stored.generations(self._host.state(), owner))):
+            number = name.removeprefix(f"{archive.name}-")
+            if name != archive.name and not number.isdecimal():
+                continue
+            if (view := await self._view(owner, archive, generation)) is None:
+                return None
+            async with self._threads:
+                if name == archive.name:
+                    return await asyncio.to_thread(view.head, generation[0].part.work if generation[0].part else "")
+                return await asyncio.to_thread(view.part, int(number)) if int(number) < view.parts else None
+        return None
+
+    async def _view(self, owner: Owner, archive: Archive, generation: Generation) -> tar.TarView | None:
+        source = self._contents.blocking(generation[0].space)
+
+        def open_view() -> tar.TarView | None:
+            manifest = read_generation(source, generation)
+            if archive.kind == "output":
+                entries = manifest.below(manifest.outputs)
+            elif any((manifest.checkpoint + b"/").startswith(path + b"/") for path in manifest.outputs):
+                return None
+            else:
+                entries = manifest.below([manifest.checkpoint])
+                if len(entries) == 1:  # the empty directory
+                    return None
+            return tar.TarView(source, entries) if entries else None
+
+        key = (owner, archive)
+        if key not in self._views:
+            async with self._threads:
+                self._views[key] = await asyncio.to_thread(open_view)
+        self._views.move_to_end(key)
+        if len(self._views) > VIEWS:
+            self._views.popitem(last=False)
+        return self._views[key]
+
+
+def _archives_of(generations: Iterable[Generation]) -> Iterator[tuple[Archive, Generation]]:
+    for generation in generations:
+        if (part := generation[0].part) is not None:
+            for kind in ("checkpoint", "output"):
+                yield Archive(kind, part.slot, part.attempt, 0, generation[0].time // 1000 + 1), generation

@@ -1,0 +1,278 @@
+"""The leader's reservations and commits, and its guard of membership changes.
+
+The invariant: every chunk of a committed record is in the bucket, or on a quorum of the present voters. A commit checks
+that for the new chunks, and a membership change for all chunks. While a change is under way, commits must satisfy the
+voters from before and after the change.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, NoLeader, OrchError, Unavailable
+from orch.model.job_history import DIRECTORY
+from orch.model.security import policy_of
+from orch.model.stored import Chunk, ChunksReserve, DataCommit, DataRecord, DataSweep
+from orch.raft.membership import members
+from orch.raft.messages import Change
+from orch.rundata.bucket import MARKER
+from orch.rundata.core import protocol, rules
+from orch.rundata.core.protocol import MAX_BATCH, Commit, Describe, Done, Reserve, Reserved
+from orch.rundata.core.rules import Lacking, Voters
+from orch.rundata.server.copies import Copies
+from orch.rundata.server.host import SURVEY_SECONDS, Host, Workers
+from orch.state import stored
+from orch.state.apply_stored import over_limit
+
+FETCH_SECONDS: Final = 2.0
+"""How long a check waits for missing copies. The copying continues afterwards."""
+SEEN_SECONDS: Final = 600.0
+"""How long the leader trusts that the bucket still has an object."""
+
+
+class CopiesPending(Conflict):
+    """A membership change must wait until run data has been copied."""
+
+
+@final
+class Commits:
+    """Every method raises NoLeader unless this server leads."""
+
+    def __init__(self, host: Host, workers: Workers, copies: Copies) -> None:
+        self._host = host
+        self._workers = workers
+        self._copies = copies
+        self._next_groups: tuple[Voters, ...] = ()
+        self._has_marker = False
+        self._seen: set[str] = set()
+        self._seen_until = 0.0
+
+    def _term(self) -> int:
+        if not (term := self._host.leading_term()):
+            raise NoLeader
+        return term
+
+    async def reserve(self, request: Reserve) -> Reserved:
+        """Raises: BadRequest, NotFound, SystemFailure."""
+        self._term()
+        rules.check_reservation(request)
+        state = self._host.state()
+        space = request.scope.space or stored.space_of(state, request.scope.namespace)
+        rows = stored.chunks(state)
+        known = [rows[space, digest] for digest, _ in request.chunks if (space, digest) in rows]
+        in_use = {chunk.digest for chunk in known if chunk.references}
+        unused = tuple((digest, size) for digest, size in request.chunks if digest not in in_use)
+        if not request.scope.space:
+            await self._check_limit(request, sum(size for _, size in unused))
+        if renewed := request.chunks if request.pin else unused:
+            await self._mark_bucket()
+            command = ChunksReserve(
+                space=space,
+                chunks=renewed,
+                incarnation=self._host.new_id()[-12:],
+                is_in_bucket=self._copies.has_bucket,
+                pin=request.pin,
+            )
+            await self._host.propose(command)
+        present = {chunk.digest for chunk in known} - {chunk.digest for chunk in await self._absent(known)}
+        missing = tuple(digest for digest, _ in request.chunks if digest not in present)
+        rows = stored.chunks(self._host.state())
+        reserved = [rows[space, digest] for digest in missing if (space, digest) in rows]
+        return Reserved(
+            missing=missing, objects=tuple((chunk.digest, chunk.name) for chunk in reserved if chunk.is_in_bucket)
+        )
+
+    async def _limit(self, namespace: str) -> tuple[int, int]:
+        """The namespace's limit, and what its caches take of that."""
+        limit = policy_of(self._host.state().namespace(namespace)).max_stored_bytes
+        return limit, await self._host.cached_bytes(namespace) if limit else 0
+
+    async def _check_limit(self, request: Reserve, new_bytes: int) -> None:
+        namespace = request.scope.namespace
+        limit, cached = await self._limit(namespace)
+        more = max(request.sent_bytes, 0) + new_bytes
+        if limit and more:
+            used = stored.usage(self._host.state(), with_history=False)[namespace]
+            staying = 0 if request.replaces else used
+            if staying + cached + more > limit:
+                raise over_limit(namespace, used, more, limit, cached)
+
+    async def _mark_bucket(self) -> None:
+        """Only a store that has no chunk yet gets the marker: a later absence means that the store is not there."""
+        if self._copies.has_bucket and not self._has_marker:
+            if not any(chunk.is_in_bucket for chunk in stored.chunks(self._host.state()).values()):
+                await self._copies.in_bucket(lambda bucket: bucket.put(MARKER, b"Run data of an orch cluster.\n"))
+            self._has_marker = True
+
+    async def _absent(self, wanted: Sequence[Chunk]) -> list[Chunk]:
+        """The chunks of which no copy is known. A single copy is enough, because the commit spreads that copy."""
+        in_bucket = [chunk for chunk in wanted if chunk.is_in_bucket]
+        self._seen.difference_update(chunk.name for chunk in in_bucket)
+        absent = await self._absent_from_bucket(in_bucket)
+        if on_disks := [chunk for chunk in wanted if not chunk.is_in_bucket]:
+            voters = tuple(self._host.conf().voters)
+            committed = [position for position, chunk in enumerate(on_disks) if chunk.references]
+
+            def is_enough(lacking: Lacking) -> bool:
+                return rules.is_quorum(lacking, voters) and not rules.nowhere(committed, lacking)
+
+            lacking = await self._survey(on_disks, voters, is_enough)
+            absent += [on_disks[position] for position in rules.nowhere(range(len(on_disks)), lacking)]
+        return absent
+
+    async def _absent_from_bucket(self, wanted: Sequence[Chunk]) -> list[Chunk]:
+        """Remembers what it has seen, so that a large commit that timed out gets further when it is repeated."""
+        if (now := asyncio.get_running_loop().time()) > self._seen_until:
+            self._seen = set()
+            self._seen_until = now + SEEN_SECONDS
+        unseen = [chunk for chunk in wanted if chunk.name not in self._seen]
+        absent = await self._copies.absent_from_bucket(unseen)
+        self._seen |= {chunk.name for chunk in unseen} - {chunk.name for chunk in absent}
+        return absent
+
+    async def commit(self, request: Commit) -> Done:
+        """Raises: ChunksMissing, Conflict, BadRequest, NotFound, SystemFailure."""
+        if not request.records:
+            raise BadRequest("a commit needs a record")
+        is_exempt = request.is_import or request.job[1] == DIRECTORY
+        limit, cached = (0, 0) if is_exempt else await self._limit(request.job[0])
+        while True:
+            term = self._term()
+            groups = self._groups()
+            checked_index = self._host.state().index
+            await self._check_durable(self._completed(request), groups)
+            if term == self._term() and set(self._groups()) <= set(groups):
+                break
+        records = self._completed(request)
+        await self._host.propose(DataCommit(records=records, checked_index=checked_index, limit=limit, cached=cached))
+        return Done()
+
+    def _groups(self) -> tuple[Voters, ...]:
+        return tuple(self._host.conf().voters), *self._next_groups[:1]
+
+    def _completed(self, request: Commit) -> tuple[DataRecord, ...]:
+        state = self._host.state()
+        namespace, job_id = request.job
+        job_index = request.job_index
+        if request.alloc_id:
+            is_generation = any(record.kind == "generation" for record in request.records)
+            job_index = rules.writer_index(state, request.job, request.alloc_id, is_generation=is_generation)
+        return tuple(
+            replace(
+                record,
+                namespace=namespace,
+                job_id=job_id,
+                job_index=job_index,
+                space=stored.space_of(state, namespace),
+                time=record.time or self._host.now(),
+                is_history=request.is_import,
+            )
+            for record in request.records
+        )
+
+    async def _check_durable(self, records: Iterable[DataRecord], groups: Sequence[Voters]) -> None:
+        rows = stored.chunks(self._host.state())
+        keys = dict.fromkeys((record.space, digest) for record in records for digest in record.digests)
+        wanted = [rows[key] for key in keys if key in rows]
+        missing = len(keys) - len(wanted)
+        for start in range(0, len(wanted), MAX_BATCH):
+            batch = wanted[start : start + MAX_BATCH]
+            missing += len(await self._absent_from_bucket([chunk for chunk in batch if chunk.is_in_bucket]))
+            short, absent = await self._spread([chunk for chunk in batch if not chunk.is_in_bucket], groups)
+            missing += len(absent)
+            if short and not missing:
+                raise Unavailable(f"{_size(short)} of run data is not on a quorum of servers yet")
+        if missing:
+            raise ChunksMissing(f"the store lacks {missing} of the {len(keys)} chunks: send the data again")
+
+    async def _spread(self, wanted: Sequence[Chunk], groups: Sequence[Voters]) -> tuple[list[Chunk], list[Chunk]]:
+        """Have chunks copied to a quorum of each group. Returns those that still lack copies, and those without any."""
+        if not wanted:
+            return [], []
+
+        def is_enough(lacking: Lacking) -> bool:
+            return not rules.not_durable(len(wanted), lacking, groups)
+
+        def may_stop(lacking: Lacking) -> bool:
+            has_quorums = all(rules.is_quorum(lacking, voters) for voters in groups)
+            return has_quorums and not rules.nowhere(rules.not_durable(len(wanted), lacking, groups), lacking)
+
+        lacking = await self._survey(wanted, members(self._host.conf()), may_stop)
+        short = rules.not_durable(len(wanted), lacking, groups)
+        absent = set(rules.nowhere(short, lacking))
+        if not rules.is_quorum(lacking, tuple(self._host.conf().voters)):
+            absent = set()
+        if len(short) > len(absent):
+            servers = sorted({server for voters in groups for server in voters})
+            lacking = await self._survey(wanted, servers, is_enough, FETCH_SECONDS)
+            short = rules.not_durable(len(wanted), lacking, groups)
+        return [wanted[at] for at in short if at not in absent], [wanted[at] for at in short if at in absent]
+
+    async def _survey(
+        self, wanted: Sequence[Chunk], servers: Iterable[int], is_enough: Callable[[Lacking], bool], fetch: float = 0.0
+    ) -> Lacking:
+        request = protocol.Survey(chunks=tuple(wanted), fetch=fetch)
+        asked = {
+            server: self._workers.spawn(self._host.call(server, protocol.SURVEY, request, SURVEY_SECONDS))
+            for server in servers
+        }
+        lacking: dict[int, set[int]] = {}
+        while asked and not is_enough(lacking):
+            await asyncio.wait(asked.values(), return_when=asyncio.FIRST_COMPLETED)
+            for server in [server for server, task in asked.items() if task.done()]:
+                with suppress(OrchError):
+                    lacking[server] = set(asked.pop(server).result())
+        return lacking
+
+    async def discard(self, request: Describe) -> Done:
+        """Delete the upload of a job that will not be registered. Raises: Conflict if the job exists."""
+        await self._host.read_barrier()
+        state = self._host.state()
+        stored.space_of(state, request.job[0])
+        if state.job(*request.job) is not None:
+            raise Conflict(
+                f"job {request.job[1]!r} is registered and needs its blobs: `orch job stop -purge` deletes both"
+            )
+        if keys := tuple(record.key for record in state.data_records((*request.job, 0))):
+            await self._host.propose(DataSweep(decided_index=state.index, records=keys))
+        return Done()
+
+    @asynccontextmanager
+    async def changing(self, change: Change) -> AsyncIterator[None]:
+        """Enclose the write of a membership change; one at a time. Raises: CopiesPending."""
+        groups = rules.groups_after(tuple(self._host.conf().voters), change)
+        self._next_groups = groups
+        try:
+            if groups and stored.chunks(self._host.state()):
+                await self._host.propose(DataSweep())  # the commits that were checked earlier are now applied
+                await self._copy_for(change, groups)
+        except BaseException:
+            self._next_groups = ()
+            raise
+        try:
+            yield
+        except Conflict:  # after any other error, the change may still be committed
+            self._next_groups = ()
+            raise
+        self._next_groups = ()
+
+    async def _copy_for(self, change: Change, groups: Sequence[Voters]) -> None:
+        rows = stored.chunks(self._host.state()).values()
+        wanted = [chunk for chunk in rows if rules.is_replicated(chunk)]
+        for start in range(0, len(wanted), MAX_BATCH):
+            short, _ = await self._spread(wanted[start : start + MAX_BATCH], groups)
+            if short:
+                raise CopiesPending(
+                    f"the change of server {change.server} waits until run data is copied: at most "
+                    f"{_size([*short, *wanted[start + MAX_BATCH :]])} are left. The copying continues, so repeat the "
+                    "command; `orch status` names a server that is down or full"
+                )
+
+
+def _size(chunks: Iterable[Chunk]) -> str:
+    return f"{sum(chunk.size for chunk in chunks) / (1 << 20):.1f} MiB"

@@ -1,0 +1,107 @@
+"""Whole byte strings that a server itself reads or writes: call logs, pieces of history, and the blob routes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from typing import final
+
+from orch.model.errors import StorageError
+from orch.model.job_history import DIRECTORY
+from orch.model.stored import Content, DataRecord, Owner, split_digests
+from orch.rundata.core import chunks, protocol
+from orch.rundata.core.chunks import CHUNK_BYTES, INLINE_BYTES
+from orch.rundata.core.protocol import Reserve, Scope
+from orch.rundata.server.copies import Copies
+from orch.rundata.server.host import Host, Workers
+from orch.state import stored
+
+
+@final
+class Contents:
+    """Methods raise OrchError."""
+
+    def __init__(self, host: Host, workers: Workers, copies: Copies) -> None:
+        self._host = host
+        self._workers = workers
+        self._copies = copies
+
+    async def write(
+        self,
+        owner: Owner,
+        blobs: Mapping[str, bytes],
+        *,
+        inline_bytes: int = INLINE_BYTES,
+        is_upload: bool = False,
+        is_import: bool = False,
+    ) -> None:
+        """Commit blobs of one job, all or none. Raises: Conflict if a blob has other content."""
+        records = []
+        blocks: dict[bytes, bytes] = {}
+        for name, data in blobs.items():
+            content = Content(size=len(data), inline=data)
+            if len(data) > inline_bytes:
+                split = await self._workers.on_thread(_split, data)
+                blocks.update(split)
+                content = Content(size=len(data), chunks=b"".join(digest for digest, _ in split))
+            records.append(DataRecord(name=name, content=content, is_upload=is_upload))
+        if blocks:
+            space = stored.space_of(self._host.state(), owner[0])
+            scope = Scope(space=space) if is_import or owner[1] == DIRECTORY else Scope(namespace=owner[0])
+            sizes = tuple((digest, len(block)) for digest, block in blocks.items())
+            reserved = await self._host.call_leader(protocol.RESERVE, Reserve(scope=scope, chunks=sizes))
+            await asyncio.gather(*(self._put(space, digest, blocks[digest]) for digest in reserved.missing))
+        commit = protocol.Commit(job=owner[:2], records=tuple(records), is_import=is_import, job_index=owner[2])
+        await self._host.call_leader(protocol.COMMIT, commit)
+
+    async def _put(self, space: str, digest: bytes, block: bytes) -> None:
+        await self._copies.put((space, digest), await self._workers.on_thread(chunks.encode, block))
+
+    async def block(self, space: str, digest: bytes) -> bytes:
+        """The content of one chunk."""
+        return await self._workers.on_thread(_decoded, digest, await self._copies.get((space, digest)))
+
+    async def read(self, record: DataRecord) -> bytes:
+        """A record's whole content."""
+        blocks = [await self.block(record.space, digest) for digest in split_digests(record.content.chunks)]
+        return b"".join(blocks) or record.content.inline
+
+    def blocking(self, space: str) -> BlockingChunks:
+        """For work on a thread of `asyncio.to_thread`."""
+        return BlockingChunks(self._host, self._workers, self._copies, space)
+
+
+@final
+class BlockingChunks:
+    """A `Source`, and a `Sink` to which no quota applies."""
+
+    def __init__(self, host: Host, workers: Workers, copies: Copies, space: str) -> None:
+        self._host = host
+        self._workers = workers
+        self._copies = copies
+        self._space = space
+
+    def prepare(self, digests: Sequence[bytes]) -> None:
+        """A server knows where every chunk is."""
+
+    def get(self, digest: bytes) -> bytes:
+        return _decoded(digest, self._workers.on_loop(self._copies.get((self._space, digest))))
+
+    def reserve(self, chunks: Sequence[tuple[bytes, int]], sent_bytes: int) -> Collection[bytes]:
+        request = Reserve(scope=Scope(space=self._space), chunks=tuple(chunks))
+        return self._workers.on_loop(self._host.call_leader(protocol.RESERVE, request)).missing
+
+    def put(self, digest: bytes, content: bytes) -> None:
+        self._workers.on_loop(self._copies.put((self._space, digest), chunks.encode(content)))
+
+
+def _split(data: bytes) -> list[tuple[bytes, bytes]]:
+    blocks = [data[start : start + CHUNK_BYTES] for start in range(0, len(data), CHUNK_BYTES)]
+    return [(chunks.digest_of(block), block) for block in blocks]
+
+
+def _decoded(digest: bytes, data: bytes) -> bytes:
+    content = chunks.decode(digest, data)
+    if content is None:
+        raise StorageError(f"chunk {digest.hex()[:16]} was damaged on its way from another server")
+    return content

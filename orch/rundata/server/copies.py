@@ -1,0 +1,281 @@
+"""Where the bytes of chunks are: on a quorum of the servers' disks, or in the bucket. Every read is verified."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, TypeVar, final
+
+from orch.model.errors import (
+    BadRequest,
+    ChunksMissing,
+    DataLost,
+    DiskFull,
+    NotFound,
+    OrchError,
+    SystemFailure,
+    Unavailable,
+)
+from orch.model.stored import Chunk, ChunkKey
+from orch.options.server import RUN_DATA_ENDPOINT, RUN_DATA_KEY, RUN_DATA_REGION, RUN_DATA_URL
+from orch.raft.membership import members
+from orch.rundata.bucket import Bucket, read_key
+from orch.rundata.core import chunks, protocol, rules
+from orch.rundata.disk import ChunkDirectory, Objects
+from orch.rundata.server.host import SURVEY_SECONDS, Host, Workers
+from orch.rundata.wire import Header, Link, Unreachable
+from orch.state import stored
+
+log: Final = logging.getLogger("orch.rundata")
+
+T = TypeVar("T")
+
+TRANSFERS: Final = 5
+"""Chunks in flight to one server. A server that is slow or down therefore holds few threads and little memory."""
+BUCKET_REQUESTS: Final = 12
+FETCHES: Final = 3
+
+
+@final
+class Copies:
+    """One server's access to chunks."""
+
+    def __init__(self, host: Host, workers: Workers, settings: Mapping[str, Any]) -> None:
+        self.disk = ChunkDirectory(Path(settings.get("data_dir", "")) / "chunks")
+        self.has_bucket = bool(RUN_DATA_URL.text(settings))
+        self.damaged = 0
+        """The damaged copies that this server has found since its start."""
+        self.lost: dict[ChunkKey, Chunk] = {}
+        self.unreadable: set[str] = set()
+        """The names of this server's copies that the disk could not read."""
+        self._host = host
+        self._workers = workers
+        self._settings = settings
+        self._bucket: Bucket | None = None
+        self._bucket_requests = asyncio.Semaphore(BUCKET_REQUESTS)
+        self._links: dict[int, Link] = {}
+        self._transfers: defaultdict[int, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
+        self._fetches: dict[str, asyncio.Task[None]] = {}
+        self._failed_peer = 0
+
+    def close(self) -> None:
+        for link in self._links.values():
+            link.close()
+
+    async def find(self, key: ChunkKey) -> Chunk | None:
+        """A chunk's row, also if another server has just reserved the chunk."""
+        if key not in stored.chunks(self._host.state()):
+            await self._host.read_barrier()
+        return stored.chunks(self._host.state()).get(key)
+
+    # --- for nodes and clients ---------------------------------------------------------------------------------------
+
+    async def put(self, key: ChunkKey, data: bytes) -> None:
+        """Store a reserved chunk durably. Raises: ChunksMissing, BadRequest, SystemFailure."""
+        chunk = await self.find(key)
+        if chunk is None:
+            raise ChunksMissing(f"chunk {key[1].hex()[:16]} is not reserved: send the data again")
+        if not await self._workers.on_thread(_matches, chunk, data):
+            raise BadRequest(f"the content of chunk {chunk.digest.hex()[:16]} does not match its digest or size")
+        if chunk.is_in_bucket:
+            await self.in_bucket(lambda bucket: bucket.put(chunk.name, data))
+        else:
+            await self._replicate(chunk, data)
+        self.lost.pop(key, None)
+
+    async def get(self, key: ChunkKey) -> bytes:
+        """A chunk's stored form. Raises: NotFound if it was deleted, DataLost, SystemFailure."""
+        while (chunk := await self.find(key)) is not None:
+            conf = self._host.conf()
+            if chunk.is_in_bucket:
+                data = await self._read_bucket(chunk)
+            else:
+                data = await self._read_servers(chunk)
+            if data:
+                self.lost.pop(key, None)
+                return data
+            await self._host.read_barrier()  # a stale state must not report a loss
+            current = stored.chunks(self._host.state()).get(key)
+            if current is None or not current.references:
+                break
+            if current.name == chunk.name and chunk.references and conf == self._host.conf():
+                self.lost[key] = chunk
+                place = "the store that run_data.url names" if chunk.is_in_bucket else "every server"
+                raise DataLost(
+                    f"stored run data is lost: chunk {chunk.digest.hex()[:16]} is missing or damaged on {place}. "
+                    "`orch status` names the affected jobs, and a backup with run data can restore them"
+                )
+        raise NotFound(f"chunk {key[1].hex()[:16]} is not stored: its data was replaced or deleted")
+
+    async def _replicate(self, chunk: Chunk, data: bytes) -> None:
+        voters = tuple(self._host.conf().voters)
+        started: set[int] = set()
+
+        async def send(server: int) -> None:
+            async with self._transfers[server]:
+                started.add(server)
+                await self._exchange(server, chunk, data)
+
+        tasks = {server: self._workers.spawn(send(server)) for server in voters}
+        holders: list[int] = []
+        errors: list[OrchError] = []
+        try:
+            while tasks and not rules.is_quorum(holders, voters):
+                await asyncio.wait(tasks.values(), return_when=asyncio.FIRST_COMPLETED)
+                for server in [server for server, task in tasks.items() if task.done()]:
+                    try:
+                        tasks.pop(server).result()
+                        holders.append(server)
+                    except OrchError as error:
+                        errors.append(error)
+        finally:
+            for server in tasks.keys() - started:  # that server repairs its copies later
+                tasks[server].cancel()
+        if not rules.is_quorum(holders, voters):
+            if full := [error for error in errors if isinstance(error, DiskFull)]:
+                raise full[0]
+            reason = errors[0] if errors else "this server is not a member yet"
+            raise Unavailable(f"only {len(holders)} of {len(voters)} servers could store run data: {reason}")
+
+    async def _read_servers(self, chunk: Chunk) -> bytes:
+        """Empty only if every voter has said that it has no intact copy."""
+        conf = self._host.conf()
+        failure = None
+        for server in sorted(members(conf), key=lambda server: (server != self._host.id, server == self._failed_peer)):
+            try:
+                if data := await self._exchange(server, chunk):
+                    return data
+            except SystemFailure as error:
+                self._failed_peer = server
+                if server in conf.voters:
+                    failure = Unavailable(f"server {server} may have the only copy of some run data: {error}")
+        if failure is not None:
+            raise failure
+        return b""
+
+    async def _exchange(self, server: int, chunk: Chunk, data: bytes = b"") -> bytes:
+        """Write one server's copy, or without `data`, read that copy."""
+        if server == self._host.id:
+            return await self._workers.on_thread(self.own_copy, chunk, data)
+        if (len(data) or chunk.size) > chunks.SMALL_BYTES:
+            with suppress(Unreachable):
+                return await self._workers.on_thread(self._link(server).exchange, Header(copy=chunk), data)
+        return await self._host.call(server, protocol.COPY, protocol.Copy(chunk=chunk, stored=data))
+
+    def _link(self, server: int) -> Link:
+        def ask() -> protocol.Access:
+            request = protocol.AskAccess(is_peer=True)
+            return self._workers.on_loop(self._host.call(server, protocol.ACCESS, request, SURVEY_SECONDS))
+
+        if server not in self._links:
+            self._links[server] = Link(ask)
+        return self._links[server]
+
+    # --- this server's disk ------------------------------------------------------------------------------------------
+
+    def own_copy(self, chunk: Chunk, data: bytes = b"") -> bytes:
+        """Write this server's copy, or without `data`, read the copy. Blocks."""
+        if not data:
+            return self._read_verified(self.disk, chunk)
+        if not _matches(chunk, data):
+            raise Unavailable(f"chunk {chunk.digest.hex()[:16]} was damaged on its way to server {self._host.id}")
+        self.disk.put(chunk.name, data)
+        self.unreadable.discard(chunk.name)
+        return b""
+
+    def _read_verified(self, objects: Objects, chunk: Chunk) -> bytes:
+        """A damaged copy is deleted, so that a repair or the next upload replaces the copy."""
+        for _ in range(2):  # the first read may have been damaged in transit
+            data = objects.get(chunk.name)
+            if not data or _matches(chunk, data):
+                return data
+        log.warning("a copy of the run data chunk %s is damaged, and is removed", chunk.name)
+        self.damaged += 1
+        objects.delete(chunk.name)
+        return b""
+
+    async def lacking(self, request: protocol.Survey) -> list[int]:
+        """The positions of the chunks that this server lacks."""
+
+        def look() -> list[int]:
+            return [position for position, chunk in enumerate(request.chunks) if not self.disk.has(chunk.name)]
+
+        positions = await self._workers.on_thread(look)
+        if not request.fetch or not positions:
+            return positions
+        fetching = self._workers.spawn(self.fetch(request.chunks[position] for position in positions))
+        await asyncio.wait([fetching], timeout=request.fetch)
+        return await self._workers.on_thread(look)
+
+    async def fetch(self, wanted: Iterable[Chunk]) -> str:
+        """Copy chunks from other servers. Returns the last error that is not a loss, if there was any."""
+        queue = iter(wanted)
+        errors = [""]
+
+        async def work() -> None:
+            for chunk in queue:
+                if chunk.name not in self._fetches:
+                    self._fetches[chunk.name] = self._workers.spawn(self._fetch_chunk(chunk))
+                try:
+                    await asyncio.shield(self._fetches[chunk.name])
+                except SystemFailure as error:
+                    errors.append(str(error))
+                    if isinstance(error, DiskFull):
+                        return
+
+        await asyncio.gather(*(work() for _ in range(FETCHES)))
+        return errors[-1]
+
+    async def _fetch_chunk(self, chunk: Chunk) -> None:
+        try:
+            if chunk.name in self.unreadable or not await self._workers.on_thread(self.disk.has, chunk.name):
+                with suppress(NotFound, DataLost):
+                    await self._workers.on_thread(self.own_copy, chunk, await self.get(chunk.key))
+        finally:
+            del self._fetches[chunk.name]
+
+    # --- the bucket --------------------------------------------------------------------------------------------------
+
+    def bucket(self) -> Bucket:
+        """The bucket, with the present content of the credentials file. Blocks. Raises: Unavailable."""
+        if not self.has_bucket:
+            raise Unavailable("this run data is in an object store: set the server option run_data.url again")
+        try:
+            key = read_key(RUN_DATA_KEY.text(self._settings), RUN_DATA_KEY.name)
+        except (OSError, ValueError) as error:
+            raise Unavailable(f"server {self._host.id} cannot read {RUN_DATA_KEY.name}: {error}") from None
+        settings = protocol.BucketSettings(
+            url=RUN_DATA_URL.text(self._settings),
+            endpoint=RUN_DATA_ENDPOINT.text(self._settings),
+            region=RUN_DATA_REGION.of(self._settings),
+            key=key,
+        )
+        if self._bucket is None or self._bucket.settings != settings:
+            self._bucket = Bucket(settings)
+        return self._bucket
+
+    async def in_bucket(self, work: Callable[[Bucket], T]) -> T:
+        async with self._bucket_requests:
+            return await self._workers.on_thread(lambda: work(self.bucket()))
+
+    async def _read_bucket(self, chunk: Chunk) -> bytes:
+        return await self.in_bucket(lambda bucket: self._read_verified(bucket, chunk))
+
+    async def absent_from_bucket(self, wanted: Sequence[Chunk]) -> list[Chunk]:
+        """Raises: SystemFailure."""
+
+        async def absent(share: Sequence[Chunk]) -> list[Chunk]:
+            return await self.in_bucket(lambda bucket: [chunk for chunk in share if not bucket.has(chunk.name)])
+
+        count = min(len(wanted), BUCKET_REQUESTS // 2)
+        shares = await asyncio.gather(*(absent(wanted[start::count]) for start in range(count)))
+        return [chunk for share in shares for chunk in share]
+
+
+def _matches(chunk: Chunk, data: bytes) -> bool:
+    content = chunks.decode(chunk.digest, data)
+    return content is not None and len(data) <= len(content) <= chunk.size

@@ -1,0 +1,161 @@
+"""A server's chunk port: a thread for each connection, so that no chunk passes through the event loop."""
+
+from __future__ import annotations
+
+import hmac
+import logging
+import os
+import socket
+import threading
+import time
+from collections import defaultdict
+from contextlib import suppress
+from typing import Final, final
+
+import msgspec
+
+from orch.model.errors import Forbidden, OrchError
+from orch.rundata import wire
+from orch.rundata.core.protocol import Access
+from orch.rundata.server.copies import Copies
+from orch.rundata.server.host import Workers
+
+log: Final = logging.getLogger("orch.rundata")
+
+TICKET_SECONDS: Final = 60.0
+GREETING_SECONDS: Final = 5.0
+MAX_CONNECTIONS: Final = 2048
+TRANSFERS: Final = 6
+"""Chunks in flight for one namespace. This bounds the memory, and one team's slow link delays no other team."""
+MAC_BYTES: Final = 32
+PEERS: Final = ""
+"""The space of a ticket for another server."""
+
+
+@final
+class Gateway:
+    """Listens on `host` from the first ticket on. Tickets end with this process."""
+
+    def __init__(self, workers: Workers, copies: Copies, port: int) -> None:
+        self.host = "127.0.0.1"
+        self._workers = workers
+        self._copies = copies
+        self._port = port
+        self._secret = os.urandom(32)
+        self._listener: socket.socket | None = None
+        self._connections: set[socket.socket] = set()
+        self._transfers: defaultdict[str, threading.Semaphore] = defaultdict(lambda: threading.Semaphore(TRANSFERS))
+        self._is_closed = False
+
+    def grant(self, space: str) -> Access:
+        """A ticket for the chunks of a space."""
+        claims = msgspec.msgpack.encode((space, time.monotonic() + TICKET_SECONDS, os.urandom(8)))
+        ticket = self._sign(b"ticket", claims) + claims
+        key = self._sign(b"key", claims)
+        return Access(host=self.host, port=self._listen(), ticket=ticket, key=key, seconds=TICKET_SECONDS)
+
+    def _sign(self, purpose: bytes, claims: bytes) -> bytes:
+        return hmac.digest(self._secret, purpose + claims, "sha256")
+
+    def _listen(self) -> int:
+        if self._is_closed:
+            return 0
+        if self._listener is None:
+            family = socket.AF_INET6 if ":" in self.host else socket.AF_INET
+            try:
+                self._listener = socket.create_server((self.host, self._port), family=family, backlog=MAX_CONNECTIONS)
+            except OSError as error:
+                log.warning("run data takes a slower path, because run_data.port cannot be opened: %s", error)
+                return 0
+            threading.Thread(target=self._accept, args=(self._listener,), name="orch-chunk-port", daemon=True).start()
+        return int(self._listener.getsockname()[1])
+
+    def _accept(self, listener: socket.socket) -> None:
+        while not self._is_closed:
+            try:
+                self.take(listener.accept()[0])
+            except OSError:
+                time.sleep(0.1)  # closed, or out of descriptors
+
+    def take(self, connection: socket.socket, received: bytes = b"") -> None:
+        """Serve a connection, from which the API's port may have `received` the first bytes."""
+        if self._is_closed or len(self._connections) >= MAX_CONNECTIONS:
+            connection.close()
+            return
+        self._connections.add(connection)
+        try:
+            threading.Thread(target=self._serve, args=(connection, received), name="orch-chunk", daemon=True).start()
+        except RuntimeError:  # out of threads
+            self._connections.discard(connection)
+            connection.close()
+
+    def close(self) -> None:
+        self._is_closed = True
+        for connection in (self._listener, *self._connections.copy()):
+            if connection is not None:
+                with suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
+        if self._listener is not None:
+            self._listener.close()
+
+    def _serve(self, plain: socket.socket, received: bytes) -> None:
+        with plain, suppress(OSError):
+            try:
+                connection, space, deadline = self._greet(plain, received)
+                plain.settimeout(2 * wire.IDLE_SECONDS)
+                while True:
+                    header = connection.receive_header()
+                    if time.monotonic() > deadline:
+                        return
+                    with self._transfers[space]:
+                        self._respond(connection, space, header)
+            finally:
+                self._connections.discard(plain)
+
+    def _greet(self, plain: socket.socket, received: bytes) -> tuple[wire.Connection, str, float]:
+        greeting = bytearray(received)
+        deadline = time.monotonic() + GREETING_SECONDS
+
+        def take(size: int) -> bytes:
+            while len(greeting) < size:
+                plain.settimeout(max(deadline - time.monotonic(), 0.0))
+                if not (data := plain.recv(size - len(greeting))):
+                    raise ConnectionResetError
+                greeting.extend(data)
+            taken = bytes(greeting[:size])
+            del greeting[:size]
+            return taken
+
+        if take(len(wire.PREFACE)) != wire.PREFACE:
+            raise ConnectionError
+        salt = take(wire.SALT_BYTES)
+        ticket = take(int.from_bytes(take(2)))
+        claims = ticket[MAC_BYTES:]
+        if not hmac.compare_digest(ticket[:MAC_BYTES], self._sign(b"ticket", claims)):
+            raise ConnectionError
+        space, expiry, _ = msgspec.msgpack.decode(claims, type=tuple[str, float, bytes])
+        if time.monotonic() > expiry:
+            raise ConnectionError
+        own_salt = os.urandom(wire.SALT_BYTES)
+        plain.settimeout(GREETING_SECONDS)
+        connection = wire.Connection(plain, self._sign(b"key", claims), salt + own_salt, is_server=True)
+        plain.sendall(own_salt)
+        connection.send(wire.Header())
+        return connection, space, expiry
+
+    def _respond(self, connection: wire.Connection, space: str, header: wire.Header) -> None:
+        body = connection.receive_body()
+        data = b""
+        try:
+            if header.copy is not None:
+                if space != PEERS:
+                    raise Forbidden("only servers name a copy")
+                data = self._copies.own_copy(header.copy, body)
+            elif body:
+                self._workers.on_loop(self._copies.put((space, header.digest), body))
+            else:
+                data = self._workers.on_loop(self._copies.get((space, header.digest)))
+        except OrchError as error:
+            connection.send(wire.Header(error=type(error).__name__, message=str(error)[:1000]))
+        else:
+            connection.send(wire.Header(), data)

@@ -1,0 +1,227 @@
+"""One server's run data store: its parts, and the handler of each control message."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any, final
+
+from msgspec.structs import replace
+
+from orch.model.codec import pack, unpack
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, DataLost, NotFound, Unavailable
+from orch.model.run_data import ARCHIVE_PREFIXES
+from orch.model.stored import INPUT_NAME, DataRecord, JobKey, Owner
+from orch.options.server import RUN_DATA_PORT
+from orch.raft.messages import Change
+from orch.rundata.core import blobs, protocol, rules
+from orch.rundata.core.protocol import Done, JobData, Method, Q, R, Scope
+from orch.rundata.server.archives import Archives
+from orch.rundata.server.commits import Commits, CopiesPending
+from orch.rundata.server.contents import Contents
+from orch.rundata.server.copies import Copies
+from orch.rundata.server.gateway import PEERS, Gateway
+from orch.rundata.server.host import Host, Workers
+from orch.rundata.server.migration import Migration
+from orch.rundata.server.upkeep import Upkeep
+from orch.state import stored
+from orch.state.job_history import collected_job
+from orch.watch.successors import has_stopping_namesake
+
+ROUND_SECONDS = 20.0
+
+
+@final
+class RunDataStore:
+    """Runs on the server's event loop. Methods raise OrchError."""
+
+    def __init__(self, host: Host, settings: Mapping[str, Any]) -> None:
+        self._host = host
+        self._workers = workers = Workers()
+        self.copies = Copies(host, workers, settings)
+        self.contents = Contents(host, workers, self.copies)
+        self.archives = Archives(host, workers, self.contents)
+        self.gateway = Gateway(workers, self.copies, RUN_DATA_PORT.of(settings))
+        self.upkeep = Upkeep(host, workers, self.copies, settings)
+        self._commits = Commits(host, workers, self.copies)
+        self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
+        self._handlers: dict[str, tuple[Method[Any, Any], Callable[[Any], Awaitable[Any]]]] = {}
+        self._on(protocol.DESCRIBE, self._describe)
+        self._on(protocol.RESERVE, self._commits.reserve)
+        self._on(protocol.COMMIT, self._commits.commit)
+        self._on(protocol.DISCARD, self._commits.discard)
+        self._on(protocol.ACCESS, self._access)
+        self._on(protocol.LOCATE, self._locate)
+        self._on(protocol.PUT, self._put)
+        self._on(protocol.GET, self._get)
+        self._on(protocol.COPY, lambda copy: workers.on_thread(self.copies.own_copy, copy.chunk, copy.stored))
+        self._on(protocol.SURVEY, self.copies.lacking)
+        self._on(protocol.STATUS, self._status)
+        self._on(protocol.OLD_DIGESTS, self._migration.digests)
+
+    def _on(self, method: Method[Q, R], handler: Callable[[Q], Awaitable[R]]) -> None:
+        self._handlers[method.name] = (method, handler)
+
+    def leader_handlers(self) -> dict[str, tuple[type, Callable[[Any], Awaitable[Any]]]]:
+        """The request type and the handler of each message that the server brings to the leader."""
+        return {
+            name: (method.request, handler) for name, (method, handler) in self._handlers.items() if method.for_leader
+        }
+
+    async def ask(self, method: Method[Q, R], request: Q) -> R:
+        """Serve a control message, here or on the leader."""
+        if method.for_leader:
+            return await self._host.call_leader(method, request)
+        response: R = await self._handlers[method.name][1](request)
+        return response
+
+    async def handle(self, name: str, payload: bytes, *, is_encrypted: bool = False) -> bytes:
+        """`ask` for a packed message."""
+        if name not in self._handlers or (self._handlers[name][0].is_secret and not is_encrypted):
+            raise NotFound(f"unknown server RPC method {name!r}")
+        method = self._handlers[name][0]
+        return pack(await self.ask(method, unpack(payload, method.request)))
+
+    def start(self) -> None:
+        self._workers.start()
+        if self._migration.is_running:
+            self._workers.spawn(self._migration.run())
+
+    async def run(self) -> None:
+        """Maintain the store until cancelled."""
+        loop = asyncio.get_running_loop()
+        counted = loop.time()
+        while True:
+            await asyncio.sleep(ROUND_SECONDS)
+            seconds = int(loop.time() - counted)
+            counted += seconds
+            await self.upkeep.round(seconds)
+
+    def close(self) -> None:
+        self.gateway.close()
+        self.copies.close()
+        self._workers.close()
+
+    @asynccontextmanager
+    async def changing(self, change: Change) -> AsyncIterator[None]:
+        """Enclose the write of a membership change. Raises: CopiesPending."""
+        try:
+            if rules.groups_after(tuple(self._host.conf().voters), change):
+                await self._migration.wait()
+        except Unavailable as error:
+            raise CopiesPending(str(error)) from None
+        async with self._commits.changing(change):
+            yield
+
+    # --- jobs --------------------------------------------------------------------------------------------------------
+
+    async def catch_up(self) -> None:
+        """After this, a record that the state lacks was never committed, or was deleted."""
+        await self._migration.wait()
+        await self._host.read_barrier()
+
+    async def owner(self, job: JobKey) -> Owner:
+        """The present bearer of a job's name. Raises: NotFound without the namespace."""
+        await self.catch_up()
+        stored.space_of(self._host.state(), job[0])
+        return stored.owner_of(self._host.state(), job)
+
+    async def _describe(self, request: protocol.Describe) -> JobData:
+        owner = await self.owner(request.job)
+        if not owner[2] and (row := collected_job(self._host.state(), *request.job)) is not None:
+            if request.successor:
+                raise NotFound(f"job {request.job[1]!r} was garbage-collected")
+            owner = row.key
+        names = [record.name for record in self._host.state().data_records(owner)]
+        await self.archives.convert(owner, names, partial(self.read, owner))
+        state = self._host.state()
+        namespace = state.namespace(owner[0])
+        return JobData(
+            namespace_index=namespace.create_index if namespace else 0,
+            input=self.record(owner, INPUT_NAME),
+            generations=tuple(stored.generations(state, owner)),
+            resume=next(iter(stored.generations(state, owner, "resume")), ()),
+            is_final=not has_stopping_namesake(state, request.successor),
+        )
+
+    async def resume(self, job: JobKey, source: str) -> None:
+        """Give a job that is not registered yet the newest generation of another job."""
+        data = await self._describe(protocol.Describe(job=(job[0], source)))
+        if self._host.state().job(*job) is not None:
+            raise Conflict(f"job {job[1]!r} is registered already, so its starting point is fixed")
+        if stored.generations(self._host.state(), (*job, 0), "resume"):
+            return
+        if len(set(map(stored.slot_of, data.generations))) > 1:
+            raise BadRequest(f"job {source!r} has a checkpoint for each of several tasks, so no run can resume from it")
+        if not (generation := data.generations[0] if data.generations else data.resume):
+            raise NotFound(f"job {source!r} has no stored checkpoint; `orch job status {source}` shows the job")
+        records = tuple(
+            replace(record, name=f"resume.{rank}", kind="resume", is_upload=True)
+            for rank, record in enumerate(generation)
+        )
+        try:
+            await self._host.call_leader(protocol.COMMIT, protocol.Commit(job=job, records=records))
+        except ChunksMissing:
+            raise DataLost(f"the checkpoint of job {source!r} is lost; a backup with run data can restore it") from None
+
+    # --- blobs -------------------------------------------------------------------------------------------------------
+
+    def record(self, owner: Owner, name: str) -> DataRecord | None:
+        return stored.records(self._host.state()).get((*owner, name))
+
+    async def names(self, owner: Owner) -> list[str]:
+        """A job's blobs, with its newest generations as archives."""
+        own = [record.name for record in self._host.state().data_records(owner) if record.kind == "blob"]
+        return sorted(own + await self.archives.names(owner))
+
+    async def read(self, owner: Owner, name: str) -> bytes | None:
+        """One of those blobs; None if the job has no such blob."""
+        if (record := self.record(owner, name)) is not None:
+            return await self.contents.read(record)
+        return await self.archives.read(owner, name) if name.startswith(ARCHIVE_PREFIXES) else None
+
+    async def write(self, job: JobKey, name: str, data: bytes) -> None:
+        """Store a blob for a job, which may be registered afterwards. Raises: Conflict if it has other content."""
+        blobs.check_name(name)
+        if not await self._workers.on_thread(blobs.fits_name, name, data):
+            digest = await self._workers.on_thread(lambda: hashlib.sha256(data).hexdigest())
+            raise BadRequest(f"the content of blob {name} has another SHA-256 digest: its name is part-{digest}")
+        owner = await self.owner(job)
+        await self.contents.write(owner, {name: data}, is_upload=not owner[2])
+
+    # --- chunks ------------------------------------------------------------------------------------------------------
+
+    async def _space(self, scope: Scope) -> str:
+        if not scope.space and self._host.state().namespace(scope.namespace) is None:
+            await self._host.read_barrier()
+        return scope.space or stored.space_of(self._host.state(), scope.namespace)
+
+    async def _access(self, request: protocol.AskAccess) -> protocol.Access:
+        if request.is_peer:
+            return self.gateway.grant(PEERS)
+        await self._host.read_barrier()  # a server that is cut off must not attract transfers
+        access = self.gateway.grant(await self._space(request.scope))
+        if request.is_node and self.copies.has_bucket:
+            return replace(access, bucket=(await self._workers.on_thread(self.copies.bucket)).settings)
+        return access
+
+    async def _locate(self, request: protocol.Locate) -> list[str]:
+        await self._host.read_barrier()
+        space = await self._space(request.scope)
+        rows = stored.chunks(self._host.state())
+        located = (rows.get((space, digest)) for digest in request.digests)
+        return [chunk.name if chunk is not None and chunk.is_in_bucket else "" for chunk in located]
+
+    async def _put(self, request: protocol.Transfer) -> Done:
+        await self.copies.put((await self._space(request.scope), request.digest), request.stored)
+        return Done()
+
+    async def _get(self, request: protocol.Transfer) -> bytes:
+        return await self.copies.get((await self._space(request.scope), request.digest))
+
+    async def _status(self, _: Done) -> protocol.CopyStatus:
+        status = await self.upkeep.status()
+        return replace(status, is_migrating=self._migration.is_running, error=self._migration.error or status.error)

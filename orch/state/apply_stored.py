@@ -1,0 +1,277 @@
+"""The commands of run data, and what happens to a job's records when the job is registered, purged or collected."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from operator import attrgetter
+from typing import Final
+
+from msgspec.structs import replace
+
+from orch.model.command import Command, JobDeregister, NamespaceDelete
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
+from orch.model.job_history import DIRECTORY, OUTPUT_PREFIX
+from orch.model.run_data import ARCHIVE_PREFIXES
+from orch.model.stored import (
+    GARBAGE,
+    Chunk,
+    ChunksReserve,
+    DataCommit,
+    DataRecord,
+    DataSweep,
+    DataUsage,
+    Hold,
+    Owner,
+    Part,
+)
+from orch.state import stored
+from orch.state.apply_multiregion import overflow_of
+from orch.state.snapshot import Snapshot
+from orch.state.tables import Tables
+
+KEPT_GENERATIONS: Final = 2
+
+
+def reserve_chunks(command: ChunksReserve, view: Snapshot, *, into: Tables) -> None:
+    """Add the new chunks, and restart the time until the deletion of the unused chunks."""
+    now = stored.clock(view)
+    for digest, size in command.chunks:
+        chunk = into.data_chunks.rows.get((command.space, digest))
+        if chunk is None and not size:
+            continue
+        chunk = chunk or Chunk(
+            space=command.space,
+            digest=digest,
+            size=size,
+            incarnation=command.incarnation,
+            is_in_bucket=command.is_in_bucket,
+            create_index=view.index,
+        )
+        pin_clock = now if command.pin else chunk.pin_clock
+        into.data_chunks.put(
+            replace(chunk, hold="upload", idle_clock=now, pin_clock=pin_clock, modify_index=view.index)
+        )
+
+
+def commit_records(command: DataCommit, view: Snapshot, *, into: Tables) -> None:
+    """Add the records of one job. At the namespace's limit, the previous generation makes way."""
+    namespace = command.records[0].namespace
+    before = _usage(namespace, into).live
+    added = [record for given in command.records if (record := _admit(given, command, view, into=into)) is not None]
+    parts = [(record.owner, record.part) for record in added if record.kind == "generation" and record.part]
+    for kept in (KEPT_GENERATIONS, 1):
+        for owner, part in parts:
+            _prune(owner, part, kept, view, into=into)
+        after = _usage(namespace, into).live
+        if not command.limit or after <= before or after + command.cached <= command.limit:
+            return
+    raise over_limit(namespace, before, after - before, command.limit, command.cached)
+
+
+def over_limit(namespace: str, used: int, more: int, limit: int, cached: int) -> BadRequest:
+    """The rejection at a namespace's `max_stored_bytes`."""
+    caches = f" and {cached} bytes of caches that running tasks use" if cached else ""
+    return BadRequest(
+        f"namespace {namespace!r} stores {used} bytes of run data{caches}, and {more} more would exceed its "
+        f"max_stored_bytes of {limit}; purge finished jobs with `orch job stop -purge`, or have the limit raised"
+    )
+
+
+def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tables) -> DataRecord | None:
+    """Returns the stored record; None for a repetition."""
+    if record.space != stored.space_of(view, record.namespace):
+        raise NotFound(f"namespace {record.namespace!r} not found")
+    present = stored.owner_of(view, (record.namespace, record.job_id))[2]
+    is_collected = record.job_index not in (0, present)
+    if is_collected and not (record.is_history and _has_history(record.owner, into)):
+        raise NotFound(f"job {record.job_id!r} was purged or garbage-collected")
+    record = replace(
+        record,
+        job_index=record.job_index or present,
+        index=view.index,
+        clock=stored.clock(view),
+        is_history=is_collected or record.job_id == DIRECTORY,
+    )
+    if (known := into.data_records.rows.get(record.key)) is not None:
+        if known.content != record.content:
+            raise Conflict(f"blob {record.name} of job {record.job_id!r} has other content, and a blob is written once")
+        return None
+    if record.kind == "generation" and record.part and _is_overtaken(record.owner, record.part, into):
+        return None
+    for digest in record.digests:
+        chunk = into.data_chunks.rows.get((record.space, digest))
+        if chunk is None or chunk.create_index > command.checked_index:
+            raise ChunksMissing(f"chunk {digest.hex()[:16]} was deleted before its commit: send the data again")
+    _add(record, view, into=into)
+    return record
+
+
+def _has_history(owner: Owner, tables: Tables) -> bool:
+    row = tables.job_history.rows.get(owner)
+    return row is not None and not row.is_purged
+
+
+def _is_overtaken(owner: Owner, part: Part, tables: Tables) -> bool:
+    """A delayed commit must not pass for the newest generation."""
+    in_slot = stored.partial_generations(tables.records_by_slot.find((owner, part.slot)))
+    others = (generation[0].part for generation in in_slot if stored.is_complete(generation))
+    return any(other and other.attempt == part.attempt and other.number > part.number for other in others)
+
+
+def _prune(owner: Owner, part: Part, kept: int, view: Snapshot, *, into: Tables) -> None:
+    """Keep the newest complete generations of a slot, and the partial generations that may still be completed."""
+    in_slot = stored.partial_generations(into.records_by_slot.find((owner, part.slot)))
+    complete = list(filter(stored.is_complete, in_slot))
+    for generation in complete[kept:]:
+        _drop(generation, "discarded", view, into=into)
+    partial = [generation for generation in in_slot if not stored.is_complete(generation)]
+    for position, generation in enumerate(partial):
+        other = generation[0].part
+        if position >= kept or other is None or other.attempt < part.attempt or _is_overtaken(owner, other, into):
+            _drop(generation, "discarded", view, into=into)
+    if not part.number:  # converted from the tar archives of format version 3
+        prefixes = tuple(f"{prefix}{part.slot}-" for prefix in ARCHIVE_PREFIXES)
+        archives = [record for record in view.data_records(owner) if record.name.startswith(prefixes)]
+        _drop(archives, "discarded", view, into=into)
+
+
+def sweep(command: DataSweep, view: Snapshot, *, into: Tables) -> None:
+    """Delete what the leader has chosen, unless it was used meanwhile."""
+    if command.seconds:
+        into.data_clock.put(stored.clock(view) + command.seconds)
+    for record_key in command.records:
+        record = into.data_records.rows.get(record_key)
+        if record is not None and record.index <= command.decided_index:
+            _drop([record], "discarded", view, into=into)
+    for key in command.chunks:
+        chunk = into.data_chunks.rows.get(key)
+        if chunk is not None and not chunk.references and chunk.modify_index <= command.decided_index:
+            into.data_chunks.delete(key)
+            if chunk.is_in_bucket:
+                into.data_garbage.put(chunk.name)
+    for name in command.deleted:
+        into.data_garbage.delete(name)
+
+
+# --- jobs and namespaces ---------------------------------------------------------------------------------------------
+
+
+def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -> None:
+    """Adjust the records to the changes since position `start` of the journal."""
+    if not into.data_records.rows:
+        return
+    if isinstance(command, NamespaceDelete):
+        deleted = [record for record in into.data_records.rows.values() if record.namespace in command.namespaces]
+        _drop(deleted, "discarded", view, into=into)
+    if view.index not in (into.jobs.modified, into.job_history.modified):
+        return
+    for table, key, before, after in into.journal.changes[start:]:
+        if table is into.jobs and before is None:
+            for record in view.data_records((*key, 0)):
+                _change(record, replace(record, job_index=after.create_index), view, into=into)
+        elif table is into.jobs and after is None:
+            _end_job((*key, before.create_index), view, is_purged=isinstance(command, JobDeregister), into=into)
+        elif table is into.job_history and before is not None and stored.owner_of(view, key[:2]) != key:
+            is_evicted = after is None or after.is_purged or (before.output_bytes and not after.output_bytes)
+            if is_evicted:
+                _drop(view.data_records(key), "discarded", view, into=into)
+
+
+def _end_job(owner: Owner, view: Snapshot, *, is_purged: bool, into: Tables) -> None:
+    row = into.job_history.rows.get(owner)
+    is_kept = not is_purged and row is not None and row.output_bytes > 0
+    newest = {record.key for generation in stored.newest_generations(view, owner) for record in generation}
+    may_return = overflow_of(view, owner[0], owner[1]) is not None  # this region accepted an offer, and revoked it
+    for record in view.data_records(owner):
+        if may_return and (record.is_upload or record.name.startswith("part-")):
+            _change(record, replace(record, job_index=0, clock=stored.clock(view)), view, into=into)
+        elif is_kept and (record.key in newest or record.name.startswith(OUTPUT_PREFIX)):
+            _change(record, replace(record, is_history=True), view, into=into)
+        else:
+            _drop([record], "discarded" if is_purged else "collected", view, into=into)
+
+
+def carry_over(before: Snapshot, view: Snapshot, *, into: Tables) -> None:
+    """Complete a restored state with the run data that the cluster had `before` the restore.
+
+    A job that both states have keeps its newer records. All other chunks are pinned, so the restore can be undone.
+    """
+    now = max(stored.clock(before), stored.clock(view))
+    if now:
+        into.data_clock.put(now)
+    for key, chunk in stored.chunks(before).items():
+        restored = into.data_chunks.rows.get(key)
+        if restored is None:
+            into.data_chunks.put(
+                replace(chunk, references=0, live_references=0, pin_clock=now, modify_index=view.index)
+            )
+        elif chunk.references or chunk.hold != "upload" or chunk.pin_clock is not None:  # or else it may be unsent
+            located = replace(restored, incarnation=chunk.incarnation, is_in_bucket=chunk.is_in_bucket)
+            into.data_chunks.put(replace(located, pin_clock=now, modify_index=view.index))
+    needed = {chunk.name for chunk in into.data_chunks.rows.values() if chunk.is_in_bucket}
+    for name in tuple(into.data_garbage.rows):
+        into.data_garbage.delete(name)
+    for name in sorted(before.rows(GARBAGE).keys() - needed):
+        into.data_garbage.put(name)
+    if before.cluster_id != view.cluster_id:
+        return
+    spaces = {stored.space_of(view, namespace.name) for namespace in view.namespaces()}
+    for record in stored.records(before).values():
+        if record.key in into.data_records.rows or record.space not in spaces:
+            continue
+        if stored.owner_of(view, record.owner[:2]) == record.owner:
+            _add(replace(record, is_history=record.job_id == DIRECTORY), view, into=into)
+        elif record.is_history and _has_history(record.owner, into):
+            _add(record, view, into=into)
+
+
+# --- references ------------------------------------------------------------------------------------------------------
+
+
+def _usage(namespace: str, tables: Tables) -> DataUsage:
+    return tables.data_usage.rows.get(namespace) or DataUsage(namespace=namespace)
+
+
+def _add(record: DataRecord, view: Snapshot, *, into: Tables) -> None:
+    into.data_records.put(record)
+    _count(record, 1, "collected", view, into=into)
+
+
+def _drop(records: Iterable[DataRecord], hold: Hold, view: Snapshot, *, into: Tables) -> None:
+    for record in sorted(records, key=attrgetter("key")):
+        into.data_records.delete(record.key)
+        _count(record, -1, hold, view, into=into)
+
+
+def _change(old: DataRecord, new: DataRecord, view: Snapshot, *, into: Tables) -> None:
+    _drop([old], "collected", view, into=into)
+    if new.key not in into.data_records.rows:
+        _add(new, view, into=into)
+
+
+def _count(record: DataRecord, step: int, hold: Hold, view: Snapshot, *, into: Tables) -> None:
+    """Add or remove a record's references, and the bytes that only this record needs."""
+    live_step = 0 if record.is_history else step
+    usage = _usage(record.namespace, into)
+    total = usage.total + step * len(record.content.inline)
+    live = usage.live + live_step * len(record.content.inline)
+    now = stored.clock(view)
+    for digest in record.digests:
+        old = into.data_chunks.rows[record.space, digest]
+        new = replace(
+            old,
+            references=old.references + step,
+            live_references=old.live_references + live_step,
+            hold=hold,
+            idle_clock=now,
+            modify_index=view.index,
+        )
+        into.data_chunks.put(new)
+        if not old.references or not new.references:
+            total += step * old.size
+        if not old.live_references or not new.live_references:
+            live += live_step * old.size
+    if total:
+        into.data_usage.put(replace(usage, total=total, live=live))
+    else:
+        into.data_usage.delete(record.namespace)
