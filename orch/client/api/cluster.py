@@ -270,6 +270,10 @@ def get_regions(**options: Unpack[Options]) -> Request[list[str]]:
     return Request("GET", "/v1/regions", options)
 
 
+def get_run_data_health(**options: Unpack[Options]) -> Request[objects.RunDataHealth]:
+    return Request("GET", "/v1/run-data/health", options, kind="RunDataHealth")
+
+
 def get_scaling_policies(
     *, job: str | None = None, type: str | None = None, **options: Unpack[Options]
 ) -> Request[list[objects.ScalingPolicyListStub]]:

@@ -184,6 +184,34 @@ class Forecast(TypedDict, total=False):
     Jobs: list[ForecastEntry] | None
 
 
+class RunDataServer(TypedDict, total=False):
+    """One server's copies. `lacking_bytes` are being copied from other servers."""
+
+    ID: int
+    LackingBytes: int
+    DamagedCopies: int
+    IsFull: bool
+    IsMigrating: bool
+    Error: str
+
+
+class LostRecord(TypedDict, total=False):
+    """A committed record with chunks that no store has."""
+
+    Namespace: str
+    JobID: str
+    Kind: str
+    MissingBytes: int
+
+
+class RunDataHealth(TypedDict, total=False):
+    """`losses` are up to 20 of `loss_count` committed records whose bytes are gone."""
+
+    Servers: list[RunDataServer] | None
+    Losses: list[LostRecord] | None
+    LossCount: int
+
+
 class WebhookStatus(TypedDict, total=False):
     """A webhook, with the counts of its notifications."""
 

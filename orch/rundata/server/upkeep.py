@@ -7,6 +7,7 @@ import logging
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, final
 
 from msgspec.structs import replace
@@ -55,7 +56,7 @@ class Upkeep:
     async def round(self, seconds: int) -> None:
         """Do one round, `seconds` after the last."""
         errors = []
-        for step in (lambda: self._sweep(seconds), self._tend_disk, self._tend_bucket):
+        for step in (partial(self._sweep, seconds), self._tend_disk, self._tend_bucket):
             try:
                 await step()
             except OrchError as error:
