@@ -88,7 +88,7 @@ def _document(source: Any, variables: Mapping[str, object]) -> dict[str, Any]:
     if not isinstance(source, str | Path):
         raise TypeError(f"a job is a path to a job file, a dict or an orch.Job(...), not {source!r:.60}")
     path = Path(source)
-    if path.suffix == ".py":
+    if path.suffix.lower() == ".py":
         raise BadRequest(
             f"{path} is a Python script, not a job file: run it with `orch run {path}`, or use @orch.function"
         )
@@ -103,7 +103,7 @@ def _with_own_namespace(job: Mapping[str, object], written: Mapping[str, object]
 
 
 def _warn_of(job: Mapping[str, Any]) -> None:
-    """Warn of errors in the `config` of tasks, which servers leave to the nodes to check."""
+    """Warn of errors in the `config` of tasks, before the job is submitted."""
     from orch.drivers.configs import config_warnings
 
     problems = tuple(config_warnings(job))

@@ -91,7 +91,7 @@ def _rewrite(words: Sequence[str]) -> list[str]:
     job_flags, job_arguments = _split(own, (*FLAGS, *job_run.run.flags))
     flags, arguments = _split(own, (*job_run.run.flags, *FLAGS))
     is_command = bool(after and not arguments and _is_command(after)) or "--command=true" in flags
-    if not is_command and not any(word.endswith(".py") for word in (*job_arguments, *after[:1])):
+    if not is_command and not any(_is_script(word) for word in (*job_arguments, *after[:1])):
         return [*job_flags, *(["--", *job_arguments, *after] if job_arguments or after else [])]
     if late := flags[len(_split(own, (*job_run.run.flags, *FLAGS), forwards=True)[0]) :]:
         names = ", ".join(flag[1:].partition("=")[0] for flag in late)
@@ -106,12 +106,16 @@ def _split(words: Sequence[str], known: Sequence[Flag], *, forwards: bool = Fals
     return (normal[: normal.index("--")], normal[normal.index("--") + 1 :]) if "--" in normal else (normal, [])
 
 
+def _is_script(word: str) -> bool:
+    return word.lower().endswith(".py")
+
+
 def _is_command(words: Sequence[str]) -> bool:
     """Whether the arguments after `--` are neither a script nor one job file."""
     first = words[0]
     is_file = Path(first).is_file() and not os.access(first, os.X_OK)
     is_job = first == "-" or first.endswith(_JOB_FILES) or "://" in first or is_file
-    return not first.endswith(".py") and (len(words) > 1 or not is_job)
+    return not _is_script(first) and (len(words) > 1 or not is_job)
 
 
 @command(
@@ -127,7 +131,7 @@ def run(call: Call) -> int:
     For a script or a command, the current directory is uploaded without the files that git ignores. The output is
     streamed, and the exit code is returned. Ctrl-C stops the run; with -detach the job ID is printed instead.
     """
-    is_script = call.args[0].endswith(".py") or call.on("command")
+    is_script = _is_script(call.args[0]) or call.on("command")
     wrong = [
         flag.name
         for flag in (_JOB_FLAGS if is_script else _SCRIPT_FLAGS)
