@@ -129,7 +129,7 @@ def _of_hcl(call: Call, source: bytes, where: str) -> JobFile:
 
 
 def _driver_warnings(job: Mapping[str, Any], name: str) -> Iterator[Problem]:
-    """Problems in `config` blocks. Servers do not check these, so the task would fail on its node."""
+    """Problems in `config` blocks. Servers only warn of these, so the task would fail on its node."""
     from orch.drivers.configs import config_warnings
     from orch.spec.places import located, place_of
 

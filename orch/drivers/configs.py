@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from orch.drivers.container_schema import DOCKER, PODMAN
 from orch.drivers.process_schema import EXEC, JAVA, MOCK, PYTHON, QEMU, RAW_EXEC
-from orch.drivers.schema import Field, find_unsupported, find_wrong
+from orch.drivers.schema import Field, Written, Wrong, find_unsupported, find_wrong
 from orch.model.errors import Problem
 
 CONFIGS: Final[Mapping[str, Mapping[str, Field]]] = {
@@ -30,11 +30,14 @@ def config_warnings(job: Mapping[str, Any]) -> Iterator[Problem]:
     """
     for place, group in enumerate(job.get("TaskGroups") or ()):
         for number, task in enumerate(group.get("Tasks") or ()):
-            fields = CONFIGS.get(task.get("Driver") or "")
-            if fields is None:
-                continue
             path = f"TaskGroups[{place}].Tasks[{number}].Config"
-            config = task.get("Config") or {}
-            found = [(wrong, False) for wrong in find_wrong(config, fields, is_file=True)]
-            for wrong, is_fatal in (*found, *find_unsupported(config, fields)):
+            for wrong, is_fatal in task_problems(task.get("Driver") or "", task.get("Config") or {}):
                 yield Problem(wrong.text, path=f"{path}.{wrong.key.partition('.')[0]}", is_warning=not is_fatal)
+
+
+def task_problems(driver: str, config: Written) -> Iterator[tuple[Wrong, bool]]:
+    """The problems of one `config` block, each with whether it is unsafe to ignore."""
+    if fields := CONFIGS.get(driver):
+        for wrong in find_wrong(config, fields, is_file=True):
+            yield wrong, False
+        yield from find_unsupported(config, fields)

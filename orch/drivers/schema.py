@@ -108,14 +108,16 @@ def find_wrong(
     config: Written, fields: Mapping[str, Field], where: str = "", *, is_file: bool = False
 ) -> Iterator[Wrong]:
     """Missing keys, unknown keys and values of the wrong type. In a job file, any value may still be a reference."""
-    meant = {name: difflib.get_close_matches(name, fields, 1) for name in config if name not in fields}
+    unknown = [name for name in config if name not in fields]
+    hinted = unknown[: len(fields)]  # matching is slow, and servers check blocks of any size
+    meant = {name: difflib.get_close_matches(name, fields, 1) for name in hinted}
     for name, field in fields.items():
         if field.required and config.get(name) in (None, "", ()) and [name] not in meant.values():
             message = f'"{where}{name}" is required in the task\'s config block'
             yield Wrong(where + name, message)
     for name, value in config.items():
-        if name in meant:
-            hint = f' Did you mean "{meant[name][0]}"?' if meant[name] else ""
+        if name not in fields:
+            hint = f' Did you mean "{meant[name][0]}"?' if meant.get(name) else ""
             yield Wrong(where + name, f'The driver has no setting "{where}{name}".{hint}')
         elif value is not None and not (is_file and isinstance(value, str) and "${" in value):
             yield from _check_value(where + name, value, fields[name], is_file)

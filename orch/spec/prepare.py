@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -51,15 +52,26 @@ class PreparedJob:
 
     @property
     def warnings(self) -> str:
-        if not self.warned:
-            return ""
-        count = "1 warning" if len(self.warned) == 1 else f"{len(self.warned)} warnings"
-        return f"{count}:\n\n" + "\n".join(f"* {str(one).rstrip()}" for one in self.warned)
+        return add_warnings("", [str(fault) for fault in self.warned])
 
     @property
     def problems(self) -> tuple[Problem, ...]:
         """Errors first, then warnings."""
         return problems(self.faults) + problems(self.warned, are_warnings=True)
+
+
+def add_warnings(warnings: str, messages: Sequence[str]) -> str:
+    """The `Warnings` text of a response, a count and a list, with more messages."""
+    if not messages:
+        return warnings
+    count = len(messages)
+    if heading := re.match(r"(\d+) warnings?:\n\n", warnings):
+        count += int(heading[1])
+        warnings = warnings[heading.end() :]
+    lines = [warnings] if warnings else []
+    lines += [f"* {message.rstrip()}" for message in messages]
+    noun = "warning" if count == 1 else "warnings"
+    return f"{count} {noun}:\n\n" + "\n".join(lines)
 
 
 def from_api_json(document: Any) -> tuple[dict[str, Any], tuple[Problem, ...]]:

@@ -14,6 +14,7 @@ import msgspec
 from orch.acl.acl import ACL
 from orch.acl.visible import VisibleState
 from orch.actors.server import LARGE_JOB, Server
+from orch.api.driver_checks import with_driver_warnings
 from orch.api.encoding.large import Deferred
 from orch.api.encoding.wire import full, time_or_null
 from orch.api.endpoints.job_writes import check_document, job_document, off_loop
@@ -23,7 +24,7 @@ from orch.api.server.light_files import TooHeavy, light_host
 from orch.api.server.permissions import READ_JOB, somewhere, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import ApiResponse, call
-from orch.api.server.worker_process import ParseRequest, ValidateRequest, run_in_worker, validation_response
+from orch.api.server.worker_process import ParseRequest, ValidateRequest, run_in_worker, validate_job
 from orch.api.server.worker_process import parse as parse_file
 from orch.client import objects
 from orch.model.codec import pack
@@ -36,7 +37,6 @@ from orch.options.server import JOB_DEFAULT_PRIORITY
 from orch.requests.dry_run import DryRun, prepare_run, run
 from orch.requests.jobs import accept, check_ahead
 from orch.scheduling.timing import timed_eval
-from orch.spec.prepare import prepare
 from orch.state.snapshot import Snapshot
 
 LARGE_FILE: Final = 32 << 10
@@ -85,9 +85,8 @@ async def plan(server: Server, query: Query) -> Any:
         evaluation=_without_hidden_victims(timed_eval(done.evaluation, took), server.state(), query.principal.acl),
         created=tuple(timed_eval(one, took) for one in done.created),
     )
-    describe_plan = partial(
-        _planned, done, query.principal.acl, with_diff=request.diff, warnings=prepared.warnings, now=now
-    )
+    warnings = await off_loop(query, partial(with_driver_warnings, prepared.warnings, document))
+    describe_plan = partial(_planned, done, query.principal.acl, with_diff=request.diff, warnings=warnings, now=now)
     shown = Deferred(lambda: describe_plan() | ({"Explanations": full(done.groups)} if request.explain else {}))
     index = done.existing.modify_index if done.existing else 0
     # the diff of thousands of tasks takes seconds
@@ -156,7 +155,7 @@ async def validate(server: Server, query: Query) -> Any:
     job = local_copy(server, await off_loop(query, partial(_in_readable_namespace, query, job)), is_plan=False)
     settings = server.context().job_settings(server.state())
     if len(document := await off_loop(query, partial(pack, job))) <= LARGE_JOB:
-        return validation_response(await asyncio.to_thread(prepare, job, settings))
+        return await asyncio.to_thread(validate_job, job, settings)
     return msgspec.Raw(await run_in_worker("validate", ValidateRequest(document=document, settings=settings)))
 
 

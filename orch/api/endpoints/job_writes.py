@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 
 from orch.acl.submitting import may_submit
 from orch.actors.server import Server
+from orch.api.driver_checks import with_driver_warnings
 from orch.api.encoding.bodies import Blob, Unsigned
 from orch.api.endpoints import multiregion
 from orch.api.server.if_match import if_match, if_match_param
@@ -138,9 +139,11 @@ async def register(server: Server, query: Query) -> JobRegisterResponse:
         idempotency_token=query.text("idempotency_token"),
     )
     if (across := await off_loop(query, partial(spanning, job))) is not None:
-        return await multiregion.submit(server, replace(registration, job=across))
-    multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
-    return await ask(server, registration)
+        response = await multiregion.submit(server, replace(registration, job=across))
+    else:
+        multiregion.check_not_away(server.state(), registration.namespace, registration.job_id)
+        response = await ask(server, registration)
+    return {**response, "Warnings": await off_loop(query, partial(with_driver_warnings, response["Warnings"], job))}
 
 
 async def off_loop(query: Query, work: Callable[[], T]) -> T:

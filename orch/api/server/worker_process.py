@@ -19,6 +19,7 @@ from typing import Any, Final
 import msgspec
 
 import orch
+from orch.api.driver_checks import knows_every_driver, with_driver_warnings
 from orch.lang.hcl import Diagnostic, parse_hcl
 from orch.lang.hcl.scope import Host
 from orch.model.codec import pack, unpack
@@ -111,17 +112,27 @@ def _listed(diagnostics: Iterable[Diagnostic]) -> str:
 
 
 def validation_response(checked: PreparedJob) -> dict[str, Any]:
-    """The response to a job validation."""
+    """The response to a job validation that has not checked the drivers' configurations."""
     return {
-        "DriverConfigValidated": True,
+        "DriverConfigValidated": False,
         "ValidationErrors": [str(fault) for fault in checked.faults] or None,
         "Error": checked.error,
         "Warnings": checked.warnings,
     }
 
 
+def validate_job(document: object, settings: ServerSettings) -> dict[str, Any]:
+    """Validate a job's JSON, with the `config` blocks of built-in drivers."""
+    checked = prepare(document, settings)
+    response = validation_response(checked)
+    if not checked.unreadable:
+        response["DriverConfigValidated"] = knows_every_driver(document)
+        response["Warnings"] = with_driver_warnings(checked.warnings, document)
+    return response
+
+
 def _validate(request: ValidateRequest) -> dict[str, Any]:
-    return validation_response(prepare(unpack(request.document, Any), request.settings))
+    return validate_job(unpack(request.document, Any), request.settings)
 
 
 def _forecast(data: bytes) -> Record:
