@@ -9,7 +9,7 @@ from typing import Final, final
 
 from orch.lifecycle import events
 from orch.model.backoff import Backoff
-from orch.model.errors import OrchError
+from orch.model.errors import OrchError, SystemFailure, UserError
 from orch.model.values import SECOND
 from orch.platform.jitter import JITTER
 from orch.runtime.context import SETTLING_TIME, TaskContext, TaskControl
@@ -18,6 +18,10 @@ from orch.runtime.vault.session import VaultSession
 FIRST_DELAY: Final = SECOND
 MAX_DELAY: Final = 30 * SECOND
 """Backoff between attempts while Vault is unreachable or denies the request."""
+TRUSTED_FOR: Final = SECOND // 10
+"""A token is checked again if preparing the task took longer than this."""
+SLOW_START: Final = 2 * SECOND
+"""A token is checked again if the driver took longer than this, as for an image pull."""
 CHANGED: Final = "the task has a new Vault token"
 
 
@@ -80,6 +84,7 @@ class VaultWatch:
         self._given = session.login
         """The login that the task knows of."""
         self._prepared = 0
+        self._checked = 0
         self._token = Renewal(context, "the Vault token", lambda: session.next_look, self._renew_token)
         self._leases = Renewal(context, "a Vault lease", lambda: session.next_lease, session.renew_leases)
         session.on_doubt = lambda: self._token.plan(0)
@@ -91,12 +96,21 @@ class VaultWatch:
     def prepare(self) -> None:
         """The task's next run gets the current token."""
         self._given, self._prepared = self._session.login, time.time_ns()
+        self._checked = self._prepared
         self._token.plan()
         self._leases.plan()
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the token was replaced or has expired, or a secret has become due, since `prepare`."""
+        """Whether the token was revoked, was replaced or has expired, or a secret has become due, since `prepare`."""
+        if time.time_ns() - self._checked > TRUSTED_FOR:
+            try:
+                self._session.keep_up()
+            except UserError:
+                return True  # the next login reports the denial
+            except SystemFailure:
+                pass  # tasks keep their token while Vault is unreachable
+            self._checked = time.time_ns()
         login, now = self._session.login, time.time_ns()
         ends = (login.until, *(found.due for found in login.found.values()))
         return login.token != self._given.token or any(self._prepared < end <= now for end in ends)
@@ -106,7 +120,7 @@ class VaultWatch:
         self._control = control
         if is_restored:
             self._token.plan(0)
-        elif self._given.token != self._session.login.token:
+        elif self._given.token != self._session.login.token or time.time_ns() - self._checked > SLOW_START:
             self._token.plan(SETTLING_TIME)
 
     def stop(self) -> None:

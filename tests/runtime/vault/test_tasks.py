@@ -432,6 +432,17 @@ def test_a_token_that_is_revoked_before_the_start_is_replaced(place: Place) -> N
     wait_until(lambda: place.token(second) is None, "the token to be revoked")
 
 
+def test_a_token_that_is_revoked_during_a_wait_for_other_data_is_replaced(place: Place) -> None:
+    data = '{{ with nomadVar "nomad/jobs/patient" }}{{ .word }}{{ end }}'
+    alloc = place.run("patient", "echo $VAULT_TOKEN >> local/token; exec sleep 600", template=data)
+    first = place.wait(alloc, "secrets/vault_token", str.strip)
+    wait_until(lambda: "nomad/jobs/patient" in place.events(alloc), "the template to wait")
+    place.vault.call("PUT", "auth/token/revoke", {"token": first})
+    place.client.put("/v1/var/nomad/jobs/patient", {"Items": {"word": "late"}})
+    assert place.token(place.wait(alloc, "local/token", str.strip).strip()) is not None
+    place.stop("patient")
+
+
 def test_pki_certificates_are_issued(place: Place) -> None:
     place.vault.call("POST", "sys/mounts/pki", {"type": "pki"})
     place.vault.call("POST", "pki/root/generate/internal", {"common_name": "root.example.org", "ttl": "1h"})
