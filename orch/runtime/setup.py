@@ -31,6 +31,7 @@ from orch.runtime.task_hooks.devices import DeviceHook
 from orch.runtime.task_hooks.directory import DirectoryHook
 from orch.runtime.task_hooks.dispatch import DispatchHook
 from orch.runtime.task_hooks.identity import IdentityHook
+from orch.runtime.task_hooks.own_services import OwnServicesHook
 from orch.runtime.task_hooks.run_data import RunDataHook
 from orch.runtime.task_hooks.secrets import SecretsHook
 from orch.runtime.task_hooks.templates import TemplatesHook
@@ -51,6 +52,7 @@ TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     SecretsHook,
     ArtifactsHook,
     RunDataHook,
+    OwnServicesHook,
     TemplatesHook,
     VolumeMountHook,
 )

@@ -64,6 +64,7 @@ class TaskCoordinator:
         def fail(problem: BaseException) -> None:
             self._shared.workers.submit(self.state.fail, name, events.killing_failed_task(str(problem)))
 
+        self._services.task_launched(name)
         self.state.step(lambda machine, now: machine.task_started(name, now), if_not_stored=fail)
         self._services.task_started(name)
 

@@ -25,6 +25,7 @@ from orch.runtime.alloc_state import AllocState
 from orch.runtime.context import SetupFailed
 from orch.runtime.setup import TaskSetup, problem_list
 from orch.runtime.task_hooks.base import TaskHook, Watch
+from orch.runtime.task_hooks.own_services import awaits_services
 from orch.runtime.workers import guarded
 
 log: Final = logging.getLogger("orch.runtime")
@@ -97,7 +98,7 @@ class TaskRunner:
         """
         self._context.cancellation = threading.Event()
         waits = self.task.templates or self.task.artifacts or self.task.vault or self.task.secrets or self.task.kind
-        is_quick = not waits and self.starts_quickly
+        is_quick = not waits and self.starts_quickly and not awaits_services(self.task, self._context.alloc.group)
         if is_starter and is_quick:
             self._start()
         else:

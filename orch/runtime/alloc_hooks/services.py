@@ -42,6 +42,8 @@ class ServicesHook(AllocHook):
         self._services = AllocServices(context.alloc, context.shared, hooks)
         self._lock = threading.RLock()
         self._owners: set[str] = set()
+        self._launched: set[str] = set()
+        """The tasks between `task_launched` and `task_started`."""
 
     @property
     def results(self) -> Mapping[str, CheckResult]:
@@ -66,13 +68,23 @@ class ServicesHook(AllocHook):
                     self._services.assume(self.context.alloc, name, self._filled(name, DriverNetwork()))
 
     def task_starting(self) -> None:
-        """A restart with the group's `shutdown_delay` has deregistered the group's services."""
-        if self.context.group.shutdown_delay and "" not in self._owners:
+        """Register the services that a starting task may look up: those of the group and of earlier tasks."""
+        if self.context.group.shutdown_delay and "" not in self._owners:  # a restart has deregistered them
             self.refresh()
+        with self._lock:
+            for task in self._launched:
+                self.register(task)
+
+    def task_launched(self, task: str) -> None:
+        """The task is about to count as running, which may start the next lifecycle stage."""
+        with self._lock:
+            self._launched.add(task)
 
     def task_started(self, task: str) -> None:
         """Register the task's services, and start the grace period of `check_restart`."""
-        self.register(task)
+        with self._lock:
+            self._launched.discard(task)
+            self.register(task)
         self._services.task_started(task)
 
     def register(self, owner: str) -> None:

@@ -57,7 +57,9 @@ class AllocConsul:
         with self._lock:
             self._orders[task] = execute
         if any(one.identity is not None for one in mine):
-            self._shared.workers.submit(execute)  # the Consul login may be slow
+            login = self._shared.workers.submit(execute)  # the Consul login may be slow
+            for cluster in self._shared.consuls.values():
+                cluster.upkeep.expect(self._alloc_id, login)
         else:
             execute()
 

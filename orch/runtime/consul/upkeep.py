@@ -6,6 +6,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from concurrent.futures import Future, wait
 from contextlib import suppress
 from typing import Final, Protocol, cast, final
 
@@ -66,6 +67,8 @@ class Upkeep:
         self._rows = store.read(self._kind, Registration)
         self._rejections: dict[str, str] = {}
         self._heard: Checks = {}
+        self._synced: Mapping[str, Registration] = {}
+        self._logins: dict[Future[None], str] = {}
         self._spent: list[str] = []
         self._rejected_tokens: set[str] = set()
         self._listeners: dict[str, Listener] = {}
@@ -122,6 +125,22 @@ class Upkeep:
             return
         with self._condition:
             self._change(self._leaving(lambda one: one.alloc_id == alloc_id and task in (None, one.task)))
+
+    def expect(self, alloc_id: str, login: Future[None]) -> None:
+        """The allocation will have more services once this login is done."""
+        self._logins[login] = alloc_id
+        login.add_done_callback(self._logins.pop)
+
+    def wait_until_registered(self, alloc_id: str, deadline: float) -> None:
+        """Wait for the allocation's pending registrations until a monotonic time, unless Consul is unreachable."""
+
+        def is_done() -> bool:
+            own = (row for row in self._rows.values() if row.alloc_id == alloc_id)
+            return self._is_failing or all(self._synced.get(row.id) is row for row in own)
+
+        wait([login for login, owner in self._logins.copy().items() if owner == alloc_id], deadline - time.monotonic())
+        with self._condition:
+            self._condition.wait_for(is_done, deadline - time.monotonic())
 
     def wait_until_left(self, alloc_id: str) -> None:
         """Wait briefly for the allocation's pending deregistrations, unless Consul is unreachable."""
@@ -214,6 +233,9 @@ class Upkeep:
             checks: Checks = self.consul.read("agent/checks").value or {}
             for row in rows.values():
                 self._put_right(row, services.get(row.id), checks)
+            with self._condition:
+                self._synced = rows
+                self._condition.notify_all()
             for listener in list(self._listeners.values()):
                 listener.heard(checks)
             stay = {row.id for row in rows.values() if not row.is_leaving}

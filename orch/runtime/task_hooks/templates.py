@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import threading
-from typing import Final, final
+from typing import final
 
 from orch.lifecycle import events
 from orch.options.drivers import DENIED_FUNCTIONS
 from orch.runtime.context import SetupFailed, TaskControl, owner_of
 from orch.runtime.health.services import stands_in
-from orch.runtime.prepare_lock import give_way
 from orch.runtime.task_hooks.base import TaskHook, Watch
 from orch.runtime.templates.data import Sources
 from orch.runtime.templates.manager import TaskTemplates
 from orch.runtime.templates.render import TemplateFailed
 from orch.runtime.templates.watch import TemplateWatch
 from orch.runtime.vault.secrets import VaultSecrets
-
-REGISTRATION_TIMEOUT: Final = 5.0
-"""Seconds that the first rendering waits until the servers have the services of the group."""
 
 
 @final
@@ -32,11 +27,6 @@ class TemplatesHook(TaskHook):
         context = self.context
         if not context.task.templates:
             return
-        if context.alloc.group.services and not context.has_run:  # a template may list them
-            is_sent = threading.Event()
-            context.shared.send(is_sent.set)
-            give_way()
-            is_sent.wait(REGISTRATION_TIMEOUT)
         policy = context.task.restart_policy or context.alloc.group.restart_policy
         rewrite = not context.has_run or (policy is not None and policy.render_templates)
         try:

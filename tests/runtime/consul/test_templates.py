@@ -151,3 +151,15 @@ def test_a_busy_key_is_read_at_a_limited_rate_from_any_server(agent: TestConsul)
         asker.close()
     assert len(consul.reads) <= (consul.reads[-1][0] - began) / MIN_INTERVAL + 1
     assert all("stale" in query for _, query in consul.reads)
+
+
+def test_a_poststart_task_sees_the_main_tasks_service(agent: TestConsul, tmp_path: Path) -> None:
+    main = {"script": "exec sleep 600", "Services": [{"Name": "own-db", "Provider": "consul"}]}
+    template = {"EmbeddedTmpl": '{{ len (service "own-db") }}', "DestPath": "local/n", "ChangeMode": "noop"}
+    after = {"Name": "after", "script": "cat local/n", "Lifecycle": {"Hook": "poststart"}, "Templates": [template]}
+    node = TestNode(tmp_path, options={"consul.address": f"127.0.0.1:{agent.port}"})
+    try:
+        alloc = node.submit(job(main, after))
+        assert wait_until(lambda: node.log(alloc, "after")) == "1"
+    finally:
+        node.close()
