@@ -20,6 +20,8 @@ from orch.runtime.fs.confined import Confined
 from orch.runtime.fs.volume_plugins import HostVolumeRequest, VolumePlugins
 
 PLUGIN: Final = "mkdir"
+PARAMETERS: Final = ("mode", "uid", "gid")
+MAX_ID: Final = 2**32 - 1
 
 
 @final
@@ -78,11 +80,17 @@ class HostVolumes:
             raise
 
     def _make_directory(self, request: HostVolumeRequest) -> str:
+        earlier = self._made[request.id].parameters if request.id in self._made else {}
+        for name in request.parameters:
+            if name not in PARAMETERS and name not in earlier:  # a stored volume can still be updated
+                raise UserError(f'the plugin {PLUGIN} has no parameter "{name}"; it has {", ".join(PARAMETERS)}')
         try:
             mode = int(request.parameters.get("mode", "0700"), 8)
             owner = int(request.parameters.get("uid", "-1")), int(request.parameters.get("gid", "-1"))
         except ValueError as error:
             raise UserError(f"mode must be octal, uid and gid must be numbers: {error}") from error
+        if not 0 <= mode <= 0o7777 or not all(-1 <= number <= MAX_ID for number in owner):
+            raise UserError(f"mode must be from 0 to 7777, and uid and gid from 0 to {MAX_ID}")
         path = self._directory / request.id
         try:
             path.mkdir(parents=True, exist_ok=True)
