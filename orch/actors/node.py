@@ -46,7 +46,7 @@ from orch.runtime.workers import containing, fault
 log: Final = logging.getLogger("orch.node")
 
 WAIT_MS: Final = 30_000
-"""How long a poll blocks; at most half of the heartbeat TTL."""
+"""How long a poll blocks; at most half of the heartbeat TTL, and less with `stop_on_client_after`."""
 RESPONSE_GRACE: Final = 3.0
 """Seconds that a response may be late before another server is tried. It doubles after each timeout."""
 RETRY_SECONDS: Final = 0.2
@@ -333,7 +333,7 @@ class NodeAgent:
         A dead or hung server does not respond at all, so the timeout leaves time to reach another server within the
         heartbeat TTL.
         """
-        wait_ms = min(WAIT_MS, self._ttl_ms // 2)
+        wait_ms = self.client.poll_wait_ms(min(WAIT_MS, self._ttl_ms // 2))
         request = PollNode(
             node_id=self.client.node_id,
             secret_id=self.client.secret_id,
@@ -353,6 +353,7 @@ class NodeAgent:
         work = unpack(response, NodeWork)
         self._ttl_ms, self._grace = work.ttl_ms, RESPONSE_GRACE
         self._has_polled = True
+        self.client.heard_from_servers()
         if work.allocs is not None:
             self._is_rewinding |= work.is_restored or (not self._index and self._has_undone_stop(work.allocs))
             allocs = await asyncio.to_thread(self.client.rewind, work.allocs) if self._is_rewinding else work.allocs
@@ -363,8 +364,6 @@ class NodeAgent:
             if self._is_rewinding:
                 await self._report(self.client.reports(), after_restore=True)
             self._index, self._is_rewinding = work.allocs.index, False
-        else:
-            self.client.heard_from_servers()
 
     def _has_undone_stop(self, wanted: NodeAllocs) -> bool:
         """Whether the servers want an allocation that they had stopped: they restored a snapshot while no agent ran."""

@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from orch.actors.server_options import check_server_options, is_tls_on
 from orch.agent.address_templates import resolve_address
-from orch.agent.host_networks import addresses_of
 from orch.agent.options import check_options
 from orch.agent.settings import ClusterSettings
 from orch.model.errors import UserError
 from orch.options.node import NETWORK_INTERFACE
 from orch.options.server import KEYRING_FILE
 from orch.platform import WINDOWS
+from orch.runtime.networking.host_networks import addresses_of
 
 MAX_PORT: Final = 65_535
 RELEASE_SECONDS: Final = 3.0

@@ -11,7 +11,6 @@ from orch.actors.node import NodeAgent
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.transport import Peers, RayPeers
 from orch.agent.caches import TaskCaches
-from orch.agent.host_networks import addresses_of
 from orch.agent.ledger.attach import attach_ledger
 from orch.agent.ledger.ray_driver import driver_environment
 from orch.agent.options import limits
@@ -46,7 +45,6 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
         network_interface=settings.network_interface,
         host_volumes=settings.host_volumes,
         host_networks=settings.host_networks,
-        host_network_addresses=addresses_of(settings.host_networks),
         options=settings.options,
         private_paths=(*settings.private_paths, *named_by(settings.options), *of_this_host()),
     )

@@ -18,12 +18,11 @@ import psutil
 from orch.devices.pci_kinds import read
 from orch.interfaces import Host
 from orch.model.cpuset import parse_cores
-from orch.model.node import Core, CPUTopology, NodeCPU, NodeNetwork, NodeNetworkAddress, Processors
+from orch.model.node import DEFAULT_SPEED_MBITS, Core, CPUTopology, NodeCPU, NodeNetwork, NodeNetworkAddress, Processors
 from orch.model.resources import AllocatedNetwork
 from orch.model.sizes import MIB as MIB
 from orch.platform import LINUX, host, processes
 
-DEFAULT_SPEED_MBITS: Final = 1000
 """Assumed for interfaces that do not report their speed."""
 DEFAULT_MHZ: Final = 1000
 HELD_CLASSES: Final = ("0x02", "0x03", "0x0b", "0x12")

@@ -21,7 +21,7 @@ from docker.tls import TLSConfig
 from docker.utils import version_gte
 
 from orch.drivers.container_api import CreateRequest, HostConfig
-from orch.drivers.container_mounts import pin_read_only_binds, pin_sources
+from orch.drivers.container_mounts import ignored_options, pin_read_only_binds, pin_sources
 from orch.drivers.container_network import driver_network, ignored_keys, with_own_files
 from orch.drivers.container_options import READABLE_LOGS, ContainerPolicy, container_request
 from orch.drivers.container_schema import DOCKER, ContainerConfig
@@ -192,7 +192,7 @@ class ContainerDriver(WatchedDriver):
         config = config_of(task, ContainerConfig)
         cpuset, image, name = self._cores.cpuset(reserved), image_name(config), f"{task.task_name}-{task.alloc_id}"
         request = self._request(task, cpuset)
-        for message in ignored_keys(task):
+        for message in (*ignored_keys(task), *ignored_options(task)):
             tell(message)
         state = {"image": image} | ({} if config.get("cpuset_cpus") else {"cores": list(reserved)})
         unstarted = TaskHandle(driver=self.name, id=task.id, state={**state, "container": name})

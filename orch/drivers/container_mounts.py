@@ -46,10 +46,11 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, obj
     blocks = [_mount(block, task, policy) for block in (*config.get("mount", ()), *config.get("mounts", ()))]
     taken = {posixpath.normpath(path) for path in (*(_fields(b)[1] for b in binds), *(b["Target"] for b in blocks))}
     network = task.network
+    root_access = "ro" if config.get("readonly_rootfs") else ""
     for source, target, access in (
         (f"{task.alloc_dir}/logs", LOGS, ""),  # a mount point cannot be renamed
-        (network.hosts_file, "/etc/hosts", ""),
-        (network.resolv_file, "/etc/resolv.conf", ""),
+        (network.hosts_file, "/etc/hosts", root_access),
+        (network.resolv_file, "/etc/resolv.conf", "ro" if network.dns else root_access),
     ):
         if source and (target not in taken or target == LOGS):
             binds.append(_bind(source, target, access, label))
@@ -105,7 +106,7 @@ def _mount(mount: MountConfig, task: TaskConfig, policy: ContainerPolicy) -> Dae
     made: DaemonMount = {"Type": kind, "Target": target, "ReadOnly": mount.get("readonly", False)}
     if kind == "tmpfs":
         tmpfs = mount.get("tmpfs_options", {})
-        return made | {"TmpfsOptions": {"SizeBytes": tmpfs.get("size", 0), "Mode": tmpfs.get("mode") or 0o777}}
+        return made | {"TmpfsOptions": {"SizeBytes": tmpfs.get("size", 0), "Mode": tmpfs.get("mode") or 0o1777}}
     if kind == "bind":
         if not source:
             raise DriverError(f'the mount at "{target}" is of type bind, and needs a source')
@@ -124,6 +125,16 @@ def _mount(mount: MountConfig, task: TaskConfig, policy: ContainerPolicy) -> Dae
             "DriverConfig": {"Name": driver.get("name", ""), "Options": driver.get("options", {})},
         }
     return made | {"Source": source}
+
+
+def ignored_options(task: TaskConfig) -> Iterator[str]:
+    """Task event messages for the options of a `mount` block that belong to another type of mount."""
+    config = config_of(task, ContainerConfig)
+    for mount in (*config.get("mount", ()), *config.get("mounts", ())):
+        kind = mount.get("type") or "volume"
+        for key, value in mount.items():
+            if value and key.endswith("_options") and key != f"{kind}_options":
+                yield f'{key} has no effect on the {kind} mount at "{mount["target"]}"'
 
 
 def pin_sources(host_config: HostConfig, task: TaskConfig, directory: Path) -> HostConfig:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +14,7 @@ from orch.drivers.container_options import joins_sandbox, port_map
 from orch.drivers.container_schema import ContainerConfig
 from orch.drivers.schema import config_of
 from orch.interfaces import DriverNetwork, TaskConfig
+from orch.model.errors import DriverError
 from orch.runtime.networking.resolv import Resolver
 
 DEFAULT_NETWORKS: Final = ("bridge", "podman", "nat")
@@ -23,7 +25,7 @@ def with_own_files(task: TaskConfig) -> TaskConfig:
     """Give the task its own copies of the allocation's `hosts` and `resolv.conf`, where its keys add to them."""
     config, network = config_of(task, ContainerConfig), task.network
     if network.hosts_file and config.get("extra_hosts"):
-        lines = [" ".join(reversed(entry.split(":", 1))) for entry in config["extra_hosts"]]
+        lines = [_hosts_line(entry, network.gateway) for entry in config["extra_hosts"]]
         own = Path(f"{network.hosts_file}.{task.task_name}")
         own.write_text("\n".join([Path(network.hosts_file).read_text().rstrip(), *lines, ""]))
         own.chmod(0o644)
@@ -37,6 +39,21 @@ def with_own_files(task: TaskConfig) -> TaskConfig:
         own.chmod(0o644)
         network = replace(network, resolv_file=str(own))
     return replace(task, network=network)
+
+
+def _hosts_line(entry: str, gateway: str) -> str:
+    """An entry of `extra_hosts` as a line of the hosts file. Raises: DriverError."""
+    name, separator, address = entry.partition("=" if "=" in entry else ":")
+    if not separator:  # already in the file's own form
+        address, _, name = entry.partition(" ")
+    if address == "host-gateway":
+        if not gateway:
+            raise DriverError(f'extra_hosts: "{entry}" needs the network mode bridge or host; write an IP address')
+        address = gateway
+    try:
+        return f"{ip_address(address.strip('[] '))} {name}"
+    except ValueError:
+        raise DriverError(f'extra_hosts: "{entry}" has no IP address; write name:address') from None
 
 
 def ignored_keys(task: TaskConfig) -> Iterator[str]:

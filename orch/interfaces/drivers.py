@@ -68,6 +68,8 @@ class NetworkSpec(Value):
     address: str = ""
     """The allocation's address in its own network."""
     dns: DNSConfig | None = None
+    gateway: str = ""
+    """The host's address in a bridge network."""
 
 
 class TaskConfig(Value, kw_only=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from orch.lifecycle.restart import WITHIN_POLICY, ExitResult
-from orch.model.alloc import TaskEvent
+from orch.model.alloc import NETWORK_FAILURE, TaskEvent
 from orch.spec.durations import format_duration
 
 MAX_EVENTS: Final = 10
@@ -179,6 +179,11 @@ def killing(timeout: int, *, reason: str = "") -> TaskEvent:
 def killing_failed_task(reason: str) -> TaskEvent:
     """The task is failed without a restart."""
     return TaskEvent(type="Killing", fails_task=True, display_message=reason, details={"fails_task": "true"})
+
+
+def network_failure(text: str) -> TaskEvent:
+    """A change of the host has made the allocation unreachable, which fails the task."""
+    return TaskEvent(type=NETWORK_FAILURE, fails_task=True, display_message=text, details={"fails_task": "true"})
 
 
 def device_failure(problem: str) -> TaskEvent:

@@ -31,6 +31,8 @@ TASK_RUNNING: Final = "running"
 TASK_DEAD: Final = "dead"
 
 _SERVER_TERMINAL: Final = frozenset({STOP, EVICT})
+NETWORK_FAILURE: Final = "Network Failure"
+"""The type of the task event for an allocation that a change of its host has made unreachable."""
 
 
 class TaskEvent(Record):

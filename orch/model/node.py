@@ -28,6 +28,7 @@ UNIDENTIFIED: Final = "unidentified-"
 MIN_DYNAMIC_PORT: Final = 20000
 MAX_DYNAMIC_PORT: Final = 32000
 
+DEFAULT_SPEED_MBITS: Final = 1000
 AGENT_ATTRIBUTE: Final = "unique.orch.agent"
 """Node attribute with the name of the node's agent actor."""
 PARKED_ATTRIBUTE: Final = "unique.orch.parked"

@@ -69,6 +69,7 @@ class AllocRunner:
         )
         self.control = AllocControl(alloc.id, self.state, runners)
         self._hooks = HookChain(setup, self.control)
+        self.network = self._hooks.network
         self.recovery = AllocRecovery(context, self.state, self._hooks, runners)
         coordinator: TaskCoordinator = TaskCoordinator(context, self.state, self._hooks, runners, self._finish)
         self.coordinator = coordinator
@@ -143,6 +144,11 @@ class AllocRunner:
 
         self.state.step(stop)
         self.recovery.confirm()
+
+    def refresh_services(self) -> None:
+        """The node's address has changed, which services without a port of their own advertise."""
+        if self._hooks.is_set_up:
+            self._hooks.services.refresh()
 
     def _finish(self) -> None:
         for task in self._runners.values():

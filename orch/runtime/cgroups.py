@@ -140,7 +140,7 @@ def create(name: str, max_processes: int = 0, root: Path = ROOT, limits: Limits 
     Raises: OSError if a controller that has worked before fails.
     """
     available = controllers(root)
-    groups = []
+    groups: list[str] = []
     for tree, files in _settings(root, max_processes, limits).items():
         if tree and tree not in available:
             continue

@@ -35,6 +35,7 @@ from orch.runtime.fs.follow import Piece, check_log_request, follow_logs
 from orch.runtime.fs.gc import Collector
 from orch.runtime.fs.host_volumes import HostVolumes
 from orch.runtime.host_watch import PERIOD, HostWatch
+from orch.runtime.network_watch import NETWORK_PERIOD, NetworkWatch
 from orch.runtime.networking.network import Networks
 from orch.runtime.node_identity import node_identity
 from orch.runtime.node_meta import NodeMeta
@@ -135,6 +136,7 @@ class Client:
         self.counters = self._shared.counters
         self._collector = Collector(self._shared, self.runners, self._destroy, self._removers)
         self._disconnect = DisconnectWatch(self._shared.timers)
+        self.poll_wait_ms = self._disconnect.poll_wait_ms
         self._disk_watch = DiskWatch(self._shared, self.runners)
 
     def _share(
@@ -186,6 +188,8 @@ class Client:
         """Call `changed` (in a thread) whenever the host differs from the last `fingerprint`."""
         self.storage.on_change = changed
         HostWatch(self._shared, DeviceWatch(self.runners), self.volumes, changed, period)
+        networks = NetworkWatch(self._shared, self.runners, self._measure, changed)
+        repeat(self._shared, "host/networks", min(int(period * 1e9), NETWORK_PERIOD), networks.check)
 
         def poll_remote() -> None:
             if self._poll_remote():
@@ -226,6 +230,7 @@ class Client:
 
         Raises: RuntimeError, after all other work, if an update failed; the caller then repeats the list.
         """
+        self.heard_from_servers()  # first, or the wait for this list would count against its allocations
         jobs = {(job.namespace, job.id, job.version): job for job in wanted.jobs}
         removed = set(wanted.removed)
         if wanted.full:
@@ -247,7 +252,6 @@ class Client:
                     failed += 1
                 else:
                     self._reporter.send(cannot_run(alloc, error))
-        self.heard_from_servers()
         self._is_complete = self._is_complete or wanted.full
         if self._is_complete and time.monotonic() >= self._next_search:
             self._next_search = time.monotonic() + ORPHAN_PERIOD

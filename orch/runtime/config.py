@@ -9,7 +9,7 @@ from pathlib import Path
 
 from orch.interfaces import Device, Driver, NodeStore, Servers
 from orch.model.job import Task
-from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT, HostNetwork, Node, NodeNetwork
+from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT, HostNetwork, Node
 from orch.model.volume import ClientHostVolume
 from orch.options.node import MAX_KILL_TIMEOUT
 from orch.runtime.consul.queries import Queries
@@ -39,8 +39,6 @@ class ClientConfig:
     advertise_address: str = ""
     host_volumes: tuple[ClientHostVolume, ...] = ()
     host_networks: tuple[HostNetwork, ...] = ()
-    host_network_addresses: tuple[NodeNetwork, ...] = ()
-    """The addresses of this host that `host_networks` select."""
     reserved_cpu: int = 0
     reserved_memory_mb: int = 0
     reserved_disk_mb: int = 0

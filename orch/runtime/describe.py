@@ -23,6 +23,7 @@ from orch.model.node import (
     NodeCPU,
     NodeDisk,
     NodeMemory,
+    NodeNetwork,
     NodeReserved,
     NodeResources,
     ReservedNetworks,
@@ -33,6 +34,7 @@ from orch.runtime.config import ClientConfig, Shared
 from orch.runtime.consul.mesh import mesh_attributes
 from orch.runtime.health.services import CONSUL_ATTRIBUTES, stands_in
 from orch.runtime.host_cores import host_cores
+from orch.runtime.networking.host_networks import addresses_of
 from orch.runtime.networking.network import network_facts
 from orch.runtime.task_secrets import ATTRIBUTES as SECRETS
 
@@ -55,7 +57,6 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
         attributes |= mesh_attributes(consul.upkeep.attributes(), config.options)
     for info in drivers.values():
         attributes |= info.attributes if info.detected else {}
-    default_networks = () if any(one.name == "default" for one in config.host_networks) else host.node_networks
     starts_ineligible = STARTS_INELIGIBLE.of(config.options)
     return Node(
         id=node_id,
@@ -78,7 +79,7 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
             memory=NodeMemory(memory_mb=config.memory_total_mb or host.memory_mb),
             disk=NodeDisk(disk_mb=host.disk_mb),
             networks=(*host.networks, *more_networks),
-            node_networks=(*default_networks, *config.host_network_addresses),
+            node_networks=node_networks(config, host),
             devices=devices,
             min_dynamic_port=config.min_dynamic_port,
             max_dynamic_port=config.max_dynamic_port,
@@ -94,6 +95,12 @@ def describe_node(shared: Shared, node_id: str, secret_id: str, host: Host, meta
         status=INITIALIZING,
         scheduling_eligibility=INELIGIBLE if starts_ineligible else ELIGIBLE,
     )
+
+
+def node_networks(config: ClientConfig, host: Host) -> tuple[NodeNetwork, ...]:
+    """The current addresses of the default network and of each `host_network`."""
+    has_own_default = any(network.name == "default" for network in config.host_networks)
+    return (*(() if has_own_default else host.node_networks), *addresses_of(config.host_networks))
 
 
 def _reserved_cpu(config: ClientConfig, cpu: NodeCPU) -> NodeCPU:

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator, Sequence
 from msgspec.structs import replace
 
 from orch.model import evaluation as words
-from orch.model.alloc import COMPLETE, FAILED, UNKNOWN, Allocation, AllocDeploymentStatus
+from orch.model.alloc import COMPLETE, FAILED, NETWORK_FAILURE, UNKNOWN, Allocation, AllocDeploymentStatus
 from orch.model.command import AllocClientUpdate
 from orch.model.errors import Conflict, NotFound
 from orch.model.evaluation import Evaluation
 from orch.model.holds import array_limit
-from orch.model.job import SERVICE, Job
+from orch.model.job import SERVICE, SYSTEM, Job
 from orch.model.node import DISCONNECTED, DOWN
 from orch.state.snapshot import Snapshot
 from orch.watch.rollout import has_attempt_left
@@ -93,6 +93,10 @@ def _health(update: Allocation, stored: Allocation) -> AllocDeploymentStatus | N
     return update.deployment_status if update.deployment_id == stored.deployment_id else None
 
 
+def _lost_its_network(alloc: Allocation) -> bool:
+    return any(event.type == NETWORK_FAILURE for state in alloc.task_states.values() for event in state.events)
+
+
 def merge(updates: Sequence[AllocClientUpdate]) -> tuple[AllocClientUpdate, ...]:
     """Merge the nodes' allocation updates into one command with one evaluation per job; empty without updates."""
     if len(updates) <= 1:
@@ -126,6 +130,8 @@ def _evaluation(
             trigger = words.ALLOC_FAILURE
     if stored.client_status == UNKNOWN:
         trigger = words.RECONNECT
+    elif job is not None and job.type == SYSTEM and _lost_its_network(update):  # no reschedule policy replaces it
+        trigger = words.NODE_UPDATE
     if trigger:
         yield _make(stored, job, trigger, now, ids)
 

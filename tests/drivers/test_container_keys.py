@@ -73,7 +73,8 @@ OWN: Final[dict[str, dict[str, tuple[dict[str, Any], str, str]]]] = {
         "group_add": ({"group_add": ["1234"]}, "id -G | tr ' ' '\\n' | grep 1234", "1234"),
         "pid_mode": ({"pid_mode": "host"}, "test $$ -gt 1 && echo shared", "shared"),
         "mount": (
-            {"mount": [{"type": "tmpfs", "target": "/scratch"}]}, "awk '/scratch/ {print $1}' /proc/mounts", "tmpfs"
+            {"mount": [{"type": "tmpfs", "target": "/scratch"}]},
+            "echo $(stat -fc %T /scratch):$(stat -c %a /scratch)", "tmpfs:1777"
         ),
         "devices": ({"devices": [{"host_path": "/dev/null", "container_path": "/dev/nothing"}]}, NULL, "there"),
     },

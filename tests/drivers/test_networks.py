@@ -11,8 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from orch.drivers.container_mounts import container_mounts, ignored_options
 from orch.drivers.container_network import ignored_keys, with_own_files
+from orch.drivers.container_policy import ContainerPolicy
 from orch.interfaces import LogFiles, NetworkSpec, TaskConfig
+from orch.model.errors import DriverError
+from orch.model.resources import DNSConfig
 from orch.runtime.networking.resolv import Resolver, host_resolver
 from tests.support.node import TestNode, job
 
@@ -38,6 +42,39 @@ def test_a_containers_dns_keys_apply_in_the_groups_network(tmp_path: Path) -> No
     )  # fmt: skip
     assert Path(with_own_files(task).network.resolv_file).read_text() == "nameserver 192.0.2.9\nsearch lan\n"
     assert ["hostname has no effect" in message for message in ignored_keys(task)] == [True]
+
+
+def container(config: dict[str, object], network: NetworkSpec) -> TaskConfig:
+    logs = LogFiles(folder="", name="")
+    return TaskConfig(id="a.t", alloc_id="a", task_name="t", alloc_dir="/a", logs=logs, config=config, network=network)
+
+
+def test_each_extra_host_becomes_an_address_or_an_error(tmp_path: Path) -> None:
+    hosts = tmp_path / "hosts"
+    hosts.write_text("127.0.0.1 localhost\n")
+    entries = ["a:host-gateway", "b=192.0.2.2", "c:[fd00::3]", "d:fd00::4"]
+    task = with_own_files(container({"extra_hosts": entries}, NetworkSpec(hosts_file=str(hosts), gateway="192.0.2.1")))
+    lines = Path(task.network.hosts_file).read_text().splitlines()
+    assert lines[1:] == ["192.0.2.1 a", "192.0.2.2 b", "fd00::3 c", "fd00::4 d"]
+    for entry in ("a:host-gateway", "a:b", "a"):
+        with pytest.raises(DriverError, match=f'extra_hosts: "{entry}"'):
+            with_own_files(container({"extra_hosts": [entry]}, NetworkSpec(hosts_file=str(hosts))))
+
+
+def test_a_dns_block_and_a_read_only_root_protect_the_name_files() -> None:
+    for config, dns, expected in (
+        ({}, None, []),
+        ({}, DNSConfig(servers=("127.0.0.1",)), ["/r:/etc/resolv.conf:ro"]),
+        ({"readonly_rootfs": True}, None, ["/h:/etc/hosts:ro", "/r:/etc/resolv.conf:ro"]),
+    ):
+        task = container(config, NetworkSpec(hosts_file="/h", resolv_file="/r", dns=dns))
+        binds = container_mounts(task, ContainerPolicy.of({}, "docker"))["Binds"]
+        assert [bind for bind in binds if bind.endswith(":ro")] == expected
+
+
+def test_options_of_another_mount_type_are_reported() -> None:
+    task = container({"mount": [{"target": "/t", "tmpfs_options": {"size": 1}}]}, NetworkSpec())
+    assert list(ignored_options(task)) == ['tmpfs_options has no effect on the volume mount at "/t"']
 
 
 @pytest.mark.slow

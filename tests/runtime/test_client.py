@@ -142,10 +142,10 @@ def test_a_replacement_waits_for_its_predecessor_and_takes_over_its_sticky_disk(
 
 
 def test_stop_on_client_after_stops_an_allocation_without_server_contact(node: TestNode, monkeypatch) -> None:
-    now = time.monotonic_ns()  # stands still, since a busy machine may need more than 300 ms to start a task
+    now = time.monotonic_ns()  # stands still, since a busy machine may need more than 2 s to start a task
     monkeypatch.setattr(disconnect_watch, "time", SimpleNamespace(monotonic_ns=lambda: now, time_ns=time.time_ns))
     node.client.heard_from_servers()
-    disconnect = {"StopOnClientAfter": 300_000_000}
+    disconnect = {"StopOnClientAfter": disconnect_watch.MIN_SILENCE}
     alone = node.submit(job({"script": "exec sleep 1000"}, Disconnect=disconnect))
     other = node.submit(job({"script": "exec sleep 1000"}))
 

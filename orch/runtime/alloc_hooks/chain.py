@@ -28,6 +28,7 @@ class HookChain:
         self.services = ServicesHook(context, setup.tasks, control, lambda: self.health.check())
         self.health: HealthHook = HealthHook(context, control, self.services.statuses)
         self._hooks = (*(hook(context, control) for hook in SETUP_HOOKS), self.services, self.health)
+        self.network = next(hook for hook in self._hooks if isinstance(hook, NetworkHook))
         self.is_set_up = False
         """Whether `prerun` has succeeded."""
 

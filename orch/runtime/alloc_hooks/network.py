@@ -6,7 +6,11 @@ from pathlib import Path
 from typing import Final, final
 
 from orch.interfaces import MakesSandboxes
+from orch.lifecycle import events
+from orch.model.errors import DriverError
+from orch.model.job import BATCH, SYSBATCH
 from orch.runtime.alloc_hooks.base import AllocHook
+from orch.runtime.networking.host_networks import local_addresses, reachable_addresses
 from orch.runtime.networking.network import HOST_MODES, maker_of, wanted_network
 from orch.runtime.networking.ports import prove_free
 from orch.runtime.networking.resolv import Resolver
@@ -24,6 +28,8 @@ NO_NAME_SERVER: Final = (
 class NetworkHook(AllocHook):
     """Checks that the host ports are free, and creates the group's network."""
 
+    _reported = ""
+
     @property
     def may_block(self) -> bool:
         """A network namespace takes several programs to create and to remove."""
@@ -38,6 +44,9 @@ class NetworkHook(AllocHook):
         """Create the network, or find the network that an earlier agent created."""
         context = self.context
         group, shared = context.group, context.shared
+        if self._is_replaceable and not self.state.running_tasks() and (problem := self.lost_address()):
+            self.state.note("", events.network_failure("The host's address has changed"))
+            raise DriverError(problem, recoverable=True)
         if not context.has_run:
             prove_free(ports_of(context.alloc, *(task.name for task in group.tasks)), context.cancellation.wait)
         if self.may_block:
@@ -45,11 +54,50 @@ class NetworkHook(AllocHook):
         wanted = wanted_network(group)
         if wanted.hostname or wanted.dns or wanted.cni:
             group = group.changed(networks=(fill_network(wanted, context.environment().replace),))
-        made = shared.networks.create(context.alloc, group, self._maker)
+        made = shared.networks.create(context.alloc, group, self._maker, self._host_ip())
         context.network, context.network_status = made
         network = context.network
         if network.namespace and network.mode != "none" and not (context.has_run or self._has_name_server()):
             self.add_event(NO_NAME_SERVER)
+
+    def _host_ip(self) -> str:
+        """The node's address if a task has the host's name, which containers do not; otherwise ""."""
+        shared = self.context.shared
+        drivers = (shared.drivers.get(task.driver) for task in self.context.group.tasks)
+        if not self.may_block or all(isinstance(driver, MakesSandboxes) for driver in drivers):
+            return ""
+        return shared.node().attributes.get("unique.network.ip-address", "127.0.0.1")
+
+    @property
+    def _is_replaceable(self) -> bool:
+        """A batch job would lose its work, and may well finish without its ports."""
+        return self.context.job.type not in (BATCH, SYSBATCH)
+
+    def lost_address(self) -> str:
+        """The problem, if the host has exchanged the address of one of the allocation's ports for another."""
+        context = self.context
+        wanted = wanted_network(context.group)
+        aliases = {port.label: port.host_network for port in (*wanted.reserved_ports, *wanted.dynamic_ports)}
+        networks = context.shared.node().node_resources.node_networks
+        for port in ports_of(context.alloc, *(task.name for task in context.group.tasks)):
+            old = port.host_ip
+            if not old or old.startswith("127.") or old in reachable_addresses(networks) or old in local_addresses():
+                continue
+            alias = context.environment().replace(aliases.get(port.label) or "default")
+            for new in sorted(reachable_addresses(networks, alias)):
+                if (":" in new) == (":" in old):
+                    return f'port "{port.label}" is at {old}, but the host\'s address is now {new}'
+        return ""
+
+    def report_unreachable(self, problem: str) -> None:
+        """Fail the running tasks, so that the allocation is replaced. Batch tasks only get an event."""
+        text = f"The allocation is unreachable: {problem}"
+        if self._is_replaceable:
+            for task in self.state.running_tasks():
+                self.state.fail(task, events.network_failure(text))
+        elif text != self._reported:
+            self._reported = text
+            self.add_event(text)
 
     def _has_name_server(self) -> bool:
         return bool(Resolver.read(Path(self.context.network.resolv_file)).servers)

@@ -10,8 +10,8 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import logging
-import shlex
 import shutil
+import socket
 import subprocess
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -26,6 +26,7 @@ from orch.model.job import TaskGroup
 from orch.model.resources import AllocatedNetwork, NetworkResource
 from orch.options.drivers import BRIDGE_NAME, BRIDGE_SUBNET, CNI_CONFIG_DIR, CNI_PATH
 from orch.platform import LINUX, users
+from orch.runtime.networking import firewall
 from orch.runtime.networking.cni import INTERFACE, MODE, CniNetworks, PortMap
 from orch.runtime.networking.resolv import Resolver, host_resolver
 
@@ -35,7 +36,6 @@ PLUGIN_VERSION: Final = "1.0.0"
 """The version reported for the CNI plugins that the built-in bridge replaces."""
 NAMESPACES: Final = Path("/run/netns")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
-RULE_TIMEOUT: Final = 30
 HOST_MODES: Final = ("", "host")
 """Modes in which an allocation has no network of its own."""
 
@@ -45,6 +45,13 @@ class Made(NamedTuple):
 
     spec: NetworkSpec
     status: NetworkStatus | None
+
+
+class Repair(NamedTuple):
+    """The allocations whose rules were restored, and those that have lost rules of a CNI plugin."""
+
+    restored: list[str]
+    broken: list[str]
 
 
 def port_map(alloc: Allocation) -> PortMap:
@@ -84,11 +91,15 @@ class Networks:
         self._leases = directory / "leases"
         self._files = directory / "files"
         self._lock = threading.Lock()
+        self._repairing = threading.Lock()
+        """Keeps a repair from restoring the rules of a network that is being removed."""
+        self._rules: dict[str, list[firewall.Rule]] = {}
+        self._cni_rule_counts: dict[str, int] = {}
 
-    def create(self, alloc: Allocation, group: TaskGroup, maker: MakesSandboxes | None) -> Made:
+    def create(self, alloc: Allocation, group: TaskGroup, maker: MakesSandboxes | None, host_ip: str = "") -> Made:
         """The network of an allocation, created if necessary.
 
-        `maker` is the driver that must create the namespace, if any.
+        `maker` is the driver that must create the namespace, if any. `host_ip`: what the host's name resolves to.
 
         Raises: DriverError, and leaves nothing behind.
         """
@@ -111,7 +122,7 @@ class Networks:
         except (OSError, subprocess.SubprocessError) as error:
             self.remove(alloc.id, maker)
             raise DriverError(f"cannot create the allocation's network: {error}", recoverable=True) from error
-        hosts = self._write_hosts(alloc.id, wanted, status.address)
+        hosts = self._write_hosts(alloc.id, wanted, status.address, host_ip)
         spec = NetworkSpec(
             mode=wanted.mode,
             namespace=sandbox.namespace,
@@ -121,6 +132,7 @@ class Networks:
             ports=ports,
             sandbox=sandbox.owner,
             address=status.address,
+            gateway=str(self._subnet[1]) if wanted.mode == "bridge" else "",
             dns=wanted.dns,
         )
         return Made(spec, status)
@@ -140,13 +152,39 @@ class Networks:
                 **(wanted.cni.args if wanted.cni else {}),
                 **{k: v for k, v in workload.items() if ";" not in v},
             }
-            return self.cni.add(alloc.id, wanted.mode.removeprefix(MODE), namespace, ports, arguments)
+            status = self.cni.add(alloc.id, wanted.mode.removeprefix(MODE), namespace, ports, arguments)
+            with contextlib.suppress(OSError):  # CNI networks do not need iptables
+                if count := firewall.count_by_allocation()[alloc.id]:
+                    self._cni_rule_counts[alloc.id] = count
+            return status
         if wanted.mode == "none":
             return NetworkStatus()
-        return NetworkStatus(interface_name=INTERFACE, address=self._connect(alloc.id, namespace, ports))
+        address = self._connect(alloc.id, namespace, ports)
+        self._rules[alloc.id] = list(firewall.bridge_rules(alloc.id, address, ports, self._subnet))
+        return NetworkStatus(interface_name=INTERFACE, address=address)
+
+    def repair(self) -> Repair:
+        """Restore what a firewall reload has taken from bridge networks. Raises: OSError."""
+        bridged = self._rules.copy()  # before the listing, which may lack the rules of a newer network
+        attached = self._cni_rule_counts.copy()
+        if not (bridged or attached):
+            return Repair([], [])
+        counts = firewall.count_by_allocation()
+        restored = []
+        for alloc_id, rules in bridged.items():
+            with self._repairing:
+                if counts[alloc_id] != len(rules) and alloc_id in self._rules and (lost := firewall.missing(rules)):
+                    firewall.insert(lost)
+                    restored.append(alloc_id)
+        if bridged:
+            _enable_forwarding()
+        return Repair(restored, [alloc_id for alloc_id, count in attached.items() if counts[alloc_id] < count])
 
     def remove(self, alloc_id: str, maker: MakesSandboxes | None) -> None:
         """Tear down an allocation's network. Idempotent."""
+        with self._repairing:
+            self._rules.pop(alloc_id, None)
+            self._cni_rule_counts.pop(alloc_id, None)
         try:
             self.cni.remove(alloc_id)
         except DriverError as error:
@@ -187,16 +225,14 @@ class Networks:
         with self._lock:
             _ensure_bridge(self._bridge, self._subnet)
         _plug_in(namespace, alloc_id, address, self._bridge, self._subnet)
-        for table, rule in _rules(alloc_id, address, ports, self._subnet):
-            _iptables(table, "-I", *rule)
+        firewall.insert(list(firewall.bridge_rules(alloc_id, address, ports, self._subnet)))
         return address
 
     def _disconnect(self, alloc_id: str) -> bool:
         """Remove the rules and the veth pair. Returns whether the address can be reused safely."""
         if self._leased(alloc_id):
             try:
-                for table, rule in _rules_of(alloc_id):
-                    _iptables(table, "-D", *rule, check=False)
+                firewall.remove(alloc_id)
             except OSError as error:
                 log.warning("the network of allocation %s is not removed yet: %s", alloc_id, error)
                 return False
@@ -234,9 +270,11 @@ class Networks:
         (self._files / name).chmod(0o644)
         return str(self._files / name)
 
-    def _write_hosts(self, alloc_id: str, wanted: NetworkResource, address: str) -> str:
+    def _write_hosts(self, alloc_id: str, wanted: NetworkResource, address: str, host_ip: str) -> str:
         name = wanted.hostname or alloc_id[:8]
         text = f"127.0.0.1 localhost\n::1 localhost ip6-localhost\n{address or '127.0.0.1'} {name}\n"
+        if host_ip and not wanted.hostname:
+            text += f"{host_ip if address else '127.0.0.1'} {socket.gethostname()}\n"
         return self._write(f"{alloc_id}.hosts", text)
 
     def _write_resolv(self, alloc_id: str, wanted: NetworkResource, status: NetworkStatus) -> str:
@@ -311,6 +349,10 @@ def _ensure_bridge(name: str, subnet: ipaddress.IPv4Network) -> None:
         routes.addr("replace", index=number, address=str(subnet[1]), prefixlen=subnet.prefixlen)
         routes.link("set", index=number, state="up")
     Path(f"/proc/sys/net/ipv4/conf/{name}/route_localnet").write_text("1")
+    _enable_forwarding()
+
+
+def _enable_forwarding() -> None:
     if FORWARDING.read_text().strip() != "1":
         FORWARDING.write_text("1")
 
@@ -372,55 +414,3 @@ def _plug_in(namespace: str, alloc_id: str, address: str, name: str, subnet: ipa
         routes.route("add", dst="default", gateway=str(subnet[1]))
 
     _within(namespace, configure)
-
-
-def _rules(
-    alloc_id: str, address: str, ports: PortMap, subnet: ipaddress.IPv4Network
-) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Forward the host's ports, for remote and local clients, and masquerade outgoing traffic."""
-    mark = ("-m", "comment", "--comment", f"orch {alloc_id}")
-    yield "nat", ("POSTROUTING", "-s", f"{address}/32", "!", "-d", str(subnet), *mark, "-j", "MASQUERADE")
-    for source in ("127.0.0.0/8", f"{address}/32"):
-        yield "nat", ("POSTROUTING", "-s", source, "-d", f"{address}/32", *mark, "-j", "MASQUERADE")
-    yield "filter", ("FORWARD", "-d", f"{address}/32", *mark, "-j", "ACCEPT")
-    yield "filter", ("FORWARD", "-s", f"{address}/32", *mark, "-j", "ACCEPT")
-    for host_ip, port, inside in ports.values():
-        where = () if host_ip in ("", "0.0.0.0") else ("-d", f"{host_ip}/32")
-        for protocol in ("tcp", "udp"):
-            target = (
-                "-p",
-                protocol,
-                "--dport",
-                str(port),
-                *mark,
-                "-j",
-                "DNAT",
-                "--to-destination",
-                f"{address}:{inside}",
-            )
-            yield "nat", ("PREROUTING", *where, "-m", "addrtype", "--dst-type", "LOCAL", *target)
-            yield "nat", ("OUTPUT", *where, "-m", "addrtype", "--dst-type", "LOCAL", *target)
-
-
-def _rules_of(alloc_id: str) -> list[tuple[str, tuple[str, ...]]]:
-    """The iptables rules tagged with the allocation's ID, as `iptables -S` lists them."""
-    found = []
-    for table in ("nat", "filter"):
-        listed = _iptables(table, "-S", check=False)
-        for line in listed.splitlines():
-            if line.startswith("-A ") and f"orch {alloc_id}" in line:
-                found.append((table, tuple(shlex.split(line)[1:])))
-    return found
-
-
-def _iptables(table: str, *arguments: str, check: bool = True) -> str:
-    command = ["iptables", "-w", "-t", table, *arguments]
-    try:
-        done: Any = subprocess.run(command, capture_output=True, text=True, timeout=RULE_TIMEOUT, check=False)
-    except subprocess.TimeoutExpired:
-        raise OSError(
-            f"{' '.join(command)} did not finish within {RULE_TIMEOUT} s; another process may hold the xtables lock"
-        ) from None
-    if check and done.returncode != 0:
-        raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
-    return str(done.stdout)

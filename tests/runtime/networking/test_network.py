@@ -130,7 +130,7 @@ def test_an_address_stays_leased_until_its_iptables_rules_are_removed(
     silent.chmod(0o755)
     with monkeypatch.context() as patch:
         patch.setenv("PATH", f"{silent.parent}:{os.environ['PATH']}")
-        patch.setattr("orch.runtime.networking.network.RULE_TIMEOUT", 0.1)
+        patch.setattr("orch.runtime.networking.firewall.RULE_TIMEOUT", 0.1)
         node.stop(alloc)
         node.wait(alloc, "complete")
         wait_until(lambda: node.client.runner(alloc.id).is_finished, "the allocation to be cleaned up")

@@ -8,8 +8,7 @@ from collections.abc import Iterable
 
 import psutil
 
-from orch.devices.fingerprint import DEFAULT_SPEED_MBITS
-from orch.model.node import HostNetwork, NodeNetwork, NodeNetworkAddress
+from orch.model.node import DEFAULT_SPEED_MBITS, HostNetwork, NodeNetwork, NodeNetworkAddress
 
 
 def addresses_of(networks: Iterable[HostNetwork]) -> tuple[NodeNetwork, ...]:
@@ -36,3 +35,14 @@ def addresses_of(networks: Iterable[HostNetwork]) -> tuple[NodeNetwork, ...]:
             if addresses:
                 found.append(NodeNetwork(mode="host", device=device, speed=DEFAULT_SPEED_MBITS, addresses=addresses))
     return tuple(found)
+
+
+def local_addresses() -> set[str]:
+    """The addresses of this host's interfaces."""
+    return {entry.address.partition("%")[0] for entries in psutil.net_if_addrs().values() for entry in entries}
+
+
+def reachable_addresses(networks: Iterable[NodeNetwork], alias: str = "") -> set[str]:
+    """The addresses of one host network, or of all. A host whose link is down has only loopback, which is left out."""
+    entries = (entry for network in networks for entry in network.addresses if alias in ("", entry.alias))
+    return {entry.address for entry in entries if not ipaddress.ip_address(entry.address).is_loopback}

@@ -1,0 +1,126 @@
+"""A firewall reload and a new host address. The whole cluster runs in a network namespace that the test makes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from orch.client.sync_client import Client
+from orch.model.alloc import Allocation
+from orch.model.values import SECOND
+from orch.runtime import client
+from tests.runtime.networking.test_network import ANSWER, NETWORK, ask
+from tests.runtime.test_with_servers import submit, task
+from tests.support.cluster import LocalCluster, local_cluster, until
+
+OLD = "198.18.7.1"
+NEW = "198.18.7.2"
+PLUGINS = Path("/usr/lib/cni")
+FLUSH = "iptables -F; iptables -t nat -F"
+NO_ROLLOUT = {"MaxParallel": 0}
+SOON = {"Unlimited": True, "Delay": 5 * SECOND, "DelayFunction": "constant"}
+
+
+def shell(script: str) -> str:
+    return subprocess.check_output(["sh", "-ec", script], text=True)
+
+
+def set_address(address: str) -> None:
+    shell(f"ip addr flush dev lan; ip addr add {address}/24 dev lan; ip route replace default dev lan")
+
+
+def running(cluster: LocalCluster, job: str) -> list[Allocation]:
+    reports = cluster.nodes["n1"].client.reports()
+    return [alloc for alloc in reports if alloc.job_id == job and alloc.client_status == "running"]
+
+
+def events(cluster: LocalCluster, alloc: Allocation) -> str:
+    state = cluster.nodes["n1"].client.runner(alloc.id).state.tasks["main"]
+    return "\n".join(event.display_message for event in state.events)
+
+
+async def serving(cluster: LocalCluster, job: str, but: str = "") -> Allocation:
+    await until(lambda: any(alloc.id != but and b"hello" in ask(alloc) for alloc in running(cluster, job)))
+    return running(cluster, job)[-1]
+
+
+async def firewall_reload(cluster: LocalCluster) -> None:
+    script = f"grep -w $(uname -n) /etc/hosts; {ANSWER}"
+    await submit(cluster, "service", task("main", script, Driver="exec"), Networks=NETWORK)
+    alloc = await serving(cluster, "service")
+    rules = sorted(shell("iptables -S; iptables -t nat -S").splitlines())
+    for damage in (FLUSH, "iptables -t nat -D OUTPUT 1"):
+        shell(damage)
+        await until(lambda: sorted(shell("iptables -S; iptables -t nat -S").splitlines()) == rules)
+        assert (await serving(cluster, "service")).id == alloc.id
+    await until(lambda: "Restored" in events(cluster, alloc))
+    log = cluster.nodes["n1"].client.runner(alloc.id).folders.logs / "main.stdout.0"
+    assert f"{OLD} {socket.gethostname()}" in log.read_text()
+
+
+async def firewall_reload_with_cni(cluster: LocalCluster) -> None:
+    networks = [{**NETWORK[0], "Mode": "cni/blue"}]
+    await submit(cluster, "service", task("main", ANSWER), Networks=networks, ReschedulePolicy=SOON, Update=NO_ROLLOUT)
+    alloc = await serving(cluster, "service")
+    shell(FLUSH)
+    await serving(cluster, "service", but=alloc.id)
+    assert "rules of its CNI network were deleted" in events(cluster, alloc)
+
+
+async def new_address(cluster: LocalCluster) -> None:
+    services = [{"Name": "web", "Provider": "nomad", "PortLabel": "web"}]
+    group = {"Networks": NETWORK, "Services": services, "Update": NO_ROLLOUT}
+    await submit(cluster, "service", task("main", ANSWER), ReschedulePolicy=SOON, **group)
+    await submit(cluster, "system", task("main", ANSWER), **group)
+    await submit(cluster, "batch", task("main", ANSWER), Networks=NETWORK)
+    before = {job: await serving(cluster, job) for job in ("service", "system", "batch")}
+    shell("ip addr flush dev lan")
+    node = cluster.nodes["n1"].client
+    assert not any(runner.network.lost_address() for runner in node.runners())
+    set_address(NEW)
+    for job in ("service", "system"):
+        await serving(cluster, job, but=before[job].id)
+    listed = await asyncio.to_thread(Client(cluster.address).get, "/v1/service/web")
+    assert {service["Address"] for service in listed.data} == {NEW}
+    assert all(events(cluster, alloc).count(f"address is now {NEW}") == 1 for alloc in before.values())
+    assert [alloc.id for alloc in running(cluster, "batch")] == [before["batch"].id]
+
+
+async def play(scenario: str, directory: Path) -> None:
+    assert not shell("ip -o link show up"), "this changes the firewall, so it needs a new network namespace"
+    shell("mkdir -p /run/netns; mount -t tmpfs none /run/netns; ip link add lan type veth peer name far")
+    shell("for link in lo lan far; do ip link set $link up; done")
+    set_address(OLD)
+    addresses = {"type": "host-local", "subnet": "198.18.8.0/24", "dataDir": str(directory / "ipam")}
+    bridge = {"type": "bridge", "isDefaultGateway": True, "ipam": addresses}
+    plugins = [bridge, {"type": "portmap", "capabilities": {"portMappings": True}}]
+    (directory / "blue.conflist").write_text(json.dumps({"name": "blue", "plugins": plugins}))
+    options = {"cni_path": str(PLUGINS), "cni_config_dir": str(directory)}
+    client.NETWORK_PERIOD = SECOND // 4
+    async with local_cluster(directory, http=True, options=options) as cluster:
+        await globals()[scenario](cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(
+    os.getuid() != 0 or not all(map(shutil.which, ("iptables", "runc", "busybox", PLUGINS / "portmap"))),
+    reason="needs root, iptables, runc, busybox and the CNI plugins",
+)
+@pytest.mark.parametrize(
+    "scenario", ["firewall_reload", "new_address", pytest.param("firewall_reload_with_cni", marks=pytest.mark.extended)]
+)
+def test_a_service_is_reachable_again(scenario: str, tmp_path: Path) -> None:
+    command = ["unshare", "--net", "--mount", sys.executable, "-m", __name__, scenario, str(tmp_path)]
+    subprocess.run(command, check=True, cwd=Path(__file__).parents[3])
+
+
+if __name__ == "__main__":
+    asyncio.run(play(sys.argv[1], Path(sys.argv[2])))
