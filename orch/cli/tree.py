@@ -210,6 +210,9 @@ COMMANDS: Final[dict[str, Entry]] = {
     "operator autopilot get-config": Entry("operator:autopilot_get", "Print the autopilot settings"),
     "operator autopilot health": Entry("operator:autopilot_health", "Show server health and failure tolerance"),
     "operator autopilot set-config": Entry("operator:autopilot_set", "Change autopilot settings"),
+    "operator backup": _group("Back up and restore the cluster state with its run data"),
+    "operator backup restore": Entry("backups:restore", "Replace the cluster state and run data with a backup"),
+    "operator backup save": Entry("backups:save", "Back up the cluster state and its run data"),
     "operator client-state": Entry(
         "disk_state:client_state", "Print the allocations in a node's data directory as JSON"
     ),

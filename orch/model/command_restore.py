@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from orch.model.command_base import Command
+from orch.model.stored import Owner
 
 
 class RestorePartUpload(Command):
@@ -20,3 +21,5 @@ class StateRestore(Command):
 
     upload_id: str = msgspec.field(name="UploadID")
     parts: int = 0
+    rewound: tuple[Owner, ...] = ()
+    """The jobs that do not keep their newer run data, because that data is lost."""

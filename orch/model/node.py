@@ -12,6 +12,8 @@ from orch.model.resources import AllocatedNetwork
 from orch.model.values import Json
 from orch.model.volume import ClientHostVolume, CSIInfo
 
+RESTORED: Final = "restored from a snapshot; waiting for a heartbeat"
+"""The status description of an initializing node that was ready in the snapshot."""
 INITIALIZING: Final = "initializing"
 READY: Final = "ready"
 DOWN: Final = "down"

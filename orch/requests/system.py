@@ -15,6 +15,7 @@ from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import BadRequest, NotFound
 from orch.model.evaluation import ALGORITHMS, SchedulerConfig
 from orch.model.history import AutopilotConfig
+from orch.model.stored import Owner
 from orch.model.write_responses import SchedulerSetConfigurationResponse, WriteResponse
 from orch.requests.base import Decision, Operation, operation, write
 from orch.requests.context import Context
@@ -71,9 +72,10 @@ class RestoreSnapshot(Operation[WriteResponse]):
 
     upload_id: str
     parts: int
+    rewound: tuple[Owner, ...] = ()
 
     def decide(self, snapshot: Snapshot, context: Context) -> Decision[WriteResponse]:
-        return write(StateRestore(upload_id=self.upload_id, parts=self.parts))
+        return write(StateRestore(upload_id=self.upload_id, parts=self.parts, rewound=self.rewound))
 
 
 @operation("system.reconcile_summaries")

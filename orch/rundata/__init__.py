@@ -11,5 +11,6 @@ those that the store lacks, and commits; the leader accepts the commit only when
     wire.py       the encrypted connections that carry chunks
     disk.py       chunks on a server's disk
     bucket.py     chunks in S3, GCS or a shared directory
+    backup.py     chunks in the directory of a backup
     server/       a server's part: replication, commits, repair, deletion and migration
 """

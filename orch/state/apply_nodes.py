@@ -120,6 +120,7 @@ def update_status(command: NodeUpdateStatus, view: Snapshot, *, into: Tables) ->
         replace(
             existing,
             status=command.status,
+            status_description=existing.status_description.removeprefix(states.RESTORED),
             status_updated_at=command.updated_at,
             events=_with_events(existing, _one(command.node_event), view.index),
             last_missed_heartbeat_index=missed,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from operator import attrgetter
 from typing import Final
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from orch.model.command import Command, JobDeregister, NamespaceDelete
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
-from orch.model.job_history import DIRECTORY, OUTPUT_PREFIX
+from orch.model.job_history import DIRECTORY, HISTORY, OUTPUT_PREFIX
 from orch.model.run_data import ARCHIVE_PREFIXES
 from orch.model.stored import (
     GARBAGE,
@@ -83,7 +83,7 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
         raise NotFound(f"namespace {record.namespace!r} not found")
     present = stored.owner_of(view, (record.namespace, record.job_id))[2]
     is_collected = record.job_index not in (0, present)
-    if is_collected and not (record.is_history and _has_history(record.owner, into)):
+    if is_collected and not (record.is_history and _has_history(record.owner, view)):
         raise NotFound(f"job {record.job_id!r} was purged or garbage-collected")
     record = replace(
         record,
@@ -106,8 +106,8 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
     return record
 
 
-def _has_history(owner: Owner, tables: Tables) -> bool:
-    row = tables.job_history.rows.get(owner)
+def _has_history(owner: Owner, view: Snapshot) -> bool:
+    row = view.rows(HISTORY).get(owner)
     return row is not None and not row.is_purged
 
 
@@ -191,10 +191,11 @@ def _end_job(owner: Owner, view: Snapshot, *, is_purged: bool, into: Tables) -> 
             _drop([record], "discarded" if is_purged else "collected", view, into=into)
 
 
-def carry_over(before: Snapshot, view: Snapshot, *, into: Tables) -> None:
+def carry_over(before: Snapshot, view: Snapshot, rewound: Collection[Owner] = (), *, into: Tables) -> None:
     """Complete a restored state with the run data that the cluster had `before` the restore.
 
-    A job that both states have keeps its newer records. All other chunks are pinned, so the restore can be undone.
+    A job that both states have keeps its newer records, unless the job is `rewound`. All other chunks are pinned, so
+    the restore can be undone.
     """
     now = max(stored.clock(before), stored.clock(view))
     if now:
@@ -213,16 +214,25 @@ def carry_over(before: Snapshot, view: Snapshot, *, into: Tables) -> None:
         into.data_garbage.delete(name)
     for name in sorted(before.rows(GARBAGE).keys() - needed):
         into.data_garbage.put(name)
-    if before.cluster_id != view.cluster_id:
-        return
-    spaces = {stored.space_of(view, namespace.name) for namespace in view.namespaces()}
-    for record in stored.records(before).values():
-        if record.key in into.data_records.rows or record.space not in spaces:
-            continue
-        if stored.owner_of(view, record.owner[:2]) == record.owner:
-            _add(replace(record, is_history=record.job_id == DIRECTORY), view, into=into)
-        elif record.is_history and _has_history(record.owner, into):
+    for record in carried_records(before, view):
+        if record.owner not in rewound:
             _add(record, view, into=into)
+
+
+def carried_records(before: Snapshot, restored: Snapshot) -> list[DataRecord]:
+    """The records that a restored state lacks, although it has their jobs."""
+    if before.cluster_id != restored.cluster_id:
+        return []
+    spaces = {stored.space_of(restored, namespace.name) for namespace in restored.namespaces()}
+    carried = []
+    for record in stored.records(before).values():
+        if record.key in stored.records(restored) or record.space not in spaces:
+            continue
+        if stored.owner_of(restored, record.owner[:2]) == record.owner:
+            carried.append(replace(record, is_history=record.job_id == DIRECTORY))
+        elif record.is_history and _has_history(record.owner, restored):
+            carried.append(record)
+    return carried
 
 
 # --- references ------------------------------------------------------------------------------------------------------

@@ -21,6 +21,7 @@ from orch.model.command_base import IdempotencyRecord
 from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.history import RestorePart
+from orch.model.node import INITIALIZING, READY, RESTORED, Node
 from orch.state.apply_stored import carry_over
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
@@ -75,10 +76,19 @@ def read_state(command: StateRestore, view: Snapshot, index: int) -> Restored:
     rows["receipts"] = _idempotency_records(command, view, index)
     for name in ("regions", "federation"):  # a cluster restored from another's snapshot must not pose as that region
         rows[name] = list(view.rows(name).values())
+    rows["nodes"] = [_awaiting_heartbeat(node, view) for node in rows.get("nodes", ())]
     for name, table in tables.all.items():
         table.fill(_renewed(name, rows.get(name, ()), index), index)
-    carry_over(view, Snapshot(tables, index), into=tables)
+    carry_over(view, Snapshot(tables, index), command.rewound, into=tables)
     return Restored(tables, index)
+
+
+def _awaiting_heartbeat(node: Node, view: Snapshot) -> Node:
+    """A node of the snapshot may be gone. Only a node that sends heartbeats to this cluster stays ready."""
+    present = view.node(node.id)
+    if node.status != READY or (present is not None and present.status == READY):
+        return node
+    return replace(node, status=INITIALIZING, status_description=RESTORED)
 
 
 def _idempotency_records(command: StateRestore, view: Snapshot, index: int) -> list[IdempotencyRecord]:

@@ -44,6 +44,7 @@ def test_snapshots_and_node_maintenance(tmp_path: Path) -> None:
         shell.run("orch var put later value=2")
         shell.run(example("recovery.md", "snapshot restore"))
         assert [one["Path"] for one in shell.client.variables()] == ["saved"]
+        shell.run(example("recovery.md", "backup save"))
         drain, enable = example("deployment.md", "orch node drain -enable -self").splitlines()
         shell.run(drain)
         assert shell.client.nodes()[0]["SchedulingEligibility"] == "ineligible"

@@ -42,6 +42,7 @@ NAMED: Final = {
     "cli/test_disk_state.py::test_raft_state_shows_only_committed_entries_by_default": (
         "operator raft state -last-index"
     ),
+    "history/test_backup.py::test_a_backup_moves_to_new_hosts_and_the_other_store": "operator backup restore -dry-run",
     "cli/test_fmt.py::test_diff_shows_what_changes": "fmt -diff -list",
     "cli/test_job_restart.py::test_batches": "job restart -batch-size",
     "cli/test_migrate.py::check_copy": "migrate -apply -json",

@@ -6,8 +6,9 @@ import asyncio
 import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import IO, Any, Final
 
+import msgspec
 from aiohttp import web
 
 from orch.actors.server import Server
@@ -21,9 +22,11 @@ from orch.api.server.request_body import chunks
 from orch.api.server.routes import ApiResponse, Found, ask, call, raw, read
 from orch.client import objects
 from orch.model.codec import pack
-from orch.model.errors import BadRequest, NotFound, OrchError, UserError
+from orch.model.errors import BadRequest, NotFound, OrchError, SystemFailure, UserError
 from orch.model.evaluation import SchedulerConfig
+from orch.model.stored import Owner
 from orch.model.write_responses import SchedulerSetConfigurationResponse
+from orch.options.server import RUN_DATA_DELETION_DELAY
 from orch.requests.replies import ASKED
 from orch.requests.system import ConfigureSchedulers, ReconcileSummaries, RestoreSnapshot, UploadSnapshotPart
 from orch.state.archive import load
@@ -82,21 +85,38 @@ async def restore_snapshot(server: Server, query: Query, request: web.Request) -
     All servers receive the file through the Raft log, and switch to its state at the same entry.
     """
     with tempfile.TemporaryFile() as file:
-        async for data in chunks(request, RESTORE_PART):
-            await asyncio.to_thread(file.write, data)
-        file.seek(0)
-        await asyncio.to_thread(lambda: load(unpack_snapshot(file).parts))
+        saved = await _receive_snapshot(request, file)
+        rewound: tuple[Owner, ...] = ()
+        with suppress(SystemFailure):  # a store that fails must not prevent the restore of the state
+            rewound = await server.run_data.restores.rewound(saved)
+        del saved
         file.seek(0)
         upload, parts = server.ids(), 0
         try:
             while data := await asyncio.to_thread(file.read, RESTORE_PART):
                 await ask(server, UploadSnapshotPart(upload, number=parts, data=data))
                 parts += 1
-            await ask(server, RestoreSnapshot(upload, parts=parts))
+            await ask(server, RestoreSnapshot(upload, parts=parts, rewound=rewound))
         except UserError:
             await ask(server, RestoreSnapshot(upload, parts=0))
             raise
     return web.Response()
+
+
+@raw("PUT", "/v1/operator/snapshot/preview", needs=MANAGEMENT)
+async def preview_restore(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
+    """The run data that a restore of this snapshot would lack or set aside. Changes nothing."""
+    with tempfile.TemporaryFile() as file:
+        saved = await _receive_snapshot(request, file)
+    preview = await server.run_data.restores.preview(saved, RUN_DATA_DELETION_DELAY.of(server.settings))
+    return web.Response(body=msgspec.json.encode(preview), content_type="application/json")
+
+
+async def _receive_snapshot(request: web.Request, file: IO[bytes]) -> Snapshot:
+    async for data in chunks(request, RESTORE_PART):
+        await asyncio.to_thread(file.write, data)
+    file.seek(0)
+    return await asyncio.to_thread(lambda: load(unpack_snapshot(file).parts).snapshot())
 
 
 @call("/v1/system/gc", methods=("PUT",), needs=MANAGEMENT, gives=None)

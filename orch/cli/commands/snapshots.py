@@ -41,14 +41,12 @@ def bare_stale(words: Sequence[str]) -> list[str]:
 def save(call: Call) -> None:
     """Back up the cluster state to a file.
 
-    The file contains secrets and is readable only by its owner.
+    The file contains secrets and is readable only by its owner. For run data too, use `operator backup save`.
     """
     name = call.args[0] if call.args else time.strftime("%Y%m%d%H%M%S-nomad-snapshot.tgz")
     part = Path(f"{name}.part")
     try:
-        with call.trying("Error: cannot get the snapshot"), _create_private(part) as file:
-            for data in call.client.read("/v1/operator/snapshot", stale=call.text("stale") or None):
-                file.write(data)
+        download(call, part, call.text("stale"))
         part.replace(name)
     except OSError as error:
         raise Failure(f"Error: cannot create the snapshot file: {name}: {error.strerror}") from None
@@ -57,6 +55,16 @@ def save(call: Call) -> None:
     if call.on("redact"):
         _redact(name)
     call.say(f"Saved the snapshot as {name}")
+    call.warn("A snapshot has no run data, such as checkpoints and outputs; `orch operator backup save` includes it")
+
+
+def download(call: Call, path: Path, stale: str = "") -> None:
+    """Write the cluster's snapshot durably. Raises: Failure, OSError."""
+    with call.trying("Error: cannot get the snapshot"), _create_private(path) as file:
+        for data in call.client.read("/v1/operator/snapshot", stale=stale or None):
+            file.write(data)
+        file.flush()
+        disk.sync(file.fileno())
 
 
 @command("[options] <file>", takes=(1, 1), is_remote=False)
@@ -79,7 +87,7 @@ def _redact(name: str) -> None:
     from orch.api.backup import pack_parts
     from orch.state.pieces import without_keys
 
-    saved, _ = _read(name)
+    saved, _ = read_snapshot(name)
     part = Path(f"{name}.part")
     try:
         backup = pack_parts(without_keys(saved.parts), index=saved.meta["Index"], term=saved.meta["Term"])
@@ -100,7 +108,7 @@ def _redact(name: str) -> None:
 )
 def state(call: Call) -> None:
     """Print the tables of a snapshot file as JSON."""
-    _, tables = _read(call.args[0])
+    _, tables = read_snapshot(call.args[0])
     if call.text("filter"):
         tables = {name: [row for row in rows if _fits(row, call.text("filter"))] for name, rows in tables.items()}
     call.say(tables_text(tables))
@@ -123,7 +131,7 @@ def _fits(row: Any, expression: str) -> bool:
 @command("[options] <file>", JSON, takes=(1, 1), is_remote=False)
 def inspect(call: Call) -> None:
     """Verify a snapshot file and count its contents."""
-    saved, tables = _read(call.args[0])
+    saved, tables = read_snapshot(call.args[0])
     if call.on("json"):
         call.say(as_json({"Meta": dict(saved.meta), "Contents": {name: len(rows) for name, rows in tables.items()}}))
         return
@@ -135,7 +143,7 @@ def inspect(call: Call) -> None:
 
 @command(
     "[options] <file>",
-    switch("dry-run", "Verify the file and list the allocations that would stop, without restoring."),
+    switch("dry-run", "Verify the file and list what would stop, be missing or be set aside, without restoring."),
     takes=(1, 1),
 )
 def restore(call: Call) -> None:
@@ -144,19 +152,32 @@ def restore(call: Call) -> None:
     Changes made since the snapshot are lost. Allocations in the snapshot keep running or are started again; other
     allocations stop. The restore is atomic, and a damaged file changes nothing.
     """
-    _, tables = _read(call.args[0])
+    from orch.cli import restore_report as report
+    from orch.model.stored import RECORDS
+    from orch.state.pieces import read_pieces
+
+    saved, tables = read_snapshot(call.args[0])
+    snapshot = Path(call.args[0]).read_bytes()
     with call.trying("Error: cannot restore the snapshot"):
-        running = call.send(api.get_allocations(namespace="*")) or ()
-        known = {alloc.id for alloc in tables.get("allocs", ())}
-        for one in running:
-            if one["ClientStatus"] == "running" and one["ID"] not in known:
-                call.warn(f"{one['Name']} ({one['ID'][:8]}) is not in the snapshot and will stop")
+        report.warn_of_stops(call, tables)
+        if RECORDS not in read_pieces(saved.parts[:1])[0].marks:
+            call.warn(
+                "This snapshot is from orch 0.3.0 or earlier and has no records of run data, so missing data cannot "
+                "be named. A job keeps its upload, checkpoint, outputs and results only if this cluster has them now."
+            )
+        try:
+            plan = report.preview(call, snapshot)
+        except OrchError as error:  # a store that fails must not prevent the restore of the state
+            call.warn(f"Cannot check the run data of the snapshot: {error}")
+        else:
+            report.warn_of_missing(call, tables, plan.missing)
+            report.warn_of_newer(call, plan)
         if not call.on("dry-run"):
-            call.send(api.put_operator_snapshot(Path(call.args[0]).read_bytes()))
+            call.send(api.put_operator_snapshot(snapshot))
             call.say("Restored the snapshot")
 
 
-def _read(name: str) -> tuple[SavedState, Mapping[str, list[Any]]]:
+def read_snapshot(name: str) -> tuple[SavedState, Mapping[str, list[Any]]]:
     """A snapshot file and the rows of its tables."""
     from orch.state.backup import unpack_snapshot  # deferred: both imports load all models
     from orch.state.pieces import read_pieces

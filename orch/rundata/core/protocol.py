@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
 from orch.model.record import Record
-from orch.model.stored import Chunk, DataRecord, Generation, JobKey
+from orch.model.stored import Chunk, ChunkKey, DataRecord, Generation, JobKey, Owner
 
 Q = TypeVar("Q")
 R = TypeVar("R")
@@ -156,6 +156,18 @@ class LostRecord(Record):
     job_id: str
     kind: str
     missing_bytes: int
+
+
+class RestorePreview(Record):
+    """What a restore would do. The snapshot needs the `missing` chunks, and the store lacks them.
+
+    The bytes of the jobs in `set_aside` stay for `kept_for` ns. `rewound` jobs give up their newer, lost data.
+    """
+
+    missing: tuple[ChunkKey, ...] = ()
+    set_aside: tuple[tuple[Owner, int], ...] = ()
+    rewound: tuple[Owner, ...] = ()
+    kept_for: int = 0
 
 
 class CopyStatus(Record):

@@ -79,7 +79,7 @@ class Commits:
                 pin=request.pin,
             )
             await self._host.propose(command)
-        present = {chunk.digest for chunk in known} - {chunk.digest for chunk in await self._absent(known)}
+        present = {chunk.digest for chunk in known} - {chunk.digest for chunk in await self.absent(known)}
         missing = tuple(digest for digest, _ in request.chunks if digest not in present)
         rows = stored.chunks(self._host.state())
         reserved = [rows[space, digest] for digest in missing if (space, digest) in rows]
@@ -109,7 +109,7 @@ class Commits:
                 await self._copies.in_bucket(lambda bucket: bucket.put(MARKER, b"Run data of an orch cluster.\n"))
             self._has_marker = True
 
-    async def _absent(self, wanted: Sequence[Chunk]) -> list[Chunk]:
+    async def absent(self, wanted: Sequence[Chunk]) -> list[Chunk]:
         """The chunks of which no copy is known. A single copy is enough, because the commit spreads that copy."""
         in_bucket = [chunk for chunk in wanted if chunk.is_in_bucket]
         self._seen.difference_update(chunk.name for chunk in in_bucket)

@@ -26,6 +26,7 @@ from orch.rundata.server.copies import Copies
 from orch.rundata.server.gateway import PEERS, Gateway
 from orch.rundata.server.host import Host, Workers
 from orch.rundata.server.migration import Migration
+from orch.rundata.server.restores import Restores
 from orch.rundata.server.upkeep import Upkeep
 from orch.state import stored
 from orch.state.job_history import collected_job
@@ -47,6 +48,7 @@ class RunDataStore:
         self.gateway = Gateway(workers, self.copies, RUN_DATA_PORT.of(settings))
         self.upkeep = Upkeep(host, workers, self.copies, settings)
         self._commits = Commits(host, workers, self.copies)
+        self.restores = Restores(host, self.copies, self._commits)
         self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
         self._handlers: dict[str, tuple[Method[Any, Any], Callable[[Any], Awaitable[Any]]]] = {}
         self._on(protocol.DESCRIBE, self._describe)

@@ -1,0 +1,152 @@
+"""`operator backup ...`: the cluster's state together with its run data."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from orch.cli import restore_report as report
+from orch.cli.command import Call, command, switch
+from orch.cli.commands.snapshots import download, read_snapshot
+from orch.cli.failure import Failure
+from orch.cli.render import size
+from orch.cli.transfers import OUTAGE_SECONDS, Meter, open_store
+from orch.client import api
+from orch.model.errors import NotFound
+from orch.model.stored import CHUNKS, Chunk
+from orch.platform import disk
+from orch.rundata.backup import MARKER, SNAPSHOT, BackupChunks, Remotes, pin
+
+
+@command("[options] <directory>", takes=(1, 1))
+def save(call: Call) -> int:
+    """Back up the cluster state and its run data.
+
+    A repeated save copies only what the directory lacks, and then replaces the previous backup. The directory contains
+    secrets and is readable only by its owner. Exits 2 if the backup lacks run data that the cluster has lost.
+    """
+    directory = Path(call.args[0])
+    with call.trying("Error: cannot save the backup"), _locked(directory, may_create=True):
+        if any(server["IsMigrating"] for server in call.client.get("/v1/run-data/health").data["Servers"]):
+            raise Failure("Error: the servers are still importing the run data of an earlier release; try again later")
+        with suppress(NotFound):  # a pin keeps replaced checkpoints for a day, so only a slow save asks for pins
+            return _save(call, directory, is_pinned=False)
+        call.warn("Run data was replaced during the backup; continuing with a newer snapshot")
+        return _save(call, directory, is_pinned=True)
+
+
+def _save(call: Call, directory: Path, *, is_pinned: bool) -> int:
+    """Raises: NotFound if the cluster deletes a chunk of the snapshot."""
+    files = BackupChunks(directory)
+    draft = directory / f"{SNAPSHOT}.part"
+    download(call, draft)
+    _, tables = read_snapshot(str(draft))
+    previous = read_snapshot(str(directory / SNAPSHOT))[1] if (directory / SNAPSHOT).exists() else tables
+    if _cluster_ids(previous) - _cluster_ids(tables):
+        raise Failure(f"Error: {directory} holds the backup of another cluster; name a new directory")
+    needed = _needed(tables)
+    with _remotes(call, needed) as remotes:
+        if is_pinned:
+            pin(remotes, needed)
+        with Meter("Verifying the backup", _bytes(needed)) as meter:
+            wanted = files.lacking(needed, meter.advance)
+        with Meter("Saving run data", _bytes(wanted)) as meter:
+            lost = files.download(remotes, wanted, meter.advance)
+    lost_keys = {chunk.key for chunk in lost}
+    report.warn_of_missing(call, tables, lost_keys)
+    if lost_keys - {chunk.key for chunk in _needed(previous)}:
+        raise Failure(
+            f"Error: the cluster has lost run data, so the previous backup in {directory} is kept. "
+            "Restore that backup, or save to a new directory"
+        )
+    draft.replace(directory / SNAPSHOT)
+    disk.sync_directory(directory)
+    files.keep_only(needed)
+    total = size(_bytes(needed) - _bytes(lost))
+    call.say(f"Saved the backup in {directory}: {total} of run data, {size(_bytes(wanted) - _bytes(lost))} of it new")
+    return 2 if lost else 0
+
+
+@command(
+    "[options] <directory>",
+    switch("dry-run", "Verify the backup and list what would stop, be missing or be set aside, without restoring."),
+    takes=(1, 1),
+)
+def restore(call: Call) -> int:
+    """Replace the cluster state and run data with a backup.
+
+    The run data that the cluster lacks is sent first. Then the state is replaced, as by `operator snapshot restore`.
+    Exits 2 if some run data is neither in the backup nor in the cluster; everything else is restored.
+    """
+    directory = Path(call.args[0])
+    files = BackupChunks(directory)
+    with call.trying("Error: cannot restore the backup"), _locked(directory, may_create=False):
+        _, tables = read_snapshot(str(directory / SNAPSHOT))
+        snapshot = (directory / SNAPSHOT).read_bytes()
+        needed = _needed(tables)
+        with Meter("Verifying the backup", _bytes(needed)) as meter:
+            damaged = {chunk.key for chunk in files.lacking(needed, meter.advance)}
+        if damaged:
+            call.warn(f"Chunks that are missing or damaged in {directory}: {len(damaged)} of {len(needed)}")
+        with _remotes(call, needed) as remotes:
+            if not call.on("dry-run"):
+                pin(remotes, needed)
+            plan = report.preview(call, snapshot)
+            missing = set(plan.missing)
+            wanted = [chunk for chunk in needed if chunk.key in missing and chunk.key not in damaged]
+            report.warn_of_stops(call, tables)
+            report.warn_of_missing(call, tables, missing & damaged)
+            report.warn_of_newer(call, plan)
+            if call.on("dry-run"):
+                call.say(f"A restore would send {size(_bytes(wanted))} of run data")
+            else:
+                with Meter("Sending run data", _bytes(wanted)) as meter:
+                    files.upload(remotes, wanted, meter.advance)
+                call.send(api.put_operator_snapshot(snapshot))
+                call.say(f"Restored the backup, and sent {size(_bytes(wanted))} of run data")
+    return 2 if missing & damaged else 0
+
+
+@contextmanager
+def _locked(directory: Path, *, may_create: bool) -> Iterator[None]:
+    """A save deletes the chunks that it does not need, so a save uses no foreign directory, and runs alone."""
+    try:
+        if may_create:
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            if not (directory / MARKER).exists() and any(directory.iterdir()):
+                raise Failure(f"Error: {directory} is neither empty nor a backup; name a new directory")
+            directory.chmod(0o700)
+        elif not (directory / MARKER).exists() or not (directory / SNAPSHOT).exists():
+            raise Failure(f"Error: {directory} holds no finished backup of `orch operator backup save`")
+        flags = os.O_RDWR | os.O_CREAT if os.access(directory, os.W_OK) else os.O_RDONLY
+        with open(disk.open_file(directory / MARKER, flags, 0o600), "rb") as marker:
+            if flags != os.O_RDONLY:
+                disk.lock(marker.fileno(), wait=False)
+            yield
+    except BlockingIOError:
+        raise Failure(f"Error: another command is using the backup in {directory}; wait until it ends") from None
+    except OSError as error:
+        raise Failure(f"Error: cannot use the backup directory {directory}: {error.strerror}") from None
+
+
+@contextmanager
+def _remotes(call: Call, needed: Sequence[Chunk]) -> Iterator[Remotes]:
+    with ExitStack() as stack:
+        yield {
+            space: stack.enter_context(open_store(call.client, ("", ""), OUTAGE_SECONDS, space=space))
+            for space in {chunk.space for chunk in needed}
+        }
+
+
+def _cluster_ids(tables: report.Rows) -> set[str]:
+    return {row.cluster_id for row in tables.get("cluster_meta", ())}
+
+
+def _needed(tables: report.Rows) -> list[Chunk]:
+    return [chunk for chunk in tables.get(CHUNKS, ()) if chunk.references]
+
+
+def _bytes(chunks: Sequence[Chunk]) -> int:
+    return sum(chunk.size for chunk in chunks)

@@ -1,0 +1,65 @@
+"""What a restore would stop, lack and set aside."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from orch.cli.command import Call
+from orch.cli.render import go_duration, size
+from orch.client import api
+from orch.model.stored import RECORDS, ChunkKey
+from orch.rundata.core.protocol import RestorePreview
+from orch.rundata.core.rules import lost_records
+
+Rows = Mapping[str, list[Any]]
+"""The tables of a snapshot."""
+
+KINDS: Final = {
+    "input": "upload",
+    "generation": "checkpoint or outputs",
+    "resume": "starting checkpoint",
+    "blob": "arguments, results or other blobs",
+    "history": "logs and final records",
+}
+
+
+def preview(call: Call, snapshot: bytes) -> RestorePreview:
+    """Raises: OrchError."""
+    return msgspec.convert(call.client.put("/v1/operator/snapshot/preview", snapshot).data, RestorePreview)
+
+
+def warn_of_stops(call: Call, tables: Rows) -> None:
+    known = {alloc.id for alloc in tables.get("allocs", ())}
+    for alloc in call.send(api.get_allocations(namespace="*")) or ():
+        if alloc["ClientStatus"] == "running" and alloc["ID"] not in known:
+            call.warn(f"{alloc['Name']} ({alloc['ID'][:8]}) is not in the snapshot and will stop")
+
+
+def warn_of_missing(call: Call, tables: Rows, missing: Iterable[ChunkKey]) -> None:
+    """Name each job that needs any of these chunks."""
+    kinds: defaultdict[str, set[str]] = defaultdict(set)
+    for loss in lost_records(tables.get(RECORDS, ()), dict.fromkeys(missing, 1)):
+        kinds[_job(loss.namespace, loss.job_id)].add(KINDS[loss.kind])
+    for job in sorted(kinds):
+        call.warn(f"Run data is missing for {job}: {'; '.join(sorted(kinds[job]))}")
+
+
+def warn_of_newer(call: Call, plan: RestorePreview) -> None:
+    for owner in plan.rewound:
+        call.warn(f"The newer run data of {_job(*owner[:2])} is lost, so the job returns to its data in the snapshot")
+    for owner, amount in plan.set_aside:
+        call.warn(f"{size(amount)} of run data of {_job(*owner[:2])} is not in the snapshot and will be set aside")
+    if plan.set_aside:
+        call.warn(
+            f"Data that is set aside stays for {go_duration(plan.kept_for)} (run_data.deletion_delay). Until then, "
+            "a snapshot that was saved before this restore brings the data back."
+        )
+
+
+def _job(namespace: str, job_id: str) -> str:
+    name = f"job {job_id!r}" if job_id else "job history"
+    return f"{name} in namespace {namespace!r}"

@@ -1,0 +1,110 @@
+"""A backup's directory: a snapshot, and the chunks that the snapshot's records need.
+
+    orch-backup                 marks the directory, and is locked while a command uses the backup
+    state.snap                  replaced only when all of its chunks are on the disk
+    chunks/SPACE/XX/DIGEST      stored forms
+
+Everything here blocks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final, final
+
+from orch.model.errors import DataLost, StorageError
+from orch.model.stored import Chunk
+from orch.rundata.core import chunks, protocol
+from orch.rundata.disk import ChunkDirectory
+from orch.rundata.remote import Remote
+from orch.rundata.transfer import THREADS
+
+MARKER: Final = "orch-backup"
+SNAPSHOT: Final = "state.snap"
+
+Remotes = Mapping[str, Remote]
+"""The cluster's store, by space."""
+Progress = Callable[[int], None]
+
+
+@final
+class BackupChunks:
+    """Methods raise OrchError."""
+
+    def __init__(self, directory: Path) -> None:
+        self._files = ChunkDirectory(directory / "chunks")
+
+    def lacking(self, wanted: Sequence[Chunk], progress: Progress) -> list[Chunk]:
+        """The chunks whose files are absent or damaged."""
+        return _failing(lambda chunk: bool(self._read(chunk)), wanted, progress)
+
+    def download(self, remotes: Remotes, wanted: Sequence[Chunk], progress: Progress) -> list[Chunk]:
+        """Returns the chunks that the cluster has lost. Raises: NotFound if the cluster has deleted a chunk."""
+
+        def copy(chunk: Chunk) -> bool:
+            try:
+                self._files.put(_name(chunk), chunks.encode(remotes[chunk.space].get(chunk.digest)))
+            except DataLost:
+                return False
+            return True
+
+        return _failing(copy, wanted, progress)
+
+    def upload(self, remotes: Remotes, wanted: Sequence[Chunk], progress: Progress) -> None:
+        """Send and pin chunks that are not `lacking`."""
+
+        def copy(chunk: Chunk) -> bool:
+            if not (content := self._read(chunk)):
+                raise StorageError(f"the backup's chunk {_name(chunk)} has changed since it was verified")
+            remotes[chunk.space].put(chunk.digest, content)
+            return True
+
+        for space, batch in _batches(wanted):
+            sizes = tuple((chunk.digest, chunk.size) for chunk in batch)
+            remotes[space].call(protocol.RESERVE, protocol.Reserve(chunks=sizes, pin=True))
+            _failing(copy, batch, progress)
+
+    def keep_only(self, wanted: Iterable[Chunk]) -> None:
+        for name in self._files.names() - set(map(_name, wanted)):
+            self._files.delete(name)
+
+    def _read(self, chunk: Chunk) -> bytes | None:
+        return chunks.decode(chunk.digest, self._files.get(_name(chunk)))
+
+
+def pin(remotes: Remotes, wanted: Sequence[Chunk]) -> None:
+    """Have the cluster keep those of the chunks that it has. Raises: OrchError."""
+    for space, batch in _batches(wanted):
+        digests = tuple((chunk.digest, 0) for chunk in batch)
+        remotes[space].call(protocol.RESERVE, protocol.Reserve(chunks=digests, pin=True))
+
+
+def _name(chunk: Chunk) -> str:
+    text = chunk.digest.hex()
+    return f"{chunk.space}/{text[:2]}/{text}"
+
+
+def _batches(wanted: Iterable[Chunk]) -> Iterator[tuple[str, list[Chunk]]]:
+    by_space: dict[str, list[Chunk]] = {}
+    for chunk in wanted:
+        by_space.setdefault(chunk.space, []).append(chunk)
+    for space, members in by_space.items():
+        for start in range(0, len(members), protocol.MAX_BATCH):
+            yield space, members[start : start + protocol.MAX_BATCH]
+
+
+def _failing(work: Callable[[Chunk], bool], wanted: Sequence[Chunk], progress: Progress) -> list[Chunk]:
+    """Work on several chunks at a time. Returns the chunks for which the work returned False."""
+    failed = []
+    pool = ThreadPoolExecutor(THREADS, "orch-backup")
+    try:
+        for _, batch in _batches(wanted):
+            for chunk, is_done in zip(batch, pool.map(work, batch), strict=True):
+                progress(chunk.size)
+                if not is_done:
+                    failed.append(chunk)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+    return failed
