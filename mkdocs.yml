@@ -24,6 +24,7 @@ nav:
       - outcomes.md
       - health.md
       - history.md
+      - run-data.md
       - notifications.md
       - ui.md
       - drivers.md

@@ -42,6 +42,21 @@ groups:
           summary: "The orch server on {{ $labels.host }} rejects writes because its disk is full"
           description: "Free space in its data directory; writes then resume."
 
+      - alert: OrchRunDataStoreFailing
+        expr: max(nomad_orch_run_data_full + nomad_orch_run_data_failing) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "orch's store of run data is full or fails"
+          description: "`orch status` names the server and the cause. Runs wait with their files kept."
+
+      - alert: OrchRunDataLost
+        expr: max(nomad_orch_run_data_lost_records) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "orch has lost stored uploads, checkpoints or results"
+          description: "`orch status` names the jobs. A backup with run data can restore them."
+
       - alert: OrchArchiveFailing
         expr: max(nomad_orch_archive_failing) == 1
         for: 10m

@@ -59,6 +59,9 @@ class StoreHost:
     def new_id(self) -> str:
         return self._server.ids()
 
+    def set_gauge(self, name: str, value: int) -> None:
+        self._server.replica.telemetry.gauges[name] = value
+
     async def read_barrier(self) -> None:
         await self._server.replica.read_barrier()
 

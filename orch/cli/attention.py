@@ -10,10 +10,11 @@ from typing import Final, NamedTuple
 
 from orch.cli.command import Call
 from orch.cli.quarantine import faults_of, summary_of
-from orch.cli.render import age, short, wrapped
+from orch.cli.render import age, short, size, wrapped
 from orch.cli.tables import job_details
 from orch.client import api, objects
 
+LOST_DATA: Final = {"input": "upload", "generation": "checkpoint or outputs", "resume": "checkpoint", "blob": "results"}
 MOST_SHOWN: Final = 5
 """Entries of each kind: degraded jobs, failed jobs, nodes."""
 RECENT: Final = 24 * 3600 * 10**9
@@ -60,7 +61,11 @@ def show_cluster(call: Call, jobs: Sequence[objects.JobListStub], degraded: Sequ
     broken = [one for one in nodes or () if one["Status"] in ("down", "disconnected")]
     faulty = [one for one in nodes or () if one["Status"] != "down" and faults_of(one)]
     history = call.optional(api.get_history_health()) or {}
+    run_data = call.optional(api.get_run_data_health()) or {}
+    of_store = list(_store_problems(run_data))
     items = [
+        *of_store,
+        *map(_lost_data, (run_data.get("Losses") or ())[:MOST_SHOWN]),
         *_history(history),
         *(Item(summary_of(one), ("node", "status", short(one["ID"]))) for one in faulty[:MOST_SHOWN]),
         *(
@@ -76,8 +81,9 @@ def show_cluster(call: Call, jobs: Sequence[objects.JobListStub], degraded: Sequ
     ]
     if items:
         call.title("Needs attention")
+        of_run_data = len(of_store) + run_data.get("LossCount", 0)
         of_history = bool(history.get("FailingSince")) + history.get("LossCount", 0)
-        _show(call, items, len(degraded) + len(failed) + len(broken) + len(faulty) + of_history)
+        _show(call, items, len(degraded) + len(failed) + len(broken) + len(faulty) + of_history + of_run_data)
     call.say()
 
 
@@ -109,6 +115,26 @@ def _history(health: objects.HistoryHealth) -> Iterator[Item]:
     for loss in (health.get("Losses") or ())[:MOST_SHOWN]:
         command = ("job", "logs", *_space(loss["Namespace"]), loss["JobID"])
         yield Item(f"{loss['JobID']} lost a part of its history {age(loss['Time'])}: {loss['Reason']}", command)
+
+
+def _store_problems(health: objects.RunDataHealth) -> Iterator[Item]:
+    details = ("operator", "api", "/v1/run-data/health")
+    for server in health.get("Servers") or ():
+        name = f"server {server['ID']}"
+        if server["IsFull"]:
+            yield Item(f"{name} has no room for run data: free disk space, or purge finished jobs", ("usage",))
+        elif server["Error"]:
+            yield Item(f"{name} cannot maintain run data: {server['Error']}", details)
+        elif server["IsMigrating"]:
+            yield Item(f"{name} is converting the run data of an earlier release", details)
+        elif server["LackingBytes"]:
+            yield Item(f"{name} is copying {size(server['LackingBytes'])} of run data from other servers", details)
+
+
+def _lost_data(loss: objects.LostRecord) -> Item:
+    owner = loss["JobID"] or f"namespace {loss['Namespace']}"
+    text = f"{owner} has lost {size(loss['MissingBytes'])} of its {LOST_DATA.get(loss['Kind'], loss['Kind'])}"
+    return Item(text, ("operator", "backup", "restore", "-h"))
 
 
 def _failures(call: Call, jobs: Sequence[objects.JobListStub]) -> Iterator[Item]:

@@ -19,6 +19,7 @@ from orch.model.errors import (
     BadRequest,
     ChunksMissing,
     Conflict,
+    CopiesPending,
     DataLost,
     DiskFull,
     Forbidden,
@@ -53,13 +54,14 @@ _ERRORS: Final[Mapping[int, type[OrchError]]] = {
     404: NotFound,
     409: Conflict,
     410: DataLost,
-    424: ChunksMissing,
-    507: DiskFull,
     413: BadRequest,
+    423: CopiesPending,
+    424: ChunksMissing,
     TOO_MANY_REQUESTS: Unavailable,
     502: Unavailable,
     503: Unavailable,
     504: Timeout,
+    507: DiskFull,
 }
 
 

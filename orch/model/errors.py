@@ -110,6 +110,12 @@ class PreconditionFailed(Conflict):
     """A check-and-set write found that its object has changed."""
 
 
+class CopiesPending(Conflict):
+    """A membership change must wait until run data has been copied. The copying continues meanwhile."""
+
+    status = 423
+
+
 class NotHeld(Conflict):
     """The evaluation was redelivered to another scheduler, so the caller's token is stale."""
 

@@ -13,6 +13,10 @@ from typing import Final
 SERVER: Final = {
     "nomad.orch.leader_known": "1 if this server knows a leader",
     "nomad.orch.archive.failing": "1 while this server's uploads to the archive fail",
+    "nomad.orch.run_data.full": "1 while this server has no room for run data",
+    "nomad.orch.run_data.failing": "1 while this server cannot repair, verify or delete run data",
+    "nomad.orch.run_data.damaged_copies": "damaged copies of run data that this server has found since its start",
+    "nomad.orch.run_data.lost_records": "uploads, checkpoints and results of which this server has found no copy",
     "nomad.orch.disk_full": "1 while this server rejects writes because its disk is full",
     "nomad.orch.loop_lag": "ms by which the server's event loop was late, sampled four times a second",
     "nomad.orch.leader.faults": "internal errors in a duty of this server as the leader; the log has the details",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, ignored, option, switch
@@ -15,8 +15,10 @@ from orch.cli.flags import boolean, integer
 from orch.cli.problems import server_health
 from orch.cli.render import as_json, go_duration, moment, short, table
 from orch.client import api, objects
+from orch.model.errors import CopiesPending
 from orch.options.kinds import DURATION
 
+STALLED_SECONDS: Final = 60.0
 _SETTINGS: Final = (
     ("cleanup-dead-servers", "CleanupDeadServers", bool, "Remove failed servers from the Raft peer set automatically."),
     ("max-trailing-logs", "MaxTrailingLogs", int, "Log entries that a server may lag behind and still be healthy."),
@@ -85,7 +87,7 @@ def add_peer(call: Call) -> None:
 def promote_peer(call: Call) -> None:
     """Make a non-voter a voter immediately."""
     with call.trying("Error: cannot promote the peer"):
-        call.send(api.put_operator_raft_promote(id=call.text("peer-id")))
+        _after_copies(call, lambda: call.send(api.put_operator_raft_promote(id=call.text("peer-id"))))
     call.say(f"Server {call.text('peer-id')} is now a voter")
 
 
@@ -99,8 +101,27 @@ def remove_peer(call: Call) -> None:
         raise Failure("-peer-id or -peer-address is required")
     id, address, peer = _peer(call)
     with call.trying("Error: cannot remove the peer"):
-        call.send(api.delete_operator_raft_peer(id=id, address=address))
+        _after_copies(call, lambda: call.send(api.delete_operator_raft_peer(id=id, address=address)))
     call.say(f"Removed the {peer}")
+
+
+def _after_copies(call: Call, change: Callable[[], object]) -> None:
+    """Repeat a membership change for as long as the copying of run data makes progress."""
+    shown = ""
+    deadline = 0.0
+    while True:
+        try:
+            change()
+            return
+        except CopiesPending as pending:
+            if str(pending) != shown:
+                shown = str(pending)
+                deadline = time.monotonic() + STALLED_SECONDS
+                call.warn(shown)
+            elif time.monotonic() > deadline:
+                advice = "start the servers that are down, free space on those that are full, and repeat the command"
+                raise CopiesPending(f"{pending}, and the copying has stalled: {advice}") from None
+            time.sleep(1.0)
 
 
 @command("[options]", *_PEER)

@@ -14,7 +14,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.model.errors import BadRequest, ChunksMissing, Conflict, NoLeader, OrchError, Unavailable
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, NoLeader, OrchError, Unavailable
 from orch.model.job_history import DIRECTORY
 from orch.model.security import policy_of
 from orch.model.stored import Chunk, ChunksReserve, DataCommit, DataRecord, DataSweep
@@ -33,10 +33,6 @@ FETCH_SECONDS: Final = 2.0
 """How long a check waits for missing copies. The copying continues afterwards."""
 SEEN_SECONDS: Final = 600.0
 """How long the leader trusts that the bucket still has an object."""
-
-
-class CopiesPending(Conflict):
-    """A membership change must wait until run data has been copied."""
 
 
 @final
@@ -269,8 +265,7 @@ class Commits:
             if short:
                 raise CopiesPending(
                     f"the change of server {change.server} waits until run data is copied: at most "
-                    f"{_size([*short, *wanted[start + MAX_BATCH :]])} are left. The copying continues, so repeat the "
-                    "command; `orch status` names a server that is down or full"
+                    f"{_size([*short, *wanted[start + MAX_BATCH :]])} are left"
                 )
 
 

@@ -12,7 +12,7 @@ from typing import Any, final
 from msgspec.structs import replace
 
 from orch.model.codec import pack, unpack
-from orch.model.errors import BadRequest, ChunksMissing, Conflict, DataLost, NotFound, Unavailable
+from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, DataLost, NotFound, Unavailable
 from orch.model.run_data import ARCHIVE_PREFIXES
 from orch.model.stored import INPUT_NAME, DataRecord, JobKey, Owner
 from orch.options.server import RUN_DATA_PORT
@@ -20,7 +20,7 @@ from orch.raft.messages import Change
 from orch.rundata.core import blobs, protocol, rules
 from orch.rundata.core.protocol import Done, JobData, Method, Q, R, Scope
 from orch.rundata.server.archives import Archives
-from orch.rundata.server.commits import Commits, CopiesPending
+from orch.rundata.server.commits import Commits
 from orch.rundata.server.contents import Contents
 from orch.rundata.server.copies import Copies
 from orch.rundata.server.gateway import PEERS, Gateway

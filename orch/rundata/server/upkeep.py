@@ -65,6 +65,11 @@ class Upkeep:
         if error_text and error_text != self._error:
             log.warning("cannot maintain run data, and will try again: %s", error_text)
         self._error = error_text
+        status = await self.status()
+        self._host.set_gauge("nomad.orch.run_data.full", int(status.is_full))
+        self._host.set_gauge("nomad.orch.run_data.failing", int(bool(status.error)))
+        self._host.set_gauge("nomad.orch.run_data.damaged_copies", status.damaged_copies)
+        self._host.set_gauge("nomad.orch.run_data.lost_records", len(status.lost))
 
     async def status(self) -> CopyStatus:
         """This server's copies."""
