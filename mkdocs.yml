@@ -16,6 +16,7 @@ nav:
       - concepts.md
   - Running work:
       - scripts.md
+      - checkpoints.md
       - python.md
       - interactive.md
       - jobs.md

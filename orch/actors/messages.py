@@ -320,16 +320,6 @@ class ReadVariables(Record):
     """With `path`: the variable's indexes and times in place of its items."""
 
 
-class NodeBlob(Record):
-    """A node reads or writes the checkpoint or the outputs of a job, named by its namespace and ID."""
-
-    job: tuple[str, str]
-    name: str = ""
-    data: bytes = b""
-    successor: str = ""
-    """The allocation that will restore the listed archives."""
-
-
 class ClaimVolume(Record):
     """A node claims a CSI volume, called `name` in the allocation's group. The response is a `VolumeGrant`."""
 

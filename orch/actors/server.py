@@ -38,7 +38,6 @@ from orch.actors.messages import (
     LeaveNode,
     LoadView,
     MembershipChange,
-    NodeBlob,
     Nothing,
     PollNode,
     ReadVariables,
@@ -58,7 +57,7 @@ from orch.actors.rpc.transport import NoActor, Peers
 from orch.actors.rpc.tunnels import TunnelEnds
 from orch.actors.secrets import Secrets, active_key
 from orch.actors.stalls import forwarded_write, metered, note_stall
-from orch.actors.store_host import StoreHost, serve_node
+from orch.actors.store_host import StoreHost
 from orch.actors.tasks import end_tasks
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, encrypt_reply
 from orch.broker.stats import Delivery
@@ -313,8 +312,6 @@ class Server:
             return await self.history_calls[method](payload)
         if method.startswith(STORE) and method not in self._lead:
             return await self.run_data.handle(method, payload)
-        if method.startswith("run_data."):
-            return await serve_node(self, method, unpack(payload, NodeBlob))
         if method.startswith("tunnel."):
             return await self.tunnels.handle(method, payload)
         if method == "server.facts":

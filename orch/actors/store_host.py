@@ -4,35 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
-from orch.actors.messages import NodeBlob
 from orch.actors.rpc.transport import NoActor
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExchange, decrypt_reply
 from orch.model.codec import pack, unpack
 from orch.model.command import Command
 from orch.model.errors import Unavailable
-from orch.model.run_data import RunData
 from orch.raft.messages import ConfState
 from orch.rundata.core.protocol import Method, Q, R
 from orch.rundata.server.host import CALL_SECONDS
 from orch.state.snapshot import Snapshot
-from orch.watch.successors import has_stopping_namesake
 
 if TYPE_CHECKING:
     from orch.actors.server import Server
-
-
-async def serve_node(server: Server, method: str, request: NodeBlob) -> bytes:
-    """Serve a node that restores or stores tar archives."""
-    owner = await server.run_data.owner(request.job)
-    if method == "run_data.list":
-        names = tuple(await server.run_data.names(owner))
-        namespace = server.state().namespace(owner[0])
-        is_final = not has_stopping_namesake(server.state(), request.successor)
-        return pack(RunData(namespace_index=namespace.create_index if namespace else 0, names=names, is_final=is_final))
-    if method == "run_data.put":
-        await server.run_data.write(request.job, request.name, request.data)
-        return b""
-    return await server.run_data.read(owner, request.name) or b""
 
 
 @final

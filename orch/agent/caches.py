@@ -1,4 +1,4 @@
-"""Connects the `python` driver's caches with the tasks that use them."""
+"""A node's caches: those of uploads, and those of the `python` driver with the tasks that use them."""
 
 from __future__ import annotations
 
@@ -19,13 +19,17 @@ OVER_LIMIT: Final = (
 class TaskCaches:
     """Implements `cache_reports.Caches`."""
 
-    def __init__(self, caches: PythonCaches, client: Client) -> None:
+    def __init__(self, caches: PythonCaches | None, client: Client) -> None:
         self._caches, self._client = caches, client
 
     def trim(self, now: float) -> tuple[NodeCache, ...]:
-        return self._caches.trim(now)
+        packages = self._caches.trim(now) if self._caches else ()
+        return packages + self._client.uploads.report()
 
     def follow(self, orders: CacheOrders) -> None:
+        self._client.uploads.retire(orders.retire)
+        if self._caches is None:
+            return
         self._caches.retire(orders.retire)
         directories = self._caches.task_directories(orders.fail)
         for runner in self._client.runners() if directories else ():

@@ -62,8 +62,8 @@ def open_node(settings: NodeSettings, peers: Peers) -> NodeAgent:
         if isinstance(peers, RayPeers):
             attach_ledger(agent, client, settings.actor, config.options)
         agent.start(client, lock)
-        if isinstance(python := cast(object, client.drivers.get("python")), PythonDriver):
-            agent.report_caches(TaskCaches(python.caches, client))
+        python = cast(object, client.drivers.get("python"))
+        agent.report_caches(TaskCaches(python.caches if isinstance(python, PythonDriver) else None, client))
         if settings.http_host:
             agent.answer_api(settings.http_host, settings.http_port)
     except BaseException:

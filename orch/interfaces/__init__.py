@@ -33,7 +33,6 @@ from orch.lifecycle.restart import ExitResult
 from orch.model.csi import VolumeGrant
 from orch.model.node import NodeCPU, NodeNetwork, Processors
 from orch.model.resources import AllocatedNetwork
-from orch.model.run_data import RunData
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.raft.messages import Entry, HardState, SnapshotMeta
@@ -153,15 +152,6 @@ class Servers(Protocol):
 
     def ask_store(self, method: Method[Q, R], request: Q, /) -> R:
         """Send a control message to the run data store. Raises: OrchError."""
-
-    def run_data(self, job: tuple[str, str], successor: str) -> RunData:
-        """What the servers store for a job, by its namespace and ID; `successor` is the allocation that restores it."""
-
-    def blob(self, job: tuple[str, str], name: str) -> bytes:
-        """A blob of a job. Raises: NotFound."""
-
-    def put_blob(self, job: tuple[str, str], name: str, data: bytes) -> None:
-        """Store a blob of a job on a quorum of servers. Raises: UserError past a limit."""
 
     def answer_api(self, listener: socket.socket) -> Callable[[], None]:
         """Serve the HTTP API on a task's socket. The returned function closes the socket."""

@@ -8,6 +8,8 @@ from orch.lifecycle.restart import WITHIN_POLICY, ExitResult
 from orch.model.alloc import NETWORK_FAILURE, TaskEvent
 from orch.spec.durations import format_duration
 
+STORE_FAILURE: Final = "Store Failure"
+STORE_RECOVERED: Final = "Store Recovered"
 MAX_EVENTS: Final = 10
 """A task keeps only its latest events."""
 
@@ -79,6 +81,16 @@ def template_message(message: str) -> TaskEvent:
 def hook_message(message: str) -> TaskEvent:
     """A message from a hook, such as the result of a `change_script`."""
     return TaskEvent(type="Task hook message", display_message=message)
+
+
+def store_failure(message: str) -> TaskEvent:
+    """The task's run data cannot be stored or fetched. The job is degraded until `store_recovered`."""
+    return TaskEvent(type=STORE_FAILURE, display_message=message)
+
+
+def store_recovered(message: str) -> TaskEvent:
+    """The problem of `store_failure` is over."""
+    return TaskEvent(type=STORE_RECOVERED, display_message=message)
 
 
 def started() -> TaskEvent:

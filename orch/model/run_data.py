@@ -77,15 +77,6 @@ class Head(msgspec.Struct, frozen=True, kw_only=True):
     """A hash of what the task runs. A checkpoint of other work is not restored."""
 
 
-class RunData(Record):
-    """What a node learns of a job: the create index of its namespace, and the names of its archives' heads."""
-
-    namespace_index: int = 0
-    names: tuple[str, ...] = ()
-    is_final: bool = True
-    """False while an earlier allocation may still store its archives."""
-
-
 class NodeCache(Record):
     """A cache of packages and models on a node. `namespace_index` tells its namespace from namesakes."""
 

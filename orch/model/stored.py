@@ -21,6 +21,8 @@ CLOCK: Final = "data_clock"
 DIGEST_BYTES: Final = 32
 INPUT_NAME: Final = "input.manifest"
 """The name of a run's upload. Names with a dot are not valid for blobs."""
+FINAL_NUMBER: Final = (1 << 53) - 1
+"""The number of a gang's last generation. Other numbers are times in microseconds."""
 
 JobKey: TypeAlias = tuple[str, str]
 """A namespace and a job ID."""
@@ -65,6 +67,8 @@ class Part(Record):
     job_version: int = 0
     is_final: bool = False
     """Taken after the task had exited."""
+    is_torn: bool = False
+    """The task ended during a save. The files can be downloaded, but no attempt starts from them."""
 
     @property
     def name(self) -> str:
@@ -112,6 +116,10 @@ class DataRecord(Record):
 
 Generation: TypeAlias = tuple[DataRecord, ...]
 """The records of all ranks, by rank."""
+
+
+def is_restorable(generation: Generation) -> bool:
+    return not any(record.part is not None and record.part.is_torn for record in generation)
 
 
 class Chunk(Record):

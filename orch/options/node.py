@@ -86,6 +86,7 @@ MAX_FORCED_STOP_DELAY = Option(
 )
 
 GC_MAX_ALLOCS = Option("gc_max_allocs", COUNT, "2000", "Number of terminal allocations that keep their files")
+UPLOAD_CACHE_MB = Option("upload_cache_mb", COUNT, "51200", "MiB of uploads that the node keeps for later runs")
 GC_MAX_DISK_MB = Option(
     "gc_max_disk_mb",
     COUNT,

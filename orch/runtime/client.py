@@ -18,7 +18,7 @@ from orch.model.bundle import NodeAllocs
 from orch.model.errors import NotFound
 from orch.model.job import SYSTEM, Job, Task
 from orch.model.node import Node
-from orch.options.node import VOLUME_PLUGIN_DIR
+from orch.options.node import UPLOAD_CACHE_MB, VOLUME_PLUGIN_DIR
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import ClientConfig, ConsulCluster, Shared
 from orch.runtime.consul.queries import Queries
@@ -42,6 +42,7 @@ from orch.runtime.node_meta import NodeMeta
 from orch.runtime.outbox import Outbox
 from orch.runtime.repeat import repeat
 from orch.runtime.reporter import Reporter, cannot_run, never_ran, report_of
+from orch.runtime.run_data.cache import UploadCache
 from orch.runtime.run_state import EarlierStarts, RunState, job_key, remembered_by_servers, stored_allocs
 from orch.runtime.timers import Timers
 from orch.runtime.vault.host import VaultHost
@@ -125,6 +126,7 @@ class Client:
         self.volumes = HostVolumes(config.data_dir / "host_volumes", store, volume_plugins)
         self.storage = StoragePlugins(config.data_dir / "csi", connect_storage)
         self.storage_volumes = StorageVolumes(self.storage, store, servers)
+        self.uploads = UploadCache(config.data_dir / "uploads", UPLOAD_CACHE_MB.of(config.options) << 20)
         self._reporter = Reporter(self._report, on_updates, self._acknowledge)
         self._outbox = Outbox()
         self.devices, self.drivers = devices, drivers
@@ -157,6 +159,7 @@ class Client:
             networks=Networks(config.data_dir / "network", config.options, config.region),
             storage=self.storage,
             volumes=self.storage_volumes,
+            uploads=self.uploads,
             workers=Workers(MAX_WORKERS, "worker"),
             starters=Workers(MAX_STARTERS, "starter"),
             timers=Timers(),
@@ -465,6 +468,7 @@ class Client:
                     runner.stop(no_delay=True)
                 for runner in runners:
                     runner.wait_until_finished(SHUTDOWN_TIMEOUT)
+        self._shared.closing.set()
         self._shared.timers.close()
         for executor in (self._shared.starters, self._shared.workers, self._removers):
             executor.shutdown(wait=stop_tasks, cancel_futures=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Executor
 from dataclasses import dataclass, field
@@ -17,6 +18,7 @@ from orch.runtime.consul.upkeep import Upkeep
 from orch.runtime.csi.plugins import StoragePlugins
 from orch.runtime.csi.volumes import StorageVolumes
 from orch.runtime.networking.network import Networks
+from orch.runtime.run_data.cache import UploadCache
 from orch.runtime.task_counters import TaskCounters
 from orch.runtime.timers import Timers
 from orch.runtime.vault.host import VaultHost
@@ -75,6 +77,7 @@ class Shared:
     networks: Networks
     storage: StoragePlugins
     volumes: StorageVolumes
+    uploads: UploadCache
     workers: Executor
     """Threads for work that may block on another system; the pool grows as needed."""
     starters: Executor
@@ -88,6 +91,8 @@ class Shared:
     send: Callable[[Callable[[], None]], None]
     disabled_drivers: Mapping[str, Driver] = field(default_factory=dict)
     """These start no task, but still supervise and stop the tasks that they started earlier."""
+    closing: threading.Event = field(default_factory=threading.Event)
+    """Set when the agent shuts down."""
     counters: TaskCounters = field(default_factory=TaskCounters)
     task_env: Callable[[Task], Mapping[str, str]] = lambda task: {}
     """More variables for a task's environment. Raises: DriverError."""

@@ -16,7 +16,7 @@ from typing import Final, final
 from orch.model.alloc import TASK_DEAD, Allocation, TaskState
 from orch.model.job import Job
 
-EVENTS: Final = ("restart", "failed", "complete", "oom_killed", "crashed")
+EVENTS: Final = ("restart", "failed", "complete", "oom_killed", "crashed", "store_failed")
 """`crashed` counts failures, and restarts by the restart policy as opposed to requested restarts."""
 RETENTION_SECONDS: Final = 6 * 3600.0
 """How long a series outlives the last allocation of its task group. Jobs with unique names would pile up otherwise."""

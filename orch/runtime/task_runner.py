@@ -99,6 +99,7 @@ class TaskRunner:
         self._context.cancellation = threading.Event()
         waits = self.task.templates or self.task.artifacts or self.task.vault or self.task.secrets or self.task.kind
         is_quick = not waits and self.starts_quickly and not awaits_services(self.task, self._context.alloc.group)
+        is_quick = is_quick and not any(hook.may_block for hook in self._hooks)
         if is_starter and is_quick:
             self._start()
         else:
@@ -327,6 +328,8 @@ class TaskRunner:
         if self.handle is None or self._exit is not None:
             return  # the task has exited
         self._was_stopped = True
+        for hook in self._hooks:
+            guarded(hook.stopping)
         if self.task.csi_plugin_config is not None:
             self._shared.volumes.wait_until_given_back(self.task.csi_plugin_config.id)
         try:

@@ -13,6 +13,7 @@ from orch.model.errors import BadRequest, ChunksMissing, Conflict, NotFound
 from orch.model.job_history import DIRECTORY, HISTORY, OUTPUT_PREFIX
 from orch.model.run_data import ARCHIVE_PREFIXES
 from orch.model.stored import (
+    FINAL_NUMBER,
     GARBAGE,
     Chunk,
     ChunksReserve,
@@ -23,6 +24,7 @@ from orch.model.stored import (
     Hold,
     Owner,
     Part,
+    is_restorable,
 )
 from orch.state import stored
 from orch.state.apply_multiregion import overflow_of
@@ -93,9 +95,11 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
         is_history=is_collected or record.job_id == DIRECTORY,
     )
     if (known := into.data_records.rows.get(record.key)) is not None:
-        if known.content != record.content:
+        if known.content == record.content:
+            return None
+        if record.kind != "generation":
             raise Conflict(f"blob {record.name} of job {record.job_id!r} has other content, and a blob is written once")
-        return None
+        _drop([known], "discarded", view, into=into)  # a rank stores its last files again after a restart
     if record.kind == "generation" and record.part and _is_overtaken(record.owner, record.part, into):
         return None
     for digest in record.digests:
@@ -119,14 +123,17 @@ def _is_overtaken(owner: Owner, part: Part, tables: Tables) -> bool:
 
 
 def _prune(owner: Owner, part: Part, kept: int, view: Snapshot, *, into: Tables) -> None:
-    """Keep the newest complete generations of a slot, and the partial generations that may still be completed."""
+    """Keep a slot's newest generation, its `kept` newest restorable generations, and what may still be completed."""
     in_slot = stored.partial_generations(into.records_by_slot.find((owner, part.slot)))
     complete = list(filter(stored.is_complete, in_slot))
-    for generation in complete[kept:]:
+    restorable = list(filter(is_restorable, complete))
+    for generation in (*restorable[kept:], *(torn for torn in complete[1:] if not is_restorable(torn))):
         _drop(generation, "discarded", view, into=into)
     partial = [generation for generation in in_slot if not stored.is_complete(generation)]
     for position, generation in enumerate(partial):
         other = generation[0].part
+        if other is not None and other.number == FINAL_NUMBER and other.attempt >= part.attempt:
+            continue  # the ranks that have exited commit nothing more
         if position >= kept or other is None or other.attempt < part.attempt or _is_overtaken(owner, other, into):
             _drop(generation, "discarded", view, into=into)
     if not part.number:  # converted from the tar archives of format version 3
@@ -180,7 +187,7 @@ def follow_jobs(command: Command, view: Snapshot, start: int, *, into: Tables) -
 def _end_job(owner: Owner, view: Snapshot, *, is_purged: bool, into: Tables) -> None:
     row = into.job_history.rows.get(owner)
     is_kept = not is_purged and row is not None and row.output_bytes > 0
-    newest = {record.key for generation in stored.newest_generations(view, owner) for record in generation}
+    newest = {record.key for record in stored.lasting_records(view, owner)}
     may_return = overflow_of(view, owner[0], owner[1]) is not None  # this region accepted an offer, and revoked it
     for record in view.data_records(owner):
         if may_return and (record.is_upload or record.name.startswith("part-")):

@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
+from msgspec.structs import replace
+
 from orch.model.errors import NotFound
+from orch.model.job import DEAD
 from orch.model.stored import (
     CHUNKS,
     CLOCK,
+    FINAL_NUMBER,
     RECORDS,
     USAGE,
     Chunk,
@@ -18,6 +22,7 @@ from orch.model.stored import (
     JobKey,
     Owner,
     RecordKey,
+    is_restorable,
 )
 from orch.state.snapshot import Snapshot
 
@@ -80,6 +85,38 @@ def generations(state: Snapshot, owner: Owner, kind: str = "generation") -> list
 def newest_generations(state: Snapshot, owner: Owner) -> list[Generation]:
     """The newest complete generation of each of a job's slots."""
     return list({slot_of(generation): generation for generation in reversed(generations(state, owner))}.values())
+
+
+def restorable_generations(state: Snapshot, owner: Owner) -> list[Generation]:
+    """For each of a job's slots, the generation from which a new attempt would start."""
+    oldest_first = filter(is_restorable, reversed(generations(state, owner)))
+    return list({slot_of(generation): generation for generation in oldest_first}.values())
+
+
+def remains(state: Snapshot, owner: Owner) -> list[Generation]:
+    """For downloads from a dead gang that lost a rank: the last files of each rank, which are not of one moment."""
+    job = state.job(owner[0], owner[1])
+    if job is not None and job.status != DEAD:
+        return []
+    newest = {slot_of(generation): generation for generation in newest_generations(state, owner)}
+    result = []
+    for generation in partial_generations(state.data_records(owner)):
+        last = generation[0].part
+        if last is None or last.number != FINAL_NUMBER or is_complete(generation):
+            continue
+        by_rank = {
+            record.part.rank: replace(record, part=replace(record.part, is_torn=True, is_final=False))
+            for record in (*newest.get(last.slot, ()), *generation)
+            if record.part is not None and record.part.attempt == last.attempt
+        }
+        result.append(tuple(by_rank[rank] for rank in sorted(by_rank)))
+    return result
+
+
+def lasting_records(state: Snapshot, owner: Owner) -> list[DataRecord]:
+    """What history keeps of a job's generations: the files to download, and the files to resume from."""
+    kept = (*remains(state, owner), *newest_generations(state, owner), *restorable_generations(state, owner))
+    return list({record.key: record for generation in kept for record in generation}.values())
 
 
 def size_of(state: Snapshot, job_records: Iterable[DataRecord]) -> int:

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 import orch
-from orch.actors.messages import LeaveHost, NodeBlob
+from orch.actors.messages import LeaveHost
 from orch.actors.server_options import check_server_options
 from orch.api.server import history
 from orch.model.errors import Forbidden, NotFound, UserError
+from orch.rundata.core.protocol import DESCRIBE, Describe
 from orch.state.job_history import saved_allocs
 from tests.history.conftest import batch, world_of
 from tests.support.disk import unmount_all
@@ -125,7 +126,7 @@ def test_a_node_that_returns_late_cannot_replace_the_kept_outputs(world):
     world.finish(batch("late", TRAIN, task=OUTPUT))
     world.collect("late")
     with pytest.raises(NotFound):
-        world.do(world.parts.server.blobs.serve_node("run_data.list", NodeBlob(job=("default", "late"))))
+        world.do(world.parts.server.run_data.ask(DESCRIBE, Describe(job=("default", "late"), successor="next")))
     assert world.client.get("/v1/blobs", job="late").data
 
 

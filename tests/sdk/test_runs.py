@@ -15,8 +15,6 @@ import orch
 from orch.model.errors import Forbidden, NotFound
 from orch.model.run_data import is_head
 from orch.model.volume import ClientHostVolume
-from orch.runtime.fs import stored_tree
-from orch.runtime.task_hooks import run_data
 from tests.sdk.conftest import Running
 from tests.sdk.projects import cli, package, wheel, write
 from tests.sdk.test_batch import ONCE
@@ -153,12 +151,9 @@ def test_orch_run_mounts_a_volume_and_returns_outputs_that_outlive_the_node(runn
         assert not os.path.lexists(directory / "out/escape")
 
 
-def test_a_missing_or_oversized_output_fails_the_run(start, monkeypatch):
+def test_a_missing_output_fails_the_run(start):
     with pytest.raises(orch.OrchError, match=r"did not write its output out/model\.pt"):
         start("pass", outputs=["out/model.pt"]).wait("complete", TIMEOUT)
-    monkeypatch.setattr(stored_tree, "MAX_ARCHIVE_BYTES", 1 << 20)
-    with pytest.raises(orch.OrchError, match="2 MiB, and the limit is 1 MiB; write them to a volume"):
-        start("open('big', 'wb').write(bytes(2 << 20))", outputs=["big"]).wait("complete", TIMEOUT)
 
 
 RESUMING = """
@@ -205,14 +200,6 @@ def test_a_preempted_script_resumes_only_when_its_last_checkpoint_is_stored(runn
     (volume / "go").touch()
     assert lines(job) == ["starts at 0", "starts at 8"]
     lines(urgent)
-
-
-def test_a_running_scripts_checkpoint_is_stored_without_a_stop(running, start, monkeypatch):
-    monkeypatch.setattr(run_data, "POLL_SECONDS", 0.1)
-    job, client = start(RESUMING), running.cluster.client
-    wait_until(lambda: any(map(is_head, client.get("/v1/blobs", job=job.id).data)), "a checkpoint", timeout=TIMEOUT)
-    wait_until(lambda: job.allocations()[0]["ClientStatus"] == "running", "the node's report")
-    job.stop()
 
 
 def test_a_retry_keeps_the_files_that_the_first_attempt_changed(start, tmp_path):

@@ -16,9 +16,9 @@ from orch.model.csi import VolumeGrant
 from orch.model.errors import Conflict, NotFound, SystemFailure
 from orch.model.job import Job
 from orch.model.resources import AllocatedResources, CPUShare, MemoryShare, PortMapping, SharedResources, TaskResources
-from orch.model.run_data import RunData
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.rundata.core import protocol
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
 from tests.support.ports import free_port
@@ -70,8 +70,9 @@ class FakeServers:
             raise Conflict("the volume's access mode allows no further claim")
         return self.volumes[name]
 
-    def run_data(self, job: tuple[str, str], successor: str) -> RunData:
-        return RunData()
+    def ask_store(self, method: protocol.Method, request: object) -> protocol.JobData:
+        assert method is protocol.DESCRIBE
+        return protocol.JobData()
 
     def answer_api(self, listener: socket.socket) -> Callable[[], None]:
         return listener.close

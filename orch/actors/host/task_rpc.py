@@ -15,7 +15,6 @@ from orch.actors.messages import (
     ClaimVolume,
     FindAlloc,
     FindServices,
-    NodeBlob,
     ReadVariables,
     ReportAllocs,
     SignIdentity,
@@ -28,7 +27,6 @@ from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExc
 from orch.model.codec import pack, unpack
 from orch.model.csi import VolumeGrant
 from orch.model.errors import NotFound
-from orch.model.run_data import RunData
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
 from orch.rundata.core.protocol import Method, Q, R
@@ -135,24 +133,6 @@ class ServersForTasks:
             return unpack(self._call_encrypted(method.name, pack(request)), method.response)
         work = self._servers.call_until(method.name, pack(request), within=BLOB_SECONDS, timeout=BLOB_SECONDS / 2)
         return unpack(self._run(work), method.response)
-
-    def run_data(self, job: tuple[str, str], successor: str) -> RunData:
-        """What the servers store for a job."""
-        return unpack(self._call_blobs("list", NodeBlob(job=job, successor=successor)), RunData)
-
-    def blob(self, job: tuple[str, str], name: str) -> bytes:
-        """A blob of a job."""
-        return self._call_blobs("get", NodeBlob(job=job, name=name))
-
-    def put_blob(self, job: tuple[str, str], name: str, data: bytes) -> None:
-        """Store a blob of a job on a quorum of servers."""
-        self._call_blobs("put", NodeBlob(job=job, name=name, data=data))
-
-    def _call_blobs(self, verb: str, request: NodeBlob) -> bytes:
-        work = self._servers.call_until(
-            f"run_data.{verb}", pack(request), within=BLOB_SECONDS, timeout=BLOB_SECONDS / 2
-        )
-        return self._run(work)
 
     def answer_api(self, listener: socket.socket) -> Callable[[], None]:
         """Proxy this socket's connections to a server's API. The returned function closes the socket."""

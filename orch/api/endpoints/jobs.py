@@ -22,7 +22,7 @@ from orch.api.server.pagination import BY_CHANGE, BY_NAME, Page, every, page
 from orch.api.server.permissions import READ_JOB, spaces
 from orch.api.server.query import Query, Rejected
 from orch.api.server.routes import PAGED, Found, read
-from orch.api.summaries.health import Health, degraded, health_of
+from orch.api.summaries.health import Health, degraded, health_of, stored_files
 from orch.client import objects
 from orch.model.errors import BadRequest
 from orch.model.history import JobSummary
@@ -159,9 +159,14 @@ def health(state: Snapshot, query: Query) -> Found:
     """Whether the job is degraded, with its failing checks, crash loops and missing allocations."""
 
     def body(job: Job) -> Steps[Any]:
-        return _with_lists((yield from health_of(state, job, time.time_ns())))
+        result = yield from health_of(state, job, time.time_ns())
+        return _with_lists(msgspec.structs.replace(result, stored=stored_files(state, job)))
 
-    return about_job(state, query, lambda job: (lambda: body(job), _last_change(job, state)))
+    def index(job: Job) -> int:
+        records = state.data_records((job.namespace, job.id, job.create_index))
+        return max([_last_change(job, state), *(record.index for record in records if record.part)])
+
+    return about_job(state, query, lambda job: (lambda: body(job), index(job)))
 
 
 @read("/v1/health/jobs", needs=READ_JOB, gives=list[Health])

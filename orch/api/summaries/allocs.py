@@ -8,6 +8,7 @@ from typing import Final
 
 from orch.api.server.query import Query
 from orch.api.summaries.paging import ListPage, natural, page_of
+from orch.lifecycle.events import STORE_FAILURE, STORE_RECOVERED
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, TASK_RUNNING, UNKNOWN, Allocation, TaskEvent, TaskState
 from orch.model.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
@@ -17,7 +18,8 @@ from orch.state.steps import Steps, batches
 CRASH_LOOP: Final = "crash loop"
 UNHEALTHY: Final = "unhealthy"
 FAILING_CHECK: Final = "failing check"
-BROKEN: Final = (CRASH_LOOP, FAILING_CHECK, FAILED, LOST, UNHEALTHY)
+FAILING_STORE: Final = "failing store"
+BROKEN: Final = (CRASH_LOOP, FAILING_CHECK, FAILING_STORE, FAILED, LOST, UNHEALTHY)
 RECENT: Final = 10 * MINUTE
 """A running task counts as a crash loop for this long after its last crash."""
 STATUSES: Final = {
@@ -40,10 +42,20 @@ def health(alloc: Allocation, now: int) -> str:
     for task in alloc.task_states.values():
         if task.restarts > 1 and _is_looping(task, now):
             return CRASH_LOOP
+        if _store_problem(task):
+            return FAILING_STORE
     if alloc.failing_checks:
         return FAILING_CHECK
     deployment = alloc.deployment_status
     return UNHEALTHY if deployment is not None and deployment.healthy is False else status
+
+
+def _store_problem(task: TaskState) -> str:
+    """Why the task's run data is not being stored or fetched; empty if there is no such problem."""
+    for event in reversed(task.events):
+        if event.type in (STORE_FAILURE, STORE_RECOVERED):
+            return event.display_message if event.type == STORE_FAILURE else ""
+    return ""
 
 
 def _crashes(task: TaskState) -> list[TaskEvent]:
@@ -67,6 +79,8 @@ def cause(alloc: Allocation, now: int) -> tuple[str, str]:
     for name, task in alloc.task_states.items():
         if _is_looping(task, now):
             return name, f"restarted {task.restarts} times; {_crashes(task)[-1].display_message}"
+        if problem := _store_problem(task):
+            return name, problem
     for check in alloc.failing_checks:
         failure = f'check "{check.check}" of service "{check.service}" fails: {check.output}'
         return check.task, _not_started(alloc) + failure

@@ -10,6 +10,7 @@ from orch.api.summaries.jobs import JobHealth, job_health
 from orch.model.alloc import PENDING, RUNNING
 from orch.model.job import DEAD, Job
 from orch.model.record import Record
+from orch.state import stored
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
 
@@ -28,6 +29,13 @@ class HealthProblem(Record):
     task: str = ""
 
 
+class StoredFiles(Record):
+    """The checkpoints and outputs from which a job's tasks would continue. `time` is the oldest commit, in ns."""
+
+    time: int
+    size: int
+
+
 class Health(Record):
     """`status` is `healthy`, `degraded`, `pending` or `dead`. `problems` are the newest of `problem_count`."""
 
@@ -36,6 +44,7 @@ class Health(Record):
     status: str
     problems: tuple[HealthProblem, ...] = ()
     problem_count: int = 0
+    stored: StoredFiles | None = None
 
 
 def health_of(state: Snapshot, job: Job, now: int) -> Steps[Health]:
@@ -53,6 +62,16 @@ def health_of(state: Snapshot, job: Job, now: int) -> Steps[Health]:
         problems=problems,
         problem_count=len(problems) + found.tally.broken_count - len(found.tally.broken),
     )
+
+
+def stored_files(state: Snapshot, job: Job) -> StoredFiles | None:
+    """None if no task of the job has stored a generation."""
+    generations = stored.restorable_generations(state, (job.namespace, job.id, job.create_index))
+    if not generations:
+        return None
+    oldest = min(max(record.time for record in generation) for generation in generations)
+    records = (record for generation in generations for record in generation)
+    return StoredFiles(time=oldest, size=stored.size_of(state, records))
 
 
 def degraded(state: Snapshot, jobs: Iterable[Job], now: int) -> Steps[list[Health]]:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from orch.api.encoding.wire import full
 from orch.api.server.query import Query
-from orch.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, alloc_row, health
+from orch.api.summaries.allocs import BROKEN, CRASH_LOOP, FAILING_CHECK, FAILING_STORE, alloc_row, health
 from orch.api.summaries.paging import ListPage, natural, page_of
 from orch.api.summaries.workload import gang, owner, workload
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, RUNNING, UNKNOWN, Allocation
@@ -124,7 +124,9 @@ def job_health(state: Snapshot, job: Job, now: int) -> Steps[JobHealth]:
     elif counts[CRASH_LOOP]:
         status = CRASH_LOOP
     elif counter.broken or (missing and counts[RUNNING]):
-        status = "degraded" if counts[RUNNING] or counts[PENDING] or counts[FAILING_CHECK] else FAILED
+        status = (
+            "degraded" if any(counts[live] for live in (RUNNING, PENDING, FAILING_CHECK, FAILING_STORE)) else FAILED
+        )
     elif unplaced:
         status = INFEASIBLE if _waiting(state, job).reason == INFEASIBLE else WAITING
     elif deployment is not None and deployment.is_active:

@@ -10,7 +10,7 @@ from orch.cli.command import JSON, TEMPLATE, VERBOSE, Call, command, switch
 from orch.cli.commands.queue import show_entry
 from orch.cli.lookup import locate_job, read_or_none
 from orch.cli.outcome import finished_outcome, list_jobs
-from orch.cli.render import age, moment, pairs, short, table
+from orch.cli.render import age, moment, pairs, short, size, table
 from orch.cli.tables import (
     alloc_list,
     deployment_text,
@@ -110,6 +110,8 @@ def _head(job: objects.Job, outcome: objects.Outcome | None, health: objects.Hea
         facts.append(("Outcome", f"{outcome['Reason']}: {outcome['Message']}"))
     if health and health["Problems"]:
         facts.append(("Health", health["Status"]))
+    if health and (stored := health.get("Stored")):
+        facts.append(("Last Stored", f"{age(stored['Time'])}, {size(stored['Size'])}"))
     tag = job.get("VersionTag")
     if tag:
         facts.append(("Version Tag", tag["Name"]))

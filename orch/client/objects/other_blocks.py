@@ -91,6 +91,13 @@ class HealthProblem(TypedDict, total=False):
     Task: str
 
 
+class StoredFiles(TypedDict, total=False):
+    """The checkpoints and outputs from which a job's tasks would continue. `time` is the oldest commit, in ns."""
+
+    Time: int
+    Size: int
+
+
 class Health(TypedDict, total=False):
     """`status` is `healthy`, `degraded`, `pending` or `dead`. `problems` are the newest of `problem_count`."""
 
@@ -99,6 +106,7 @@ class Health(TypedDict, total=False):
     Status: str
     Problems: list[HealthProblem] | None
     ProblemCount: int
+    Stored: StoredFiles | None
 
 
 class LostHistory(TypedDict, total=False):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import signal
 import sys
 from typing import Final
 
@@ -25,6 +26,18 @@ def open_file(path: StrPath, flags: int, mode: int = 0o600) -> int:
 def lock(descriptor: int, *, wait: bool) -> None:
     """Lock a file until the descriptor is closed; others can still read it. Raises: BlockingIOError without `wait`."""
     fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+
+
+def has_writer(descriptor: int) -> bool:
+    """Whether any process has this read-only descriptor's file open for writing. False where that is unknown."""
+    if sys.platform == "linux" and LINUX:
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)  # a broken lease would send SIGIO, which kills
+            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+        except OSError as error:
+            return error.errno == errno.EAGAIN
+    return False
 
 
 def sync(descriptor: int) -> None:

@@ -109,6 +109,10 @@ class Handle:
                 raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR), name) from None
             raise
 
+    def status(self, name: str) -> os.stat_result:
+        """The status of an entry, which is not followed if it is a link."""
+        return os.lstat(name, dir_fd=self.fd)
+
     def names(self) -> list[str]:
         """The names of all entries."""
         descriptor = os.open(".", DIRECTORY, dir_fd=self.fd)

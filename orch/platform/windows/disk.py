@@ -75,6 +75,11 @@ def lock(descriptor: int, *, wait: bool) -> None:
         raise
 
 
+def has_writer(descriptor: int) -> bool:
+    """Unknown, and so False: a test with an exclusive open could make the writer's own open fail."""
+    return False
+
+
 def sync(descriptor: int) -> None:
     """Make a file's data and metadata durable; the drive's cache is flushed too."""
     api.FlushFileBuffers(msvcrt.get_osfhandle(descriptor))

@@ -136,6 +136,10 @@ class Handle:
         self._check_inside(found._held, name)
         return found
 
+    def status(self, name: str) -> os.stat_result:
+        """The status of an entry, which is not followed if it is a link."""
+        return _status(self.at(name))
+
     def names(self) -> list[str]:
         """The names of all entries."""
         return os.listdir(f"{self._path}\\")

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Final, Generic, TypeVar
 
 from orch.model.record import Record
-from orch.model.stored import Chunk, ChunkKey, DataRecord, Generation, JobKey, Owner
+from orch.model.stored import Chunk, ChunkKey, DataRecord, Generation, JobKey, Owner, Part
 
 Q = TypeVar("Q")
 R = TypeVar("R")
@@ -90,6 +91,42 @@ class JobData(Record):
     """The generation of another job, from which this job starts."""
     is_final: bool = True
     """False while an earlier allocation of the successor may still commit."""
+
+
+class Stage(IntEnum):
+    """How far a rank is in a round of `cuts.py`."""
+
+    WAITING = 0
+    JOINED = 1
+    LISTED = 2
+    CONFIRMED = 3
+
+
+class CutReport(Record):
+    """A rank's state. `part.number` is the rank's round; while the rank waits, the last round that the rank has left.
+
+    `is_ready`: the program is between saves. `is_due`: the rank's last generation is old enough.
+    """
+
+    job: JobKey
+    part: Part
+    stage: Stage = Stage.WAITING
+    is_ready: bool = False
+    is_due: bool = False
+    has_changes: bool = False
+
+
+class CutOrder(Record):
+    """The rank's round, or 0, and the stage that all ranks have reached.
+
+    `repeated` are the records of the ranks that have exited, which this rank commits with its own record.
+    """
+
+    number: int = 0
+    stage: Stage = Stage.WAITING
+    is_wanted: bool = False
+    awaited_rank: int | None = None
+    repeated: tuple[DataRecord, ...] = ()
 
 
 class BucketSettings(Record):
@@ -188,6 +225,7 @@ class CopyStatus(Record):
 DESCRIBE: Final = Method("store.describe", Describe, JobData)
 RESERVE: Final = Method("store.reserve", Reserve, Reserved, for_leader=True)
 COMMIT: Final = Method("store.commit", Commit, Done, for_leader=True)
+CUT: Final = Method("store.cut", CutReport, CutOrder, for_leader=True)
 DISCARD: Final = Method("store.discard", Describe, Done, for_leader=True)
 ACCESS: Final = Method("store.access", AskAccess, Access, is_secret=True)
 LOCATE: Final = Method("store.locate", Locate, list[str])

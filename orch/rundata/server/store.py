@@ -14,10 +14,11 @@ from msgspec.structs import replace
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, DataLost, NotFound, Unavailable
 from orch.model.run_data import ARCHIVE_PREFIXES
-from orch.model.stored import INPUT_NAME, DataRecord, JobKey, Owner
+from orch.model.stored import INPUT_NAME, DataRecord, JobKey, Owner, is_restorable
 from orch.options.server import RUN_DATA_PORT
 from orch.raft.messages import Change
 from orch.rundata.core import blobs, protocol, rules
+from orch.rundata.core.cuts import Coordinator
 from orch.rundata.core.protocol import Done, JobData, Method, Q, R, Scope
 from orch.rundata.server.archives import Archives
 from orch.rundata.server.commits import Commits
@@ -49,11 +50,13 @@ class RunDataStore:
         self.upkeep = Upkeep(host, workers, self.copies, settings)
         self._commits = Commits(host, workers, self.copies)
         self.restores = Restores(host, self.copies, self._commits)
+        self._cuts = Coordinator()
         self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
         self._handlers: dict[str, tuple[Method[Any, Any], Callable[[Any], Awaitable[Any]]]] = {}
         self._on(protocol.DESCRIBE, self._describe)
         self._on(protocol.RESERVE, self._commits.reserve)
         self._on(protocol.COMMIT, self._commits.commit)
+        self._on(protocol.CUT, self._cut)
         self._on(protocol.DISCARD, self._commits.discard)
         self._on(protocol.ACCESS, self._access)
         self._on(protocol.LOCATE, self._locate)
@@ -144,10 +147,14 @@ class RunDataStore:
         return JobData(
             namespace_index=namespace.create_index if namespace else 0,
             input=self.record(owner, INPUT_NAME),
-            generations=tuple(stored.generations(state, owner)),
+            generations=(*stored.remains(state, owner), *stored.generations(state, owner)),
             resume=next(iter(stored.generations(state, owner, "resume")), ()),
             is_final=not has_stopping_namesake(state, request.successor),
         )
+
+    async def _cut(self, report: protocol.CutReport) -> protocol.CutOrder:
+        state = self._host.state()
+        return self._cuts.report(report, state.data_records(stored.owner_of(state, report.job)), now=self._host.now())
 
     async def resume(self, job: JobKey, source: str) -> None:
         """Give a job that is not registered yet the newest generation of another job."""
@@ -158,7 +165,7 @@ class RunDataStore:
             return
         if len(set(map(stored.slot_of, data.generations))) > 1:
             raise BadRequest(f"job {source!r} has a checkpoint for each of several tasks, so no run can resume from it")
-        if not (generation := data.generations[0] if data.generations else data.resume):
+        if not (generation := next(filter(is_restorable, data.generations), data.resume)):
             raise NotFound(f"job {source!r} has no stored checkpoint; `orch job status {source}` shows the job")
         records = tuple(
             replace(record, name=f"resume.{rank}", kind="resume", is_upload=True)

@@ -114,7 +114,8 @@ class Collector:
         repeat(shared, TIMER, PERIOD, self.collect)
 
     def collect(self) -> None:
-        """Remove the oldest allocations until every threshold is met."""
+        """Remove the oldest allocations until every threshold is met. The cache of uploads makes way first."""
+        self._shared.uploads.free_space(self._is_disk_low)
         known = self._remove_excess()
         new = self._unmeasured(known)
         while new:  # measuring thousands takes many seconds, in which the count must not run away
@@ -132,6 +133,9 @@ class Collector:
             self._remove(runner, reason)
             used -= self._sizes.get(runner.alloc.id, 0)
         Spool(self._shared.config.data_dir).free_space(self._is_nearly_full)
+
+    def _is_disk_low(self) -> bool:
+        return bool(reason_to_go(self._limits, count=0, age=0, disk=measure_disk(self._shared.config.data_dir)))
 
     def _is_nearly_full(self) -> bool:
         disk, limits = measure_disk(self._shared.config.data_dir), self._limits

@@ -97,7 +97,7 @@ def _member(path: str, entry: handles.Handle, first_names: dict[tuple[int, int],
     return member
 
 
-def unpack_disk(data: Iterator[bytes], root: Path, allowed: Sequence[str], *, only_directories: bool = True) -> None:
+def unpack_disk(data: Iterator[bytes], root: Path, allowed: Sequence[str]) -> None:
     """Extract an archive of these directories below `root`, with owners, modes, times and links.
 
     Raises: SystemFailure if the archive is truncated or names other paths; EscapesDirectory, TarError, OSError.
@@ -109,9 +109,7 @@ def unpack_disk(data: Iterator[bytes], root: Path, allowed: Sequence[str], *, on
         for member in archive:
             for name in (member.name, *([member.linkname] if member.islnk() else [])):
                 is_inside = any(name.startswith(f"{path}/") for path in allowed)
-                if ".." in name.split("/") or not (
-                    is_inside or (name in allowed and (member.isdir() or not only_directories))
-                ):
+                if ".." in name.split("/") or not (is_inside or (name in allowed and member.isdir())):
                     raise SystemFailure(f"the archive names {name}, which is not part of an ephemeral disk")
             if member.isdir():
                 with files.directory(member.name, create=True):

@@ -21,6 +21,11 @@ class TaskHook:
     def __init__(self, context: TaskContext) -> None:
         self.context = context
 
+    @property
+    def may_block(self) -> bool:
+        """Whether `prestart` may take so long that the task needs a thread of its own."""
+        return False
+
     def prestart(self) -> None:
         """Runs before every start of the task; may block until `context.cancellation`. Raises: SetupFailed."""
 
@@ -35,6 +40,9 @@ class TaskHook:
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
         """The task is running. Must not block. The returned watch is stopped when the task exits."""
         return None
+
+    def stopping(self) -> None:
+        """The task is about to get its stop signal."""
 
     @property
     def works_at_exit(self) -> bool:

@@ -1,38 +1,41 @@
-"""A task's `orch { checkpoint, outputs }`: restored before the first start, stored while it runs and when it exits."""
+"""A task's upload, checkpoint and outputs: written before the first start, stored while it runs and when it exits."""
 
 from __future__ import annotations
 
-import hashlib
-import posixpath
-import tarfile
+import os
 import threading
 import time
-from collections.abc import Callable
+from contextlib import suppress
 from functools import cached_property
 from typing import Final, final
 
-import msgspec
 from msgspec.structs import replace
 
 from orch.lifecycle import events
 from orch.lifecycle.restart import ExitResult
-from orch.model.errors import DiskFull, NotFound, OrchError, SystemFailure
-from orch.model.run_data import Kind, archive_of
+from orch.model.errors import BadRequest, DataLost, OrchError
+from orch.model.run_data import INPUT_KEY
+from orch.model.termination import Reason, reason_of
 from orch.model.values import SECOND
+from orch.rundata.core.saves import Ending
+from orch.rundata.core.tree import shown
 from orch.runtime.context import SetupFailed, TaskContext, TaskControl
-from orch.runtime.fs.stored_tree import Listing, StoredTree
+from orch.runtime.run_data import storer
+from orch.runtime.run_data.baseline import has_baseline
+from orch.runtime.run_data.declared import must_write_outputs, paths_of, state_file
+from orch.runtime.run_data.restore import Restore, recycle_upload
+from orch.runtime.run_data.scanner import Scanner
+from orch.runtime.run_data.transfers import Notices, Transfer
 from orch.runtime.task_hooks.base import TaskHook, Watch
 
 CHECKPOINT_VARIABLE: Final = "ORCH_CHECKPOINT_DIR"
-POLL_SECONDS = 5.0
-"""A running task's files are stored once they have been unchanged for this long."""
-STORE_SECONDS = 60.0
-"""The shortest time between two stores while the task runs."""
-RETRY_SECONDS: Final = 600.0
-"""How long a task that has exited waits for the servers."""
+STOPPED_SECONDS = 10.0
+"""How long a task that was stopped on request waits for a failing store."""
+DISPLACED_SECONDS: Final = 600.0
+"""The same for a task that must make way, as in a drain or a preemption."""
 KILLED: Final = 9
-WORDS: Final = {"checkpoint": "checkpoint", "output": "outputs"}
-_FAILURES: Final = (OrchError, OSError, tarfile.TarError, msgspec.DecodeError)
+VERDICT: Final = "interrupted-save"
+"""The state file with what the agent found at the task's exit. A later agent could not tell."""
 
 
 @final
@@ -42,177 +45,159 @@ class RunDataHook(TaskHook):
     def __init__(self, context: TaskContext) -> None:
         super().__init__(context)
         self._lock = threading.Lock()
-        self._seen: dict[str, Listing] = {}
-        self._stored_at: dict[str, float] = {}
-        self._problems: dict[str, str] = {}
+        self._storer: storer.Storer | None = None
+        self._has_restored = False
+        """Whether this agent has filled the task directory."""
+        self._is_watching = False
+        """Whether this agent has started or adopted the task, and so learns of the exit at once."""
+        self._open_at_stop: list[bytes] = []
 
     @cached_property
-    def _trees(self) -> list[StoredTree]:
-        context, options = self.context, self.context.task.orch
-        if options is None:
-            return []
-        alloc, job, task = context.alloc.alloc, context.alloc.job, context.task
-        outputs, checkpoint = [posixpath.normpath(one) for one in options.outputs], self._checkpoint
-        wanted: dict[Kind, list[str]] = {"output": outputs}
-        if checkpoint and not any(f"{checkpoint}/".startswith(f"{one}/") for one in outputs):
-            wanted["checkpoint"] = [checkpoint]
-        what = task.to_short_json()
-        described = [dict(job.meta), [what.get(key) for key in ("Config", "Env", "Meta", "Templates", "Artifacts")]]
-        return [
-            StoredTree(
-                servers=context.shared.servers,
-                job=(alloc.namespace, alloc.job_id),
-                archive=archive_of(kind, job, alloc, task.name),
-                work=hashlib.sha256(msgspec.json.encode([described, paths], order="sorted")).hexdigest(),
-                root=context.directory,
-                paths=paths,
-                baseline=context.alloc.directories.root / f".{task.name}.{kind}.json",
-            )
-            for kind, paths in wanted.items()
-            if paths
-        ]
+    def _notices(self) -> Notices:
+        return Notices(self.context)
+
+    def _load_storer(self) -> storer.Storer:
+        if self._storer is None:
+            self._storer = storer.Storer(self.context, self._notices)
+        return self._storer
 
     @property
-    def _checkpoint(self) -> str:
-        options = self.context.task.orch
-        return posixpath.normpath(options.checkpoint) if options is not None and options.checkpoint else ""
+    def may_block(self) -> bool:
+        """Whether the task has any run data."""
+        return self.works_at_exit or INPUT_KEY in self.context.alloc.job.meta
 
     def prestart(self) -> None:
-        """Waits for the servers: a task that started without its checkpoint would overwrite it."""
+        """Waits for the store: a task that started without its checkpoint would overwrite that checkpoint."""
         context = self.context
         self.restore()
-        if all(tree.baseline.exists() for tree in self._trees) and (
-            context.task.driver != "python" or context.namespace_index is not None
-        ):
+        self._open_at_stop = []
+        if self.works_at_exit:
+            state_file(context, VERDICT).unlink(missing_ok=True)
+        needs_files = self.may_block and not has_baseline(context)
+        if not needs_files and (context.task.driver != "python" or context.namespace_index is not None):
             return
+        cancellation = context.cancellation
+
+        def check() -> None:
+            if cancellation.is_set():
+                raise SetupFailed(None)
+
         try:
-            self._retrying(self._restore_trees, context.cancellation.wait, float("inf"))
-        except _FAILURES as error:
-            event = events.setup_failure(f"cannot restore the checkpoint and the outputs: {error}")
-            raise SetupFailed(None if context.cancellation.is_set() else event, recoverable=True) from None
+            with Transfer(
+                context, self._notices, "The task waits for its run data", lambda _: False, check
+            ) as transfer:
+                if needs_files:
+                    Restore(context, self._notices, transfer).run()
+                    self._has_restored = True
+                else:
+                    context.namespace_index = transfer.remote.describe().namespace_index
+        except (OrchError, OSError) as error:
+            check()
+            event = events.setup_failure(f"cannot restore the run's files: {error}")
+            raise SetupFailed(event, recoverable=not isinstance(error, DataLost | BadRequest)) from None
+        self._notices.resolve("The task has its run data")
 
     def restore(self) -> None:
         """Name the checkpoint directory."""
-        if self._checkpoint:
-            self.context.hook_env[CHECKPOINT_VARIABLE] = "${NOMAD_TASK_DIR}" + self._checkpoint.removeprefix("local")
-
-    def _restore_trees(self) -> None:
-        context, alloc = self.context, self.context.alloc.alloc
-        found = context.shared.servers.run_data((alloc.namespace, alloc.job_id), alloc.id if self._trees else "")
-        if not found.is_final:
-            raise SystemFailure("the previous attempt is still stopping, and may store a newer checkpoint")
-        context.namespace_index = found.namespace_index
-        for tree in [tree for tree in self._trees if not tree.baseline.exists()]:
-            try:
-                is_restored = tree.restore(found.names)
-            except NotFound as error:  # superseded while it was read
-                raise SystemFailure(str(error)) from None
-            for path in (self._checkpoint, *(map(posixpath.dirname, tree.paths) if is_restored else ())):
-                self._open_up(path)
-            tree.record_baseline()
-            if is_restored:
-                context.note(events.hook_message(f"Restored the {WORDS[tree.archive.kind]} of the previous attempt"))
-
-    def _open_up(self, path: str) -> None:
-        """Create the directories of a path with the owner and mode of `local`, so that the task may write there."""
-        files, parts = self.context.files, path.split("/")
-        local = files.stat("local")
-        for depth in range(2, len(parts) + 1):
-            with files.directory("/".join(parts[:depth]), create=True) as directory:
-                directory.chown((local.st_uid, local.st_gid))
-                directory.chmod(local.st_mode & 0o777)
-
-    def _retrying(self, work: Callable[[], object], wait: Callable[[float], bool], seconds: float) -> None:
-        deadline, is_noted = time.monotonic() + seconds, False
-        while True:
-            try:
-                work()
-                return
-            except SystemFailure as error:
-                if isinstance(error, DiskFull) or time.monotonic() > deadline or wait(1.0):
-                    raise
-                if not is_noted:
-                    self.context.note(events.hook_message(f"The task waits for its run data: {error}"))
-                is_noted = True
+        self._is_watching = True
+        if checkpoint := os.fsdecode(paths_of(self.context.task).checkpoint):
+            self.context.hook_env[CHECKPOINT_VARIABLE] = "${NOMAD_TASK_DIR}" + checkpoint.removeprefix("local")
 
     # --- while the task runs ---------------------------------------------------------------------------------------
 
     def poststart(self, control: TaskControl, *, is_restored: bool) -> Watch | None:
         """Store changes from now on, so that the loss of the node costs little."""
-        if not self._trees:
+        if not self.works_at_exit:
             return None
-        self._schedule(self.context.cancellation)
+        self._schedule(self.context.cancellation, storer.TIMING.poll)
         return self
 
     def stop(self) -> None:
         """The task has exited."""
         self.context.shared.timers.set(self.context.timer("run data"), None, self.stop)
 
-    def _schedule(self, is_over: threading.Event) -> None:
+    def _schedule(self, is_over: threading.Event, seconds: float) -> None:
         def submit() -> None:
             shared.workers.submit(self._poll, is_over)
 
         shared = self.context.shared
-        shared.timers.set(self.context.timer("run data"), time.time_ns() + int(POLL_SECONDS * SECOND), submit)
+        shared.timers.set(self.context.timer("run data"), time.time_ns() + int(seconds * SECOND), submit)
 
     def _poll(self, is_over: threading.Event) -> None:
-        for tree in self._trees:
-            kind = tree.archive.kind
-            with self._lock:
-                if is_over.is_set():
-                    return
-                if time.monotonic() < self._stored_at.get(kind, 0) + STORE_SECONDS - POLL_SECONDS:
-                    continue
-                try:
-                    listing, before, stored = tree.listing(), self._seen.get(kind), tree.stored
-                    self._seen[kind] = listing
-                    if listing == before and tree.store(listing) and tree.stored is not stored:
-                        self._stored_at[kind] = time.monotonic()
-                except _FAILURES as error:
-                    self._stored_at[kind] = time.monotonic()
-                    self._report(tree, error)
-        self._schedule(is_over)
+        with self._lock:
+            if is_over.is_set():
+                return
+            try:
+                delay = self._load_storer().poll(is_over)
+            except Exception as error:  # a bug must not end the storing silently
+                self._notices.problem(storer.CANNOT_STORE, f"{storer.CANNOT_STORE}: {error!r}")
+                self._schedule(is_over, storer.TIMING.interval)
+                raise
+            self._schedule(is_over, delay)
 
-    def _report(self, tree: StoredTree, error: Exception) -> str:
-        text = f"cannot store the {WORDS[tree.archive.kind]} ({', '.join(tree.paths)}): {error}"
-        if self._problems.get(tree.archive.kind) != type(error).__name__:
-            self._problems[tree.archive.kind] = type(error).__name__
-            self.context.note(events.hook_message(text))
-        return text
+    def stopping(self) -> None:
+        """Note the files whose writing the signal may interrupt."""
+        if self.works_at_exit and not self.context.cancellation.is_set():
+            with suppress(OSError):
+                seen = Scanner(self.context.directory, paths_of(self.context.task).roots).scan({})
+                self._open_at_stop = [path for path, probe in seen.probes.items() if probe.is_open]
 
     # --- after the task --------------------------------------------------------------------------------------------
 
     @property
     def works_at_exit(self) -> bool:
         """Whether the task has a checkpoint or outputs."""
-        return bool(self._trees)
+        options = self.context.task.orch
+        return options is not None and bool(options.checkpoint or options.outputs)
 
     def exited(self, result: ExitResult, *, was_stopped: bool) -> ExitResult:
         """A task that succeeded fails if its outputs are missing or cannot be stored."""
-        problems = []
+        exited_at = time.monotonic()
+        problem = ""
         with self._lock:
-            for tree in self._trees:
-                if problem := self._store_last(tree, is_killed=KILLED in (result.signal, result.exit_code - 128)):
-                    problems += [problem] * (tree.archive.kind == "output")
-        if problems and result.is_successful and not was_stopped:
-            return replace(result, error=problems[0])
+            try:
+                is_torn = self._is_torn(result, exited_at)
+                self._load_storer().store_final(self._gives_up, is_torn=is_torn, may_skip=self._has_restored)
+                if must_write_outputs(self.context) and (missing := self._load_storer().missing_outputs()):
+                    problem = f"the task did not write its output {shown(missing[0])}"
+            except (OrchError, OSError) as error:
+                problem = f"{storer.CANNOT_STORE}: {error}. `orch alloc fs` still reads the files on the node"
+                self._notices.problem("exit", problem)
+        if problem and result.is_successful and not was_stopped and paths_of(self.context.task).outputs:
+            return replace(result, error=problem)
         return result
 
-    def _store_last(self, tree: StoredTree, *, is_killed: bool) -> str:
-        try:
-            listing = tree.listing()
-            newest = max((modified for _, modified, _ in listing.values()), default=0.0)
-            if is_killed and time.time() - newest < 1.0:
-                kind = WORDS[tree.archive.kind]
-                self.context.note(events.hook_message(f"The task was killed while writing its {kind}: not stored"))
-                return ""
+    def _is_torn(self, result: ExitResult, exited_at: float) -> bool:
+        if result.is_successful:
+            return False
+        verdict = state_file(self.context, VERDICT)
+        if verdict.exists():
+            return bool(verdict.read_bytes())
+        evidence = self._load_storer().interrupted_save(self._ending(result), self._open_at_stop, exited_at)
+        with suppress(OSError):  # the disk may be full
+            verdict.write_bytes(evidence.encode())
+        if evidence:
+            self._notices.tell(f"The task ended during a save ({evidence}): no other node will continue from that save")
+        return bool(evidence)
 
-            def store() -> None:
-                if not tree.store(tree.listing()):
-                    raise OrchError("another process still writes there")
+    def _ending(self, result: ExitResult) -> Ending:
+        options = self.context.alloc.job.orch
+        if result.error or KILLED in (result.signal, result.exit_code - 128):
+            return "killed" if self._is_watching else "unobserved"
+        if result.signal or result.exit_code > 128:
+            return "signalled"
+        return "deliberate" if options and result.exit_code in options.requeue_on_exit_codes else "failed"
 
-            self._retrying(store, threading.Event().wait, RETRY_SECONDS)
-        except _FAILURES as error:
-            return f"{self._report(tree, error)}. `orch alloc fs` still reads the files on the node"
-        missing = [path for path in tree.paths if path not in listing and tree.archive.rank == 0]
-        return f"the task did not write its output {missing[0].removeprefix('local/code/')}" if missing else ""
+    def _gives_up(self, seconds: float) -> bool:
+        if not self.context.alloc.cancellation.is_set():
+            return False
+        is_requested = reason_of(self.context.alloc.alloc) in (None, Reason.STOPPED)
+        return seconds >= (STOPPED_SECONDS if is_requested else DISPLACED_SECONDS)
+
+    def close(self) -> None:
+        """Free the listings, and give the upload's large files to later runs."""
+        self._storer = None
+        if self._has_restored:
+            self._has_restored = False
+            with suppress(OSError):
+                recycle_upload(self.context)

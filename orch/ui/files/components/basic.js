@@ -5,7 +5,7 @@ import { app, href, param, setParams } from "../lib/state.js";
 
 const TONES = {
   ok: ["running", "ready", "successful", "healthy", "alive", "leader", "success", "passing", "schedulable"],
-  bad: ["failed", "lost", "crash loop", "failing check", "failing", "unhealthy", "down", "degraded", "deployment failed", "failure", "unschedulable", "infeasible", "unavailable", "quarantined"],
+  bad: ["failed", "lost", "crash loop", "failing check", "failing store", "failing", "unhealthy", "down", "degraded", "deployment failed", "failure", "unschedulable", "infeasible", "unavailable", "quarantined"],
   warn: ["waiting", "needs promotion", "unplaced", "blocked", "paused", "draining", "ineligible", "disconnected", "unknown", "preempted", "drained", "idle", "borrowing", "at limit", "over limit"],
   start: ["pending", "starting", "in progress", "deploying", "initializing", "stopping", "canary", "unblocking"],
 };

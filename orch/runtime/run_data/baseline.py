@@ -1,0 +1,59 @@
+"""A task's baseline on disk. Its existence says that the task directory is completely restored."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from orch.platform import disk
+from orch.rundata.core.manifest import Kind
+from orch.rundata.core.tree import Baseline, Status
+from orch.runtime.context import TaskContext
+from orch.runtime.run_data.declared import paths_of, state_file, works_of
+from orch.runtime.run_data.scanner import walk
+
+NAME: Final = "baseline"
+
+
+def has_baseline(context: TaskContext) -> bool:
+    if state_file(context, NAME).exists():
+        return True
+    listings = _earlier_listings(context)
+    return bool(listings) and len(listings) == len(works_of(context))
+
+
+def save_baseline(context: TaskContext, baseline: Baseline) -> None:
+    draft = state_file(context, f"{NAME}.draft")
+    with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
+        file.write(msgspec.msgpack.encode(baseline))
+    draft.replace(state_file(context, NAME))
+
+
+def load_baseline(context: TaskContext) -> Baseline:
+    """If a power loss has damaged the baseline, all files count as written by the run. Raises: OSError."""
+    try:
+        if state_file(context, NAME).exists():
+            return msgspec.msgpack.decode(state_file(context, NAME).read_bytes(), type=Baseline)
+        return _converted(context)
+    except msgspec.DecodeError:
+        return Baseline()
+
+
+def _earlier_listings(context: TaskContext) -> list[Path]:
+    """The baseline files of a task that release 0.3.0 started."""
+    return [path for kind in ("checkpoint", "output") if (path := state_file(context, f"{kind}.json")).exists()]
+
+
+def _converted(context: TaskContext) -> Baseline:
+    present = dict(walk(context.directory, paths_of(context.task).roots))
+    listing = {}
+    for file in _earlier_listings(context):
+        for path, size, mtime, _ in msgspec.json.decode(file.read_bytes(), type=list[tuple[bytes, int, float, str]]):
+            status = present.get(path, Status())
+            has_size = status.size == size or status.links > 1  # further names of a file were listed without a size
+            is_same = status.kind is Kind.DIRECTORY or (has_size and abs(status.mtime_ns / 1e9 - mtime) < 1e-6)
+            listing[path] = status if is_same else Status()
+    return Baseline(listing=listing)

@@ -1,0 +1,67 @@
+"""What a task declares as its run data, and the task's place in a generation."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+from pathlib import Path
+
+import msgspec
+
+from orch.model.job import Task
+from orch.model.run_data import archive_of
+from orch.model.stored import Part
+from orch.rundata.core.tree import Paths, is_within
+from orch.runtime.context import TaskContext
+
+
+def paths_of(task: Task) -> Paths:
+    if task.orch is None:
+        return Paths()
+    checkpoint = task.orch.checkpoint and posixpath.normpath(task.orch.checkpoint)
+    return Paths(os.fsencode(checkpoint), tuple(os.fsencode(posixpath.normpath(path)) for path in task.orch.outputs))
+
+
+def works_of(context: TaskContext) -> list[str]:
+    """The hashes of what the task runs: with its checkpoint, and with its outputs. Stored generations have either."""
+    paths = paths_of(context.task)
+    lists = [paths.outputs] if paths.outputs else []
+    if paths.checkpoint and not is_within(paths.checkpoint, paths.outputs):
+        lists.insert(0, (paths.checkpoint,))
+    task = context.task.to_short_json()
+    fields = [task.get(key) for key in ("Config", "Env", "Meta", "Templates", "Artifacts")]
+    described = [dict(context.alloc.job.meta), fields]
+    texts = (msgspec.json.encode([described, list(map(os.fsdecode, names))], order="sorted") for names in lists)
+    return [hashlib.sha256(text).hexdigest() for text in texts]
+
+
+def part_of(context: TaskContext) -> Part:
+    """The task's part, without a number. A gang's ranks are the members that have run data in a task of this name."""
+    alloc, job = context.alloc.alloc, context.alloc.job
+    archive = archive_of("checkpoint", job, alloc, context.name)
+    takes_part = [True]
+    if alloc.gang is not None:
+        takes_part = []
+        for group in job.task_groups:
+            takes_part += [
+                any(task.name == context.name and paths_of(task).roots for task in group.tasks)
+            ] * group.count
+    return Part(
+        slot=archive.slot,
+        attempt=archive.attempt,
+        rank=sum(takes_part[: archive.rank]),
+        ranks=sum(takes_part),
+        work=works_of(context)[0],
+        job_version=job.version,
+    )
+
+
+def must_write_outputs(context: TaskContext) -> bool:
+    """Of a gang's members, only the first must write every output."""
+    return archive_of("output", context.alloc.job, context.alloc.alloc, context.name).rank == 0
+
+
+def state_file(context: TaskContext, name: str) -> Path:
+    """A file for the next agent, which no task can change."""
+    return context.alloc.directories.root / f".{context.name}.{name}"

@@ -1,0 +1,390 @@
+"""Real tasks whose nodes restore and store their files."""
+
+import io
+import json
+import os
+import sys
+import textwrap
+
+import pytest
+
+from orch.client.run_data import open_remote, resume
+from orch.model.run_data import INPUT_KEY
+from orch.model.stored import INPUT_NAME
+from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.manifest import Entry, Manifest
+from orch.rundata.core.pacing import Timing
+from orch.rundata.packing import Packer, unpack
+from orch.rundata.transfer import Sender, read_generation
+from tests.history.conftest import batch, world_of
+from tests.history.test_history import cli
+from tests.history.test_notifications import receiver  # noqa: F401
+from tests.support.wait import wait_until
+
+pytestmark = pytest.mark.slow
+
+SHORT = {
+    "runtime.run_data.storer.TIMING": Timing(poll=0.1, quick_poll=0.05, quiet=0.3, interval=0.3, overdue=2),
+    "runtime.run_data.transfers.TOLERATED_SECONDS": 0,
+    "runtime.run_data.restore.RECYCLED_FROM_BYTES": 1 << 20,
+    "runtime.task_hooks.run_data.STOPPED_SECONDS": 0,
+    "api.notifier.HEALTH_SECONDS": 0.1,
+}
+PRELUDE = """
+import os, pathlib, shutil, signal, sys, time
+os.chdir("local/code")
+rank = int(os.environ["NOMAD_ALLOC_INDEX"])
+def write(name, text="x"):
+    pathlib.Path(name).parent.mkdir(parents=True, exist_ok=True)
+    pathlib.Path(name).write_text(text)
+def read(name):
+    return pathlib.Path(name).read_text()
+def wait(name):
+    while not os.path.exists(os.path.join(sys.argv[1], name)):
+        time.sleep(0.02)
+"""
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in SHORT.items():
+            patch.setattr(f"orch.{name}", value)
+        with world_of(tmp_path_factory.mktemp("generations"), {}, nodes=2) as made:
+            yield made
+
+
+class Run:
+    """A job in a namespace of its own, with the checkpoint directory `c`. `release` ends a `wait` of the program."""
+
+    def __init__(self, world, directory):
+        self.world, self.client, self.directory = world, world.client, directory
+        self.namespace, self.name = f"n{os.urandom(4).hex()}", "run"
+        self.limit(0)
+
+    def limit(self, size):
+        self.client.put(f"/v1/namespace/{self.namespace}", {"Name": self.namespace, "Policy": {"MaxStoredBytes": size}})
+
+    def remote(self):
+        return open_remote(self.client, (self.namespace, self.name), lambda step: step())
+
+    def job(self, code, *, outputs=(), checkpoint="c", **fields):
+        arguments = ["-uSc", PRELUDE + textwrap.dedent(code), str(self.directory)]
+        task = {
+            "Config": {"command": sys.executable, "args": arguments},
+            "Resources": {"CPU": 20, "MemoryMB": 100},
+            "KillSignal": "SIGKILL",
+            "Orch": {"Checkpoint": f"local/code/{checkpoint}", "Outputs": [f"local/code/{path}" for path in outputs]},
+        }
+        return batch(self.name, "", task=task, Namespace=self.namespace, **fields)
+
+    def start(self, code, upload=None, **settings):
+        if upload is not None:
+            settings["Meta"] = {INPUT_KEY: "manifest"}
+            with self.remote() as remote, Sender(remote) as sender:
+                packer = Packer(sender)
+                for name, content in upload.items():
+                    entry = Entry(f"local/code/{name}".encode(), mode=0o4750, mtime_ns=7, size=len(content), uid=4321)
+                    packer.add_file(entry, io.BytesIO(content).read)
+                remote.commit(sender.finish(Manifest(entries=packer.entries()), "input", INPUT_NAME))
+        self.world.submit(self.job(code, **settings))
+
+    def get(self, path):
+        return self.client.get(f"/v1/{path.format(self.name)}", namespace=self.namespace).data
+
+    def allocs(self):
+        return sorted(self.get("job/{}/allocations"), key=lambda alloc: (-alloc["CreateIndex"], alloc["Name"]))
+
+    def runner(self, rank=0):
+        alloc = self.allocs()[rank]
+        return self.world.parts.nodes[alloc["NodeName"]].client.runner(alloc["ID"])
+
+    def log(self, kind="stdout"):
+        return (self.runner().folders.logs / f"main.{kind}.0").read_text()
+
+    def release(self, name):
+        (self.directory / name).touch()
+
+    def move(self):
+        old = self.allocs()[0]["ID"]
+        self.client.put(f"/v1/allocation/{old}/stop", namespace=self.namespace, reschedule=False)
+        wait_until(lambda: self.allocs()[0]["ID"] != old)
+
+    def stop(self):
+        self.client.delete(f"/v1/job/{self.name}", namespace=self.namespace)
+        wait_until(lambda: all(alloc["ClientStatus"] not in ("pending", "running") for alloc in self.allocs()))
+
+    def end(self, status="complete"):
+        wait_until(lambda: self.get("job/{}")["Status"] == "dead" and self.runner().is_finished)
+        outcome = self.get("outcome/job/{}")
+        assert outcome["Status"] == status, (outcome, self.log("stderr"))
+        return outcome["Message"]
+
+    def manifest(self):
+        with self.remote() as remote:
+            generations = remote.describe().generations
+            return read_generation(remote, generations[0]) if generations else Manifest()
+
+    def files(self):
+        with self.remote() as remote:
+            contents = unpack(remote, self.manifest().entries)
+            return {entry.path.decode().removeprefix("local/code/"): b"".join(parts) for entry, parts in contents}
+
+    def problem(self):
+        wait_until(lambda: self.get("health/job/{}")["Problems"])
+        return self.get("health/job/{}")["Problems"][0]["Message"]
+
+    def restart_agent(self, meanwhile=lambda: None):
+        parts, name = self.world.parts, self.allocs()[0]["NodeName"]
+        options = dict(self.runner().context.shared.config.options)
+
+        async def restart():
+            await parts.nodes[name].close()
+            meanwhile()
+            parts.start_node(name, options=options)
+
+        self.world.do(restart())
+
+
+@pytest.fixture
+def run(world, tmp_path):
+    made = Run(world, tmp_path)
+    yield made
+    made.stop()
+
+
+GANG = {"group": {"Count": 2}, "Orch": {"Nodes": 2}}
+PINNED = {"Constraints": [{"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "n1"}]}
+
+
+def test_a_generation_has_what_the_run_did_to_its_upload_in_any_attempt(run):
+    code = """
+        if os.path.exists("out/new"):
+            status = os.stat("out/same")
+            print(*sorted(os.listdir("out")), os.path.samefile("out/new", "out/twin"))
+            print(oct(status.st_mode), status.st_mtime_ns, status.st_uid == os.getuid())
+            write("out/late"), write("model.pt"), write("__pycache__/a.pyc")
+            sys.exit()
+        write("out/changed"), os.remove("out/gone"), write("out/new"), os.link("out/new", "out/twin")
+        signal.pause()
+    """
+    run.start(code, dict.fromkeys(("out/same", "out/changed", "out/gone", "data"), b"old"), outputs=["out"])
+    wait_until(lambda: "out/twin" in run.files())
+    run.move()
+    run.end()
+    assert run.log() == "changed new same twin True\n0o100750 7 True\n"
+    manifest = run.manifest()
+    assert {
+        entry.path[15:]: (entry.uploaded_digest, entry.is_restored) for entry in manifest.entries if entry.size
+    } == {
+        b"changed": (digest_of(b"old"), True),
+        b"new": (b"", True),
+        b"twin": (b"", True),
+        b"late": (b"", False),
+    }
+    assert [(entry.path, entry.chunks) for entry in manifest.removed] == [(b"local/code/out/gone", b"")]
+    assert (manifest.left, manifest.left_count) == ((b"local/code/model.pt",), 1)
+
+
+def test_an_uploaded_file_is_not_the_runs_output(run):
+    run.start("", {"model": b"old"}, outputs=["model"])
+    assert "did not write its output model" in run.end("failed")
+
+
+def test_a_task_without_its_upload_fails(run):
+    run.start("", Meta={INPUT_KEY: "manifest"})
+    assert "no upload for this job" in run.end("failed")
+
+
+def test_a_data_set_moves_to_the_next_run_unless_a_run_changed_it(run):
+    report = "print(os.stat('data').st_ino, read('data')[0])\n"
+    seen = []
+    for run.name, more in (("a", ""), ("b", "open('data', 'r+').write('!'); os.utime('data', ns=(7, 7))"), ("c", "")):
+        run.start(report + more, {"data": b"d" * (2 << 20)}, **PINNED)
+        run.end()
+        seen.append(run.log().split())
+    assert seen[0] == seen[1] != seen[2]
+    assert seen[2][1] == "d"
+
+
+def test_a_log_and_steady_outputs_block_neither_a_generation_nor_the_store_after_a_kill(run):
+    code = """
+        if os.path.exists("c/cursor"):
+            sys.exit(print(len(read("c/metrics.csv")) >= 20 <= len(os.listdir("out"))))
+        log = open("c/metrics.csv", "ab", 0)
+        for item in range(5000):
+            log.write(b"x"), write(f"out/{item}", "")
+            if item == 20:
+                write("c/cursor")
+            time.sleep(0.01)
+    """
+    run.start(code, outputs=["out"])
+    wait_until(lambda: "c/cursor" in run.files())
+    assert "Last Stored" in cli(run.world, "job", "status", "-namespace", run.namespace, "run")
+    first = run.runner().folders.task("main")
+    run.move()
+    run.end()
+    assert (run.log(), run.log("stderr")) == ("True\n", "")
+    assert run.files()["c/metrics.csv"] == (first / "local/code/c/metrics.csv").read_bytes()
+
+
+def test_half_written_saves_never_displace_the_good_generation(run):
+    code = """
+        print(os.listdir("c"))
+        if not os.listdir("c"):
+            write("c/checkpoint-1/model"), write("c/checkpoint-1/optimizer")
+        wait("next")
+        write("c/checkpoint-2/model")
+        signal.pause()
+    """
+    run.start(code)
+    wait_until(run.files)
+    run.release("next")
+    assert "overdue: c/checkpoint-2 lacks optimizer" in run.problem()
+    run.move()
+    wait_until(lambda: run.allocs()[0]["ClientStatus"] == "running")
+    wait_until((run.runner().folders.task("main") / "local/code/c/checkpoint-2/model").exists)
+    run.stop()
+    assert run.log() == "['checkpoint-1']\n"
+    assert "ended during a save" in run.log("stderr")
+    assert "c/checkpoint-2/model" in run.files()
+    run.world.collect("run", run.namespace)
+    run.name = "resumed"
+    resume(run.client, (run.namespace, run.name), "run")
+    run.start("print(os.listdir('other'))", checkpoint="other")
+    run.end()
+    assert run.log() == "['checkpoint-1']\n"
+
+
+@pytest.mark.parametrize("lost", [[b"2"], [b"1", b"2"]])
+def test_an_attempt_never_starts_from_nothing_after_a_loss(run, lost):
+    code = """
+        if os.listdir("c"):
+            sys.exit(print(read("c/step")))
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(write("c/step", "2")))
+        write("c/step", "1")
+        signal.pause()
+    """
+    job = run.job(code)
+    job["TaskGroups"][0]["Tasks"][0]["KillSignal"] = "SIGTERM"
+    run.world.submit(job)
+    wait_until(run.files)
+    run.stop()
+    for content in lost:
+        (chunk,) = run.world.parts.folder.glob(f"server*/**/*-{run.namespace}/*/{digest_of(content).hex()}*")
+        chunk.unlink()
+    run.world.submit(job)
+    wait_until(lambda: len(run.allocs()) == 2)
+    if len(lost) == 2:
+        assert "lost" in run.end("failed")
+    else:
+        run.end()
+        assert run.log() == "1\n"
+        assert "uses the checkpoint before it" in run.log("stderr")
+
+
+def test_a_finished_run_waits_for_room_visibly_and_across_an_agent_restart(run, receiver):  # noqa: F811
+    run.limit(10_000)
+    run.client.put("/v1/webhook/ops", {"URL": receiver.url}, namespace=run.namespace)
+    run.start("print('ran'); write('model', 'w' * 50_000)", outputs=["model"], Orch={"Notify": ["ops:degraded"]})
+    assert "max_stored_bytes" in run.problem()
+    assert "max_stored_bytes" in run.log("stderr")
+    wait_until(lambda: "failing store" in json.dumps(receiver.accepted))
+    metrics = (
+        b"".join(run.client.read("/v1/metrics", format="prometheus", node_id=run.allocs()[0]["NodeID"]))
+        .decode()
+        .splitlines()
+    )
+    assert any("store_failed" in line and run.namespace in line and float(line.split()[-1]) for line in metrics)
+    run.restart_agent()
+    run.limit(0)
+    run.end()
+    assert (run.log(), run.files()) == ("ran\n", {"model": b"w" * 50_000})
+    assert run.log("stderr").endswith("are stored\n")
+
+
+def test_a_stop_ends_the_wait_for_room(run):
+    run.limit(10_000)
+    run.start("write('model', 'w' * 50_000)", outputs=["model"])
+    run.problem()
+    run.stop()
+    assert "`orch alloc fs` still reads the files" in run.log("stderr")
+
+
+def test_a_task_with_the_baseline_of_release_0_3_is_adopted(run):
+    run.start("write('c/old'); wait('next'); write('c/new')")
+    wait_until(run.files)
+    root = run.runner().folders.root
+
+    def downgrade():
+        (root / ".main.baseline").unlink()
+        modified = (root / "main/local/code/c/old").stat().st_mtime
+        (root / ".main.checkpoint.json").write_text(json.dumps([["bG9jYWwvY29kZS9jL29sZA==", 1, modified, "''"]]))
+
+    run.restart_agent(downgrade)
+    run.release("next")
+    run.end()
+    assert {entry.path[-3:]: entry.is_restored for entry in run.manifest().entries if entry.size} == {
+        b"old": True,
+        b"new": False,
+    }
+
+
+def test_a_gang_stores_no_shard_while_another_rank_is_saving(run):
+    code = """
+        if os.listdir("c"):
+            sys.exit(print(read("c/0"), read("c/1")))
+        write(f"c/{rank}", "first")
+        wait("next")
+        with open(f"c/{rank}", "w") as file:
+            wait("never" if rank else "next")
+            file.write("second")
+        signal.pause()
+    """
+    run.start(code, **GANG)
+    wait_until(lambda: len(run.files()) == 2)
+    run.release("next")
+    wait_until(lambda: "rank 1 is not ready" in run.log("stderr"))
+    assert run.files() == {"c/0": b"first", "c/1": b"first"}
+    run.move()
+    run.end()
+    assert run.log() == "first first\n"
+
+
+def test_a_gang_keeps_storing_after_a_rank_has_exited_and_beside_a_group_without_run_data(run):
+    code = """
+        write(f"out/{rank}")
+        for step in "abc" * rank:
+            write("c/step", step), wait(step)
+        write(f"out/end-{rank}")
+    """
+    job = run.job(code, outputs=["out"], group={"Count": 2}, Orch={"Gang": True})
+    job["TaskGroups"].insert(0, batch("", "true")["TaskGroups"][0] | {"Name": "plain"})
+    run.world.submit(job)
+    for step in "abc":
+        expected = {"out/0": b"x", "out/end-0": b"x", "out/1": b"x", "c/step": step.encode()}
+        wait_until(lambda expected=expected: run.files() == expected)
+        run.release(step)
+    run.end()
+    assert "out/end-1" in run.files()
+
+
+def test_a_gang_whose_rank_stored_nothing_at_its_end_can_be_downloaded_but_resumes_from_one_moment(run):
+    code = """
+        write(f"c/{rank}", "first")
+        wait("next")
+        write(f"c/{rank}", "w" * 50_000 if rank else "second")
+    """
+    run.limit(20_000)
+    run.start(code, **GANG)
+    wait_until(lambda: len(run.files()) == 2)
+    run.release("next")
+    run.problem()
+    wait_until(lambda: run.runner().is_finished)
+    run.stop()
+    assert run.files() == {"c/0": b"second", "c/1": b"first"}
+    run.name = "resumed"
+    resume(run.client, (run.namespace, run.name), "run")
+    run.start("print(read('c/0'), read('c/1'))")
+    run.end()
+    assert run.log() == "first first\n"
