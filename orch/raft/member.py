@@ -418,8 +418,9 @@ class Member:
 
     def transfer(self, leadership: Leadership, successor: int) -> Rejection | None:
         """Transfer leadership to `successor`, which has one election timeout to take over."""
+        is_repeated = successor == leadership.successor  # a new deadline would keep writes rejected
         rejection = leadership.transfer(successor)
-        if rejection is None:
+        if rejection is None and not is_repeated:
             self.silent_ticks = 0
         return rejection
 

@@ -230,6 +230,18 @@ def test_leadership_is_transferred_once_the_target_has_caught_up() -> None:
     assert group.applied[3] == [b"a"]
 
 
+def test_a_repeated_transfer_keeps_its_deadline_and_so_outlasts_a_lost_message() -> None:
+    group = Group(1, 2, 3)
+    group.elect(1)
+    group.lost = {MessageKind.TIMEOUT_NOW}
+    for _ in range(15):
+        group.cores[1].transfer_leader(3)
+        group.settle()
+        group.lost = set()
+        group.tick(1)
+    assert group.leader == 3
+
+
 def test_leadership_transfer_to_a_dead_server_is_aborted() -> None:
     group = Group(1, 2, 3)
     group.elect(1)
