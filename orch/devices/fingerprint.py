@@ -23,7 +23,6 @@ from orch.model.resources import AllocatedNetwork
 from orch.model.sizes import MIB as MIB
 from orch.platform import LINUX, host, processes
 
-"""Assumed for interfaces that do not report their speed."""
 DEFAULT_MHZ: Final = 1000
 HELD_CLASSES: Final = ("0x02", "0x03", "0x0b", "0x12")
 """PCI classes of devices that tasks can reserve: network, display, processor, accelerator."""

@@ -46,11 +46,10 @@ def container_mounts(task: TaskConfig, policy: ContainerPolicy) -> dict[str, obj
     blocks = [_mount(block, task, policy) for block in (*config.get("mount", ()), *config.get("mounts", ()))]
     taken = {posixpath.normpath(path) for path in (*(_fields(b)[1] for b in binds), *(b["Target"] for b in blocks))}
     network = task.network
-    root_access = "ro" if config.get("readonly_rootfs") else ""
     for source, target, access in (
         (f"{task.alloc_dir}/logs", LOGS, ""),  # a mount point cannot be renamed
-        (network.hosts_file, "/etc/hosts", root_access),
-        (network.resolv_file, "/etc/resolv.conf", "ro" if network.dns else root_access),
+        (network.hosts_file, "/etc/hosts", ""),
+        (network.resolv_file, "/etc/resolv.conf", "ro" if network.dns else ""),
     ):
         if source and (target not in taken or target == LOGS):
             binds.append(_bind(source, target, access, label))

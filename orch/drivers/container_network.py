@@ -14,7 +14,6 @@ from orch.drivers.container_options import joins_sandbox, port_map
 from orch.drivers.container_schema import ContainerConfig
 from orch.drivers.schema import config_of
 from orch.interfaces import DriverNetwork, TaskConfig
-from orch.model.errors import DriverError
 from orch.runtime.networking.resolv import Resolver
 
 DEFAULT_NETWORKS: Final = ("bridge", "podman", "nat")
@@ -42,22 +41,23 @@ def with_own_files(task: TaskConfig) -> TaskConfig:
 
 
 def _hosts_line(entry: str, gateway: str) -> str:
-    """An entry of `extra_hosts` as a line of the hosts file. Raises: DriverError."""
+    """An entry of `extra_hosts` as a line of the hosts file; empty if the entry has no address."""
     name, separator, address = entry.partition("=" if "=" in entry else ":")
     if not separator:  # already in the file's own form
-        address, _, name = entry.partition(" ")
+        address, _, name = entry.strip().replace("\t", " ").partition(" ")
     if address == "host-gateway":
-        if not gateway:
-            raise DriverError(f'extra_hosts: "{entry}" needs the network mode bridge or host; write an IP address')
         address = gateway
     try:
         return f"{ip_address(address.strip('[] '))} {name}"
     except ValueError:
-        raise DriverError(f'extra_hosts: "{entry}" has no IP address; write name:address') from None
+        return ""
 
 
 def ignored_keys(task: TaskConfig) -> Iterator[str]:
     """Task event messages for the keys that have no effect in the allocation's network."""
+    for entry in config_of(task, ContainerConfig).get("extra_hosts", ()):
+        if task.network.hosts_file and not _hosts_line(entry, task.network.gateway):
+            yield f'extra_hosts: "{entry}" has no effect, because it has no IP address here; write name:address'
     if joins_sandbox(task) and task.config.get("hostname"):
         yield "The task's hostname has no effect in the group's network; set hostname in the group's network block"
     if joins_sandbox(task) and task.config.get("port_map"):

@@ -31,6 +31,7 @@ MIN_DYNAMIC_PORT: Final = 20000
 MAX_DYNAMIC_PORT: Final = 32000
 
 DEFAULT_SPEED_MBITS: Final = 1000
+"""Assumed for interfaces that do not report their speed."""
 AGENT_ATTRIBUTE: Final = "unique.orch.agent"
 """Node attribute with the name of the node's agent actor."""
 PARKED_ATTRIBUTE: Final = "unique.orch.parked"

@@ -15,7 +15,6 @@ from orch.drivers.container_mounts import container_mounts, ignored_options
 from orch.drivers.container_network import ignored_keys, with_own_files
 from orch.drivers.container_policy import ContainerPolicy
 from orch.interfaces import LogFiles, NetworkSpec, TaskConfig
-from orch.model.errors import DriverError
 from orch.model.resources import DNSConfig
 from orch.runtime.networking.resolv import Resolver, host_resolver
 from tests.support.node import TestNode, job
@@ -49,7 +48,7 @@ def container(config: dict[str, object], network: NetworkSpec) -> TaskConfig:
     return TaskConfig(id="a.t", alloc_id="a", task_name="t", alloc_dir="/a", logs=logs, config=config, network=network)
 
 
-def test_each_extra_host_becomes_an_address_or_an_error(tmp_path: Path) -> None:
+def test_each_extra_host_becomes_an_address_or_an_event(tmp_path: Path) -> None:
     hosts = tmp_path / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")
     entries = ["a:host-gateway", "b=192.0.2.2", "c:[fd00::3]", "d:fd00::4"]
@@ -57,15 +56,15 @@ def test_each_extra_host_becomes_an_address_or_an_error(tmp_path: Path) -> None:
     lines = Path(task.network.hosts_file).read_text().splitlines()
     assert lines[1:] == ["192.0.2.1 a", "192.0.2.2 b", "fd00::3 c", "fd00::4 d"]
     for entry in ("a:host-gateway", "a:b", "a"):
-        with pytest.raises(DriverError, match=f'extra_hosts: "{entry}"'):
-            with_own_files(container({"extra_hosts": [entry]}, NetworkSpec(hosts_file=str(hosts))))
+        (message,) = ignored_keys(container({"extra_hosts": [entry]}, NetworkSpec(hosts_file=str(hosts))))
+        assert message.startswith(f'extra_hosts: "{entry}" has no effect')
 
 
-def test_a_dns_block_and_a_read_only_root_protect_the_name_files() -> None:
+def test_only_a_dns_block_makes_a_name_file_read_only() -> None:
     for config, dns, expected in (
         ({}, None, []),
         ({}, DNSConfig(servers=("127.0.0.1",)), ["/r:/etc/resolv.conf:ro"]),
-        ({"readonly_rootfs": True}, None, ["/h:/etc/hosts:ro", "/r:/etc/resolv.conf:ro"]),
+        ({"readonly_rootfs": True}, None, []),
     ):
         task = container(config, NetworkSpec(hosts_file="/h", resolv_file="/r", dns=dns))
         binds = container_mounts(task, ContainerPolicy.of({}, "docker"))["Binds"]
