@@ -24,6 +24,7 @@ nav:
       - task-rules.md
       - outcomes.md
       - health.md
+      - guarantees.md
       - history.md
       - run-data.md
       - notifications.md

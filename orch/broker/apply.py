@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from orch.model import evaluation as words
-from orch.model.alloc import EVICT, STOP, Allocation
+from orch.model.alloc import COMPLETE, EVICT, STOP, Allocation
 from orch.model.command import ApplyPlanResults
 from orch.model.evaluation import Evaluation, Plan, PlanResult
 from orch.state.quota_starts import may_overlap
@@ -40,7 +40,7 @@ def plan_command(
                 alloc,
                 job_create_index=alloc.job_create_index or incarnation,
                 create_time=alloc.create_time or now,
-                modify_time=now,
+                modify_time=alloc.modify_time if alloc.client_status == COMPLETE else now,
                 awaits_quota=alloc.awaits_quota if alloc.create_index else overlaps,
             )
             for alloc in _flatten(result.node_allocation)

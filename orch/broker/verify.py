@@ -2,8 +2,8 @@
 
 A scheduler works on a view that may be stale, concurrently with other schedulers. So each node of a plan is checked
 again on its own: what fits is committed, the rest is dropped, and the scheduler gets the index to catch up to before it
-retries (R-727). Nodes are independent, so a partly accepted plan is still correct; only an all-or-nothing job loses the
-whole plan.
+retries (R-727). An update whose new allocation is dropped does not stop the old allocation, so a partly accepted plan
+is still correct. Only an all-or-nothing job loses the whole plan.
 
 Accepted plans that are not yet applied are missing from the snapshot. The caller passes these in-flight plans as
 `ahead`, and they count as applied. That lets the next plan be checked while the previous plan is being written.
@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from orch.broker.inflight_plans import InflightPlans
 from orch.broker.loads import NodeLoads
 from orch.model import node as node_words
-from orch.model.alloc import FAILED, LOST, UNKNOWN, Allocation
+from orch.model.alloc import COMPLETE, FAILED, LOST, UNKNOWN, Allocation
 from orch.model.deployment import Deployment
 from orch.model.errors import Conflict
 from orch.model.evaluation import Plan, PlanResult
@@ -76,11 +76,12 @@ def verify_plan(
     refresh_index = snapshot.table_index("nodes", "allocs")
     if plan.all_at_once:
         return PlanResult(rejected_nodes=rejected[:1], refresh_index=refresh_index)
-    accepted = _accept(snapshot, plan, (node_id for node_id in nodes if results[node_id].fits), ahead=ahead)
+    dropped, unreplaced = _held_back(plan, rejected)
+    accepted = _accept(snapshot, plan, (node_id for node_id in nodes if node_id not in dropped), ahead=ahead)
     return replace(
         accepted,
-        node_update=_without_unreplaced(accepted.node_update, _only(rejected, plan.node_allocation)),
-        deployment=_placed_canaries_only(accepted),
+        node_update=_without_stops(accepted.node_update, unreplaced),
+        deployment=_placed_canaries_only(accepted, snapshot),
         rejected_nodes=rejected,
         refresh_index=refresh_index,
     )
@@ -148,16 +149,35 @@ def _only(node_ids: Iterable[str], by_node: ByNode) -> ByNode:
     return {node_id: by_node[node_id] for node_id in node_ids if node_id in by_node}
 
 
-def _without_unreplaced(stops: ByNode, rejected: ByNode) -> ByNode:
-    """The stops, except those of failed allocations whose replacement is rejected (R-219).
+def _held_back(plan: Plan, rejected: Iterable[str]) -> tuple[set[str], set[str]]:
+    """The nodes whose part of the plan is dropped, and the allocations that are not stopped for lack of a successor.
 
-    The retry must find such an allocation and its reschedule history, or the attempts would count from zero again.
+    An outdated allocation keeps running (R-251), so the placements that count on its capacity are dropped too. A failed
+    allocation keeps its reschedule history for the retry (R-219). A lost or migrating allocation stops regardless.
     """
-    unreplaced = {alloc.previous_allocation for allocs in rejected.values() for alloc in allocs}
+    stops = {alloc.id: alloc for allocs in plan.node_update.values() for alloc in allocs}
+    dropped = set(rejected)
+    unreplaced: set[str] = set()
+    unvisited = list(dropped)
+    while unvisited:
+        for alloc in plan.node_allocation.get(unvisited.pop(), ()):
+            previous = stops.get(alloc.previous_allocation)
+            if previous is None:
+                continue
+            is_update = not (alloc.create_index or previous.is_client_terminal or previous.desired_transition.migrate)
+            if is_update or previous.client_status == FAILED:
+                unreplaced.add(previous.id)
+            if is_update and previous.node_id in plan.node_allocation and previous.node_id not in dropped:
+                dropped.add(previous.node_id)
+                unvisited.append(previous.node_id)
+    return dropped, unreplaced
+
+
+def _without_stops(stops: ByNode, alloc_ids: set[str]) -> ByNode:
     return {
         node_id: kept
         for node_id, allocs in stops.items()
-        if (kept := tuple(one for one in allocs if one.client_status != FAILED or one.id not in unreplaced))
+        if (kept := tuple(alloc for alloc in allocs if alloc.id not in alloc_ids))
     }
 
 
@@ -169,14 +189,16 @@ def _still_live(
     return tuple(victim for victim in victims if victim.id in live)
 
 
-def _placed_canaries_only(accepted: PlanResult) -> Deployment | None:
+def _placed_canaries_only(accepted: PlanResult, snapshot: Snapshot) -> Deployment | None:
     """The plan's deployment without the canaries whose nodes were rejected."""
     deployment = accepted.deployment
     if deployment is None or not any(group.placed_canaries for group in deployment.task_groups.values()):
         return deployment
     placed = {alloc.id for allocs in accepted.node_allocation.values() for alloc in allocs}
     groups = {
-        name: replace(group, placed_canaries=tuple(id for id in group.placed_canaries if id in placed))
+        name: replace(
+            group, placed_canaries=tuple(id for id in group.placed_canaries if id in placed or snapshot.alloc(id))
+        )
         for name, group in deployment.task_groups.items()
     }
     return replace(deployment, task_groups=groups)
@@ -194,7 +216,7 @@ def check_node(
 
     Raises: Conflict when the node's allocation limit is exceeded.
     """
-    wanted = plan.node_allocation.get(node_id, ())
+    wanted = tuple(alloc for alloc in plan.node_allocation.get(node_id, ()) if not _is_finished(snapshot, alloc))
     if not wanted:
         return FITS
     group_of = group_of or _group_finder(snapshot)
@@ -214,6 +236,11 @@ def check_node(
     if fit.fails_plan:
         raise Conflict(TOO_MANY_ALLOCS)
     return FITS if fit.fits else NodeResult(False, fit.dimension)
+
+
+def _is_finished(snapshot: Snapshot, alloc: Allocation) -> bool:
+    """Whether the plan only updates the record of finished work, which needs nothing of its node (R-212)."""
+    return alloc.client_status == COMPLETE and snapshot.alloc(alloc.id) is not None
 
 
 def _check_absent_node(node: Node, wanted: tuple[Allocation, ...], group_of: GroupOf) -> NodeResult:

@@ -20,8 +20,8 @@ class EvalBundle(Record):
     """An evaluation with everything that a scheduler needs about its job, at one state index.
 
     `token` identifies the delivery. `job` is the current version (None if purged). `versions` are the older versions
-    that allocations or `older_deployments` refer to. `allocs` includes those of earlier jobs with the same ID.
-    `deployment` is the latest; the older deployments identify the last good version while canaries are unpromoted.
+    that allocations run, or all older versions during an update. `allocs` includes those of earlier jobs with the same
+    ID. `deployment` is the latest.
     In a job with `max_parallel`, most completed allocations have only their identity and status.
     """
 
@@ -32,7 +32,6 @@ class EvalBundle(Record):
     versions: tuple[Job, ...] = ()
     allocs: tuple[Allocation, ...] = ()
     deployment: Deployment | None = None
-    older_deployments: tuple[Deployment, ...] = ()
     host_volumes: tuple[HostVolume, ...] = ()
     host_volume_claims: tuple[HostVolumeClaim, ...] = ()
     csi_volumes: tuple[CSIVolume, ...] = ()

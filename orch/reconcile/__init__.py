@@ -5,6 +5,12 @@ The changes are allocations to place, stop, update or mark, and follow-up evalua
 and batch jobs, which want a number of allocations anywhere. `reconcile_nodes` handles system and sysbatch jobs, which
 want an allocation on every node.
 
+Rollouts admit, and repair fills
+--------------------------------
+A slot is a name index, or a node for a system job. A rollout only admits slots to the current version
+(`admission.py`, for all job types). Repair fills every empty slot, whatever emptied the slot: with the current version
+if the slot is admitted and the deployment has not failed, and otherwise with the stable version.
+
 Writes are visible
 ------------------
 Every call shows what it changes, and `tests/tidy/test_mutation.py` enforces that:
@@ -17,11 +23,11 @@ The steps for one task group (`cluster.reconcile_group`)
 --------------------------------------------------------
 1. Classify each allocation by an ordered table of rules (`alloc_status.py`, `classify.py`). Failed allocations are
    rescheduled now or later (`reschedule.py`, `followups.py`). When a node reconnects, either the original allocation or
-   its replacement is stopped (`reconnect.py`).
+   its replacement is stopped (`reconnect.py`). Finished batch work passes to a new version (`finished.py`).
 2. Stop allocations beyond the count, highest name index first (`surplus.py`, `names.py`).
 3. Update outdated allocations in place, or by replacement if their tasks must restart (`updates.py`). A deployment
-   limits the replacements of a rolling update, and starts with canaries if the job asks for them (`rollout.py`).
-4. Place missing allocations, and migrate those that must leave their node (`placements.py`).
+   limits the replacements of a rolling update, and starts with canaries if the job asks for them (`placements.py`).
+4. Fill the empty slots, and migrate the allocations that must leave their node (`repair.py`).
 
 System jobs use `node.py`, `node_rules.py` and `system_rollout.py`, and gangs use `gang.py`. A batch job's
 `max_parallel` spans its groups, so `limit.py` applies it last, with a new ledger for each group. Read `view.py` (the
@@ -36,14 +42,10 @@ These match Nomad, whose recorded results `tests/vectors/` replays:
 - A draining node keeps each allocation until the drainer marks it for migration.
 - An allocation follows the policies of the job version that it runs. Only the reconnect strategy is the current one.
 - A canary on a disconnected node does not count as a canary in that pass, so another canary is placed.
-- A paused or failed deployment still lets lost and failed allocations be replaced.
 
-Deliberate differences from Nomad (`tests/vectors/reconcile/mistakes.py` reproduces Nomad's behaviour):
+Deliberate differences from Nomad (`mistakes.py` and `guarantees.py` in `tests/vectors/reconcile/` have its rules):
 
-- A group with a held deployment replaces its lost allocations; Nomad may instead replace a failed allocation twice
-  (`placements.place_urgent`).
-- That also holds when no node had capacity at first. In Nomad a service that loses a node in a full cluster during
-  canaries stays undersized after capacity returns (`placements.find_owed`).
+- Where Nomad breaks a guarantee of `docs/guarantees.md`, the guarantee wins.
 - Scaling down first stops allocations with duplicate names (`surplus.stop_surplus`).
 - A deployment waits for at most `count` allocations and replaces at most `count` at once, even when unknown allocations
   exceed the count (`cluster.reconcile_group`).
@@ -58,7 +60,7 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   cancelUnneededServiceDeployments | rollout.open_rollout | job deployment | -
   filterServerTerminalAllocs | alloc_status.drop_stopped | allocs view | -
   handleStop | cluster.stop_all | allocs view | stop count_stopped
-  filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | ignore
+  filterOldTerminalAllocs | alloc_status.ignore_old_results | allocs view | update_in_place ignore
   cancelUnneededCanaries | alloc_status.cancel_unneeded_canaries | allocs view rollout | stop give_up
   filterByTainted | classify.classify | allocs view | -
   filterByRescheduleable | reschedule.split_reschedulable | allocs view is_disconnecting | -
@@ -72,15 +74,14 @@ A step reads its parameters. It writes through the listed methods of the ledger,
   createRescheduleLaterEvals | alloc_status.reschedule_later | classified allocs view | follow_up count_reschedules annotate
   initializeDeploymentState | rollout.progress_of | group rollout | -
   computeStop | surplus.stop_surplus | classified canaries group view is_canarying | stop
-  computeUpdates | placements.update_outdated | untainted group view | update_in_place ignore
-  requiresCanaries | placements.needs_canaries | group progress canaries destructive | -
+  computeUpdates | placements.update_outdated | untainted view admission | update_in_place ignore
+  requiresCanaries | placements.needs_canaries | admission progress canaries destructive | -
   computeCanaries | placements.place_canaries | group canaries destructive kept rollout | place_canaries
-  computeUnderProvisionedBy | rollout.update_limit | group untainted changing rollout | -
-  computePlacements | placements.find_missing | group kept classified owed is_canarying | -
-  placeAllocs | placements.place_all | missing kept classified | place stop
-  placeAllocs | placements.place_urgent | missing classified view rollout | place stop
+  computeUnderProvisionedBy | cluster.replacement_limit | admission kept missing | -
+  computePlacements | repair.find_missing | count kept classified admission | -
+  placeAllocs | repair.fill_slots | missing kept classified admission | place stop
   computeDestructiveUpdates | placements.replace_outdated | destructive group limit | replace ignore
-  computeMigrations | placements.migrate | migrating view group is_canarying | migrate
+  computeMigrations | repair.migrate | migrating view admission | migrate
   createDeployment | rollout.joined | view progress present rollout is_updating | -
   isDeploymentComplete | rollout.is_group_complete | group rollout | -
   setDeploymentStatusAndUpdates | rollout.close_rollout | rollout job is_complete | -

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from orch.model.alloc import LOST, RUN, UNKNOWN
+from orch.model.alloc import COMPLETE, LOST, RUN, UNKNOWN, Allocation
 from orch.model.evaluation import ALLOC_FAILURE, ALLOC_RESCHEDULE
 from orch.model.job import is_stopped
 from orch.model.record import Record
@@ -16,6 +16,7 @@ from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes
 from orch.reconcile.classify import classify, split_steady
 from orch.reconcile.facts import client_stop_time, is_older, lost_after
+from orch.reconcile.finished import carried_over
 from orch.reconcile.followups import plan_reschedules, plan_timeouts
 from orch.reconcile.group import GroupView
 from orch.reconcile.reconnect import decide_reconnects, reconnecting_updates, with_status_noted
@@ -67,13 +68,18 @@ def drop_stopped(allocs: AllocSet, view: GroupView) -> AllocSet:
 
 
 def ignore_old_results(allocs: AllocSet, view: GroupView, *, into: Changes) -> AllocSet:
-    """Ignore the terminal allocations of a batch job's older versions, and return the others (R-210/4)."""
+    """Ignore the terminal allocations of a batch job's older versions, and return the others (R-210/4).
+
+    Work that the current version takes over is updated in place, and keeps its slot.
+    """
     job = view.job
     if not view.is_batch or job is None:
         return allocs
     old = allocs.where(lambda alloc: alloc.is_terminal and is_older(alloc, job))
-    into.ignore(old, because="it finished under an older job version")
-    return allocs - old
+    done = carried_over(old, view)
+    into.update_in_place(done)
+    into.ignore(old - done, because="it finished under an older job version")
+    return (allocs - old).joined(done)
 
 
 def cancel_unneeded_canaries(
@@ -104,13 +110,19 @@ def cancel_unneeded_canaries(
     buckets = classify(allocs & frozenset(alloc_id for ids in placed for alloc_id in ids), view)
     into.give_up(buckets.migrating, because=descriptions.MIGRATING)
     into.give_up(buckets.lost, because=descriptions.NODE_DOWN, client_status=LOST)
-    return allocs - buckets.migrating - buckets.lost, buckets.untainted
+    return allocs - buckets.migrating - buckets.lost, buckets.untainted.where(counts_as_canary)
+
+
+def counts_as_canary(alloc: Allocation) -> bool:
+    """A canary that its node has ended is missing. A failed canary counts, since its reschedule policy replaces it."""
+    return alloc.client_status != COMPLETE
 
 
 def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> ClassifiedAllocs:
     """Classify each allocation, and handle reconnects, disconnects, failures and losses."""
+    is_blocked = awaits_client_stop(view)
     if not allocs:
-        return NO_ALLOCS
+        return ClassifiedAllocs(is_blocked=True) if is_blocked else NO_ALLOCS
     steady, others = split_steady(allocs, view)
     buckets = classify(others, view)
     into.ignore(buckets.ignored, because="it needs no action")
@@ -123,6 +135,7 @@ def classify_allocs(allocs: AllocSet, view: GroupView, *, into: Changes) -> Clas
         disconnecting=buckets.disconnecting,
         due=failed.now | moved.now,
         waiting=failed.later + moved.later,
+        is_blocked=is_blocked,
     )
     if buckets.reconnecting:
         classified = reconcile_reconnecting(classified, buckets.reconnecting, allocs, view, into=into)
@@ -147,11 +160,12 @@ def reconcile_reconnecting(
     returns = decide_reconnects(reconnecting, allocs, view)
     for stop in returns.stops:
         into.stop((stop.alloc,), because=stop.because, client_status=stop.client_status)
-    into.mark_returned(reconnecting_updates(returns.back, view))
+    returned = reconnecting_updates(returns.back, view)
+    into.mark_returned(returned)
     losers = AllocSet([stop.alloc for stop in returns.stops])
     return replace(
         classified,
-        untainted=(classified.untainted - losers) | returns.back,
+        untainted=(classified.untainted - losers) | returns.back.updated(returned),
         migrating=classified.migrating - losers,
         lost=classified.lost - losers,
         disconnecting=classified.disconnecting - losers,
@@ -202,7 +216,23 @@ def await_client_stops(classified: ClassifiedAllocs, view: GroupView, *, into: C
     dues = [Due(alloc=alloc, at=at) for alloc, at in stops if at > view.now]
     followups = plan_reschedules(dues, view, trigger=ALLOC_FAILURE)
     into.follow_up(followups.evals)
-    return replace(classified, followup_of={**followups.eval_of, **classified.followup_of}, is_blocked=bool(dues))
+    return replace(
+        classified,
+        followup_of={**followups.eval_of, **classified.followup_of},
+        is_blocked=classified.is_blocked or bool(dues),
+    )
+
+
+def awaits_client_stop(view: GroupView) -> bool:
+    """Whether an allocation that an earlier evaluation marked as lost may still run on its node (R-142)."""
+    return bool(view.tainted) and any(
+        alloc.client_status == LOST
+        and alloc.is_server_terminal
+        and alloc.node_id in view.tainted
+        and alloc.followup_eval_id not in ("", view.eval_id)
+        and client_stop_time(alloc, view.group_of(alloc), alloc.modify_time) > view.now
+        for alloc in view.allocs
+    )
 
 
 def reschedule_later(

@@ -14,6 +14,7 @@ from orch.model.evaluation import DesiredUpdates, Evaluation
 from orch.model.job import TaskGroup
 from orch.model.record import Record
 from orch.model.values import FrozenMap
+from orch.reconcile.admission import Admission
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.names import NameIndex
 
@@ -23,8 +24,8 @@ NO_FOLLOWUPS: Final[Mapping[str, str]] = FrozenMap()
 class Placement(Record, gc=False):
     """A new allocation to place. `previous` is the allocation that it replaces.
 
-    `is_downgrade`: while canaries are unpromoted, the allocation must run the last good version, which is at least
-    `min_job_version`. `node_id`: a system job's allocation is for exactly this node.
+    `is_downgrade`: the rollout has not admitted the slot, so the allocation runs the group's stable version.
+    `node_id`: a system job's allocation is for exactly this node.
     """
 
     name: str
@@ -34,7 +35,6 @@ class Placement(Record, gc=False):
     is_reschedule: bool = False
     is_lost: bool = False
     is_downgrade: bool = False
-    min_job_version: int = 0
     node_id: str = ""
     counted_as: str = "place"
     """The field of `DesiredUpdates` that counts this change, if any."""
@@ -137,6 +137,7 @@ class ReconcileResult(Record):
     reconnect_updates: AllocSet = NOTHING
     followup_evals: Mapping[str, tuple[Evaluation, ...]] = {}
     name_indexes: Mapping[str, NameIndex] = {}
+    admissions: Mapping[str, Admission] = {}
     reasons: tuple[Reason, ...] = ()
 
     @property
@@ -278,7 +279,7 @@ class Changes:
         self.count_reschedules(now=earlier.reschedule_now, later=earlier.reschedule_later)
 
     def freeze(self, *, place_at_most: int | None = None) -> GroupResult:
-        """The result. Placements never exceed the group's count, and earlier placements take precedence."""
+        """The result. Placements never exceed `place_at_most`, and earlier placements take precedence."""
         places = self._places[:place_at_most]
         self._explain([place.previous for place in places if place.previous is not None], "placed again")
         return GroupResult(

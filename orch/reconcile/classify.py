@@ -19,6 +19,7 @@ from orch.model.alloc import (
 from orch.model.job import TaskGroup
 from orch.model.node import DISCONNECTED, DOWN, READY, Node
 from orch.model.record import Record
+from orch.model.slots import is_pinned, is_stopped_by_operator
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.facts import (
     is_expired,
@@ -71,6 +72,17 @@ class RuleInput(Record):
         """Whether the allocation's node is untainted, or only draining."""
         return not self.is_tainted or (self.node is not None and self.node.status == READY)
 
+    @property
+    def is_unreachable(self) -> bool:
+        """Whether the allocation's node is down or disconnected."""
+        return self.is_node(DOWN) or self.is_node(DISCONNECTED)
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether only its node or an operator can free the allocation's slot. Purging the node does that too."""
+        is_purged = self.is_tainted and self.node is None
+        return not is_purged and not self.alloc.is_terminal and is_pinned(self.alloc, self.group)
+
     def is_node(self, status: str) -> bool:
         """Whether the allocation's node is tainted and has this status."""
         return self.node is not None and self.node.status == status
@@ -104,7 +116,26 @@ RULES: Final = (
     ),
     Rule(UNTAINTED, "it is terminal on its node", lambda s: s.has_ended),
     # Disconnected nodes, and unknown allocations.
-    Rule(EXPIRED, "it was disconnected for too long", lambda s: is_expired(s.alloc, s.group, s.now)),
+    Rule(
+        LOST,
+        "its node is unreachable, and an operator stopped it",
+        lambda s: (
+            s.is_unreachable and is_stopped_by_operator(s.alloc) and (s.status == UNKNOWN or s.is_node(DISCONNECTED))
+        ),
+    ),
+    Rule(
+        UNTAINTED,
+        "its node is unreachable, and its group allows no second copy",
+        lambda s: s.is_unreachable and s.is_pinned and s.status == UNKNOWN,
+    ),
+    Rule(
+        DISCONNECTING,
+        "its node became unreachable, and its group allows no second copy",
+        lambda s: s.is_unreachable and s.is_pinned,
+    ),
+    Rule(
+        EXPIRED, "it was disconnected for too long", lambda s: is_expired(s.alloc, s.group, s.now) and not s.is_pinned
+    ),
     Rule(
         IGNORED,
         "it failed while its node was disconnected, after a stop was requested",

@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from itertools import chain
 
 from msgspec.structs import replace
@@ -16,33 +16,30 @@ from orch.model.deployment import INITIALIZING, DeploymentStatusUpdate
 from orch.model.job import is_stopped
 from orch.model.record import Record
 from orch.reconcile import descriptions
+from orch.reconcile.admission import Admission, admission_of
 from orch.reconcile.alloc_status import cancel_unneeded_canaries, classify_allocs, drop_stopped, ignore_old_results
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
-from orch.reconcile.changes import Changes, GroupResult, Reason, ReconcileResult, merged
+from orch.reconcile.changes import Changes, GroupResult, Placement, Reason, ReconcileResult, merged
 from orch.reconcile.classify import classify, rule_for
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
 from orch.reconcile.placements import (
-    find_missing,
-    find_owed,
-    migrate,
     needs_canaries,
-    place_all,
     place_canaries,
-    place_urgent,
     replace_outdated,
     update_outdated,
 )
+from orch.reconcile.repair import fill_slots, find_missing, migrate, slot_occupants
 from orch.reconcile.rollout import (
     Rollout,
     close_rollout,
     is_group_complete,
+    is_rolling,
     joined,
     open_rollout,
     progress_of,
-    update_limit,
 )
-from orch.reconcile.surplus import stop_surplus, until_promotion
+from orch.reconcile.surplus import Kept, stop_surplus, until_promotion
 from orch.reconcile.view import ClusterReconcileInput
 
 
@@ -53,6 +50,7 @@ class GroupOutcome(Record):
     rollout: Rollout
     is_complete: bool = True
     names: NameIndex | None = None
+    admission: Admission | None = None
 
 
 def reconcile_cluster(view: ClusterReconcileInput, *, explain: bool = False) -> ReconcileResult:
@@ -101,10 +99,10 @@ def groups_of(view: ClusterReconcileInput, rollout: Rollout) -> tuple[GroupView,
 
 
 def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False) -> GroupOutcome:
-    """Decide what one task group needs (R-210): classify, stop the surplus, update, place and migrate."""
+    """Decide what one task group needs (R-210): classify, stop the surplus, admit updates, and repair."""
     changes = Changes(explain=explain)
     group, allocs = view.group, drop_stopped(view.allocs, view)
-    if group is None or group.count == 0:
+    if view.job is None or group is None or group.count == 0:
         stop_all(allocs, view, into=changes)
         return GroupOutcome(result=changes.freeze(), rollout=rollout)
 
@@ -112,42 +110,53 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     allocs, canaries = cancel_unneeded_canaries(allocs, view, rollout, into=changes)
     classified = classify_allocs(allocs, view, into=changes)
     progress = progress_of(group, rollout)
-    counted = until_promotion(group, classified, view, progress)
+    admission = admission_of(view.job, group, rollout.current, view.allocs, view.versions)
+    counted = until_promotion(group, classified, view, progress, admission)
     kept = stop_surplus(classified, canaries, counted, view, is_canarying=progress.is_canarying, into=changes)
 
-    updates = update_outdated(kept.untainted, group, view, into=changes)
+    updates = update_outdated(kept.untainted, view, admission, into=changes)
     if progress.is_canarying:
         kept = replace(kept, untainted=kept.untainted - canaries)
-    if needs_canaries(group, progress, canaries, updates.destructive):
+    if needs_canaries(admission, progress, canaries, updates.destructive):
         progress = progress.wanting(group)
         kept = place_canaries(group, canaries, updates.destructive, kept, rollout, into=changes)
+    if progress.is_canarying:
+        admission = replace(admission, is_canarying=True)
 
-    is_held = rollout.is_held or progress.is_canarying
-    owed = find_owed(view) if is_held else NOTHING  # otherwise everything missing is placed, whatever the cause
-    missing, names = find_missing(group, kept, classified, owed, is_canarying=progress.is_canarying)
-    if is_held:
-        place_urgent(missing, classified, view, rollout, into=changes)
-        limit = 0
-    else:
-        place_all(missing, kept, classified, into=changes)
-        changing = len(updates.destructive) + len(kept.migrating)
-        limit = update_limit(group, kept.untainted, changing, rollout)
-        limit = max(0, min(limit, group.count) - len(missing))
-    replace_outdated(updates.destructive, group, limit, into=changes)
-    migrate(kept.migrating, view, group, is_canarying=progress.is_canarying, into=changes)
+    missing, names = find_missing(admission.slot_count, kept, classified, admission)
+    fill_slots(missing, kept, classified, admission, into=changes)
+    if updates.destructive:
+        replace_outdated(updates.destructive, group, replacement_limit(admission, kept, missing), into=changes)
+    migrate(kept.migrating, view, admission, into=changes)
 
     changed = len(updates.in_place) + len(updates.destructive)
-    total = changed + len(missing)
-    progress = progress.joining_with(min(total, group.count))
+    after_promotion = max(0, group.count - admission.slot_count)
+    progress = progress.joining_with(min(changed + len(missing) + after_promotion, group.count))
     rollout = joined(view, progress, allocs, rollout, is_updating=changed > 0)
-    result = changes.freeze(place_at_most=group.count)
+    result = changes.freeze(place_at_most=placement_limit(admission))
     is_settled = not (changed or result.places or kept.migrating or classified.due or classified.waiting)
     return GroupOutcome(
         result=result,
         rollout=rollout,
         is_complete=is_settled and is_group_complete(group, rollout),
         names=names,
+        admission=admission,
     )
+
+
+def replacement_limit(admission: Admission, kept: Kept, missing: Sequence[Placement]) -> int:
+    """How many running allocations may be replaced now. The empty slots that this pass admits come first."""
+    group = admission.group
+    max_parallel = group.update.max_parallel if group.update and is_rolling(group.update) else group.count
+    limit = admission.update_limit(max_parallel, slot_occupants(kept.untainted, admission))
+    return max(0, min(limit, group.count) - len(missing))
+
+
+def placement_limit(admission: Admission) -> int:
+    """The most allocations that one pass may place: one for each slot, and the canaries."""
+    group = admission.group
+    canaries = group.update.canary if admission.is_canarying and group.update else 0
+    return max(group.count, admission.slot_count) + canaries
 
 
 def stop_all(allocs: AllocSet, view: GroupView, *, into: Changes) -> None:
@@ -180,6 +189,7 @@ def _joined(
         current_deployment=current,
         deployment_updates=updates,
         name_indexes={name: outcome.names for name, outcome in outcomes.items() if outcome.names is not None},
+        admissions={name: outcome.admission for name, outcome in outcomes.items() if outcome.admission is not None},
         reasons=reasons,
     )
 

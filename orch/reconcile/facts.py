@@ -54,6 +54,11 @@ def is_older(alloc: Allocation, job: Job) -> bool:
     return alloc.job_version < job.version or alloc.job_create_index < job.create_index
 
 
+def health_of(alloc: Allocation) -> bool | None:
+    """Whether the allocation was found healthy; None until that is known."""
+    return alloc.deployment_status.healthy if alloc.deployment_status is not None else None
+
+
 def is_asked_to_move(alloc: Allocation) -> bool:
     """Whether the allocation is marked for migration or rescheduling."""
     transition = alloc.desired_transition
@@ -98,6 +103,11 @@ def needs_to_reconnect(alloc: Allocation) -> bool:
     """Whether the newest status in the history is unknown, so that the reconnect is not yet handled (R-133)."""
     newest = next((state.value for state in reversed(alloc.alloc_states) if _is_status(state) and state.value), "")
     return newest == UNKNOWN
+
+
+def is_substituted(alloc: Allocation) -> bool:
+    """Whether the allocation is unknown, and has passed its slot on to a replacement."""
+    return alloc.client_status == UNKNOWN and bool(alloc.next_allocation)
 
 
 def lost_after(group: TaskGroup | None) -> int:

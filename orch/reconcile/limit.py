@@ -8,8 +8,7 @@ from msgspec.structs import replace
 
 from orch.model.alloc import LOST, Allocation
 from orch.model.gang import is_on_node
-from orch.reconcile import descriptions
-from orch.reconcile.changes import Changes, GroupResult, Placement, ReconcileResult, merged
+from orch.reconcile.changes import Changes, GroupResult, Placement, ReconcileResult, Replacement, merged
 
 
 def limited(
@@ -25,8 +24,13 @@ def limited(
     free = max(limit - taken, 0)
     places = sorted(result.places, key=lambda place: not place.is_reschedule)
     starting = tuple(places[:free])
+    updates = result.destructive_updates
     groups = {
-        name: _starting_only([place for place in starting if place.group.name == name], group)
+        name: _starting_only(
+            [place for place in starting if place.group.name == name],
+            [update for update in updates if update.group.name == name],
+            group,
+        )
         for name, group in result.groups.items()
     }
     deferred = {
@@ -36,15 +40,15 @@ def limited(
     return replace(result, groups=groups, places=starting, stops=merged(groups).stops, destructive_updates=()), deferred
 
 
-def _starting_only(starting: Sequence[Placement], group: GroupResult) -> GroupResult:
+def _starting_only(starting: Sequence[Placement], updates: Sequence[Replacement], group: GroupResult) -> GroupResult:
     """One group's changes without the placements that wait. An outdated allocation stops now, and is placed later."""
     # A failed allocation carries its reschedule history until its replacement is placed.
     kept = _rescheduled(group.places) - _rescheduled(starting)
-    stops = [stop for stop in group.stops if stop.because != descriptions.RESCHEDULED or stop.alloc.id not in kept]
+    stops = [stop for stop in group.stops if stop.alloc.id not in kept or not stop.alloc.is_client_terminal]
     changes = Changes()
     changes.carry_over(group, stops=stops)
     changes.place(starting)
-    for replacement in group.destructive_updates:
+    for replacement in updates:
         changes.stop([replacement.stop], because=replacement.because)
     return changes.freeze()
 

@@ -15,6 +15,7 @@ from orch.model.alloc import CLIENT_TERMINAL, RUN, Allocation, alloc_name
 from orch.model.job import SYSBATCH, Job, TaskGroup, is_stopped
 from orch.model.record import Record
 from orch.reconcile import descriptions
+from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import disconnecting_updates
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
 from orch.reconcile.changes import Changes, GroupResult, Placement, Reason, ReconcileResult, Replacement, merged
@@ -31,7 +32,12 @@ from orch.reconcile.node_rules import (
     rule_for,
 )
 from orch.reconcile.reconnect import with_status_noted
-from orch.reconcile.system_rollout import join_rollout, open_system_rollout, tries_canaries, without_false_start
+from orch.reconcile.system_rollout import (
+    join_rollout,
+    open_system_rollout,
+    system_admission,
+    without_false_start,
+)
 from orch.reconcile.view import NodeReconcileInput, is_outdated
 
 
@@ -57,7 +63,12 @@ def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> Recon
     judged = judge(system)
     gaps = find_gaps(system, concerned)
     outdated = judged[UPDATE].joined(gaps.outdated)
-    tried = {group.name for group in view.job.task_groups if tries_canaries(group, rollout)}
+    members_of = by_group(view.allocs)
+    admissions = {
+        group.name: system_admission(group, view, rollout, members_of.get(group.name, NOTHING), outdated)
+        for group in view.job.task_groups
+    }
+    tried = {name for name, admission in admissions.items() if admission.is_canarying}
     rollout = join_rollout(system, gaps.places, outdated, rollout)
     rollout = without_false_start(rollout, view, judged[IGNORE])
     judged = {**judged, UPDATE: outdated, IGNORE: judged[IGNORE].joined(gaps.done)}
@@ -66,7 +77,7 @@ def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> Recon
     names = [place.group.name for place in gaps.places] + sorted(set[str]().union(*split.values()))
     for name in dict.fromkeys(names):
         changes = Changes()
-        changes.place([place for place in gaps.places if place.group.name == name])
+        changes.place([with_target(place, admissions[name]) for place in gaps.places if place.group.name == name])
         for outcome, members in split.items():
             record_outcome(outcome, members.get(name, NOTHING), system, is_canary=name in tried, into=changes)
         results[name] = changes.freeze()
@@ -74,8 +85,17 @@ def reconcile_nodes(view: NodeReconcileInput, *, explain: bool = False) -> Recon
         merged(results),
         current_deployment=rollout.current,
         deployment_updates=rollout.updates,
+        admissions=admissions,
         reasons=_reasons(system) if explain else (),
     )
+
+
+def with_target(place: Placement, admission: Admission) -> Placement:
+    """The placement for an empty slot, with the version that the rollout gives the slot."""
+    if admission.admits_all:
+        return place
+    is_admitted = admission.admits((place.name, place.node_id), place.previous)
+    return replace(place, is_downgrade=not is_admitted, is_canary=is_admitted and admission.is_canarying)
 
 
 def record_outcome(outcome: str, allocs: AllocSet, system: SystemAllocs, *, is_canary: bool, into: Changes) -> None:

@@ -89,7 +89,6 @@ RULES: Final = (
         LOST, "its node is deregistered or down", lambda s: s.is_tainted and (s.node is None or s.node.status == DOWN)
     ),
     NodeRule(IGNORE, "its node is draining", lambda s: s.is_tainted),
-    NodeRule(STOP, "it is outdated, and its node is ineligible", lambda s: s.is_node_closed and s.is_outdated),
     NodeRule(IGNORE, "its node is ineligible, but keeps running it", lambda s: s.is_node_closed),
     NodeRule(STOP, "the job may not run on its node any more", lambda s: not s.is_node_ready),
     NodeRule(UPDATE, "it runs an older version", lambda s: s.is_outdated),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -40,10 +40,11 @@ def decide_reconnects(reconnecting: AllocSet, present: AllocSet, view: GroupView
         if original.desired_status == RUN and original.client_status == FAILED:
             stops.setdefault(original.id, Stop(alloc=original, because=descriptions.RESCHEDULED, client_status=FAILED))
             continue
-        if not _may_return(original, view):
+        replacements = replacements_of(original, by_id)
+        if not _may_return(original) or is_superseded(original, replacements, view):
             stops.setdefault(original.id, Stop(alloc=original, because=descriptions.NOT_NEEDED))
             continue
-        for other in replacements_of(original, by_id):
+        for other in replacements:
             if other.is_server_terminal:
                 continue
             if choose(original, other, view) is other:
@@ -67,11 +68,7 @@ def replacements_of(original: Allocation, by_id: Mapping[str, Allocation]) -> tu
 def reconnecting_updates(back: AllocSet, view: GroupView) -> AllocSet:
     """Updated copies whose history records the reconnect. Only running allocations that stay need this (R-226)."""
     return AllocSet(
-        [
-            with_status_noted(alloc, alloc.client_status, view.now)
-            for alloc in back
-            if alloc.client_status == RUNNING and _may_return(alloc, view)
-        ]
+        [with_status_noted(alloc, alloc.client_status, view.now) for alloc in back if alloc.client_status == RUNNING]
     )
 
 
@@ -80,9 +77,14 @@ def with_status_noted(alloc: Allocation, status: str, now: int) -> Allocation:
     return replace(alloc, alloc_states=(*alloc.alloc_states, AllocState(value=status, time=now)))
 
 
-def _may_return(alloc: Allocation, view: GroupView) -> bool:
-    outdated = view.job is not None and is_older(alloc, view.job)
-    return alloc.desired_status == RUN and not is_asked_to_move(alloc) and not outdated
+def is_superseded(original: Allocation, replacements: Sequence[Allocation], view: GroupView) -> bool:
+    """Whether the original is outdated and has a live replacement. Without a replacement, the rollout updates it."""
+    is_outdated = view.job is not None and is_older(original, view.job)
+    return is_outdated and any(not other.is_terminal for other in replacements)
+
+
+def _may_return(alloc: Allocation) -> bool:
+    return alloc.desired_status == RUN and not is_asked_to_move(alloc)
 
 
 # --- the four strategies -----------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from orch.model.alloc import (
 )
 from orch.model.exit_rules import REQUEUE, requeue_time, rule_of
 from orch.model.job_policies import ReschedulePolicy
+from orch.model.node import DISCONNECTED
 from orch.model.record import Record
 from orch.model.values import SECOND
 from orch.reconcile.allocs import NOTHING, AllocSet
@@ -78,7 +79,7 @@ def split_reschedulable(allocs: AllocSet, view: GroupView, *, is_disconnecting: 
         fate = fate_of(alloc, is_batch=view.is_batch)
         if fate == GONE:
             continue
-        if fate == STAYS and not is_disconnecting:
+        if fate == STAYS and not is_disconnecting and not needs_substitute(alloc, view):
             stay.append(alloc)
             continue
         due = when_due(alloc, view, is_disconnecting=is_disconnecting)
@@ -127,6 +128,7 @@ def when_due(alloc: Allocation, view: GroupView, *, is_disconnecting: bool) -> i
         and deployment.is_active
         and alloc.deployment_id == deployment.id
         and not transition.reschedule
+        and not needs_substitute(alloc, view)
     ):
         return None  # the deployment watcher decides on its own failures, and marks those to reschedule
     if transition.force_reschedule and alloc.is_client_terminal:
@@ -137,7 +139,7 @@ def when_due(alloc: Allocation, view: GroupView, *, is_disconnecting: bool) -> i
     policy = group.reschedule_policy if group is not None else None
     if is_disconnecting:
         due = time_after(alloc, policy, view.now)
-    elif alloc.client_status == UNKNOWN and alloc.followup_eval_id == view.eval_id:
+    elif alloc.client_status == UNKNOWN and needs_substitute(alloc, view):
         due = time_after(alloc, policy, last_unknown(alloc))
     else:
         due = next_time(alloc, policy, is_batch=view.is_of_batch_job(alloc))
@@ -146,6 +148,14 @@ def when_due(alloc: Allocation, view: GroupView, *, is_disconnecting: bool) -> i
     if alloc.followup_eval_id == view.eval_id or due <= view.now + CLOCK_SLACK:
         return view.now
     return due if not alloc.followup_eval_id else None  # otherwise a follow-up evaluation already exists
+
+
+def needs_substitute(alloc: Allocation, view: GroupView) -> bool:
+    """Whether the allocation's node is disconnected, and its group wants a replacement that does not exist (R-227)."""
+    node = view.tainted.get(alloc.node_id)
+    if node is None or node.status != DISCONNECTED or alloc.is_terminal or alloc.next_allocation:
+        return False
+    return is_replaced_on_disconnect(view.group_of(alloc))
 
 
 # --- reschedule policy -------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ _HOLDING: Final = frozenset({status.PAUSED, status.PENDING, status.INITIALIZING,
 
 
 def is_held(deployment: Deployment | None) -> bool:
-    """Whether the deployment's status blocks updates and placements; a failed deployment never resumes (R-206)."""
+    """Whether the deployment's status blocks updates; a failed deployment never resumes (R-206)."""
     return deployment is not None and deployment.status in _HOLDING
 
 
@@ -36,7 +36,7 @@ class Rollout(Record):
 
     @property
     def is_held(self) -> bool:
-        """Whether the current deployment blocks everything but urgent replacements."""
+        """Whether the current deployment admits no further slot."""
         return is_held(self.current)
 
     @property
@@ -86,8 +86,9 @@ def open_rollout(job: Job | None, deployment: Deployment | None) -> tuple[Rollou
 
 
 def _has_reverted(old: Deployment, job: Job) -> bool:
+    """An automatic revert registers a stable version unchanged, mark included. A submitted job never has the mark."""
     is_next = (old.job_create_index, old.job_version + 1) == (job.create_index, job.version)
-    return is_next and old.status == status.FAILED and " - rolling back to job version " in old.status_description
+    return is_next and old.status == status.FAILED and job.stable
 
 
 def cancelled(deployment: Deployment, because: str) -> tuple[DeploymentStatusUpdate, ...]:
@@ -126,28 +127,6 @@ def first_state(group: TaskGroup) -> GroupDeployment:
     )
 
 
-def update_limit(group: TaskGroup, untainted: AllocSet, changing: int, rollout: Rollout) -> int:
-    """How many allocations may be updated at once if nothing blocks the rollout (R-250).
-
-    `changing` is how many need an update. Each allocation of the deployment whose health is still unknown counts
-    against `max_parallel`, and a single unhealthy allocation stops the rollout.
-    """
-    if group.update is None or group.update.is_empty or changing == 0:
-        return group.count
-    if rollout.current is None:
-        return group.update.max_parallel
-    mine = untainted.where(lambda alloc: alloc.deployment_id == rollout_id(rollout))
-    healths = [alloc.deployment_status.healthy if alloc.deployment_status else None for alloc in mine]
-    if False in healths:
-        return 0
-    return max(0, group.update.max_parallel - sum(health is None for health in healths))
-
-
-def rollout_id(rollout: Rollout) -> str:
-    """Id of the current deployment."""
-    return rollout.current.id if rollout.current is not None else ""
-
-
 def joined(view: GroupView, progress: Progress, present: AllocSet, rollout: Rollout, *, is_updating: bool) -> Rollout:
     """The rollout with this group's newest state. The first group to join creates the deployment (R-260).
 
@@ -159,8 +138,9 @@ def joined(view: GroupView, progress: Progress, present: AllocSet, rollout: Roll
     assert job is not None and view.group is not None, "only groups that exist are rolled out"
     if not is_rolling(view.group.update) or progress.state.desired_total == 0:
         return rollout
+    allocs = view.allocs if job.stable else present  # a stable version is not tried again after a total loss
     runs_already = any(
-        alloc.job_version == job.version and alloc.job_create_index == job.create_index for alloc in present
+        alloc.job_version == job.version and alloc.job_create_index == job.create_index for alloc in allocs
     )
     if runs_already and not is_updating:
         return rollout

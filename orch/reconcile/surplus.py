@@ -6,6 +6,7 @@ from orch.model.alloc import FAILED, LOST, RUNNING, UNKNOWN
 from orch.model.job import TaskGroup
 from orch.model.record import Record
 from orch.reconcile import descriptions
+from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes
@@ -66,7 +67,9 @@ def stop_surplus(
     )
 
 
-def until_promotion(group: TaskGroup, classified: ClassifiedAllocs, view: GroupView, progress: Progress) -> TaskGroup:
+def until_promotion(
+    group: TaskGroup, classified: ClassifiedAllocs, view: GroupView, progress: Progress, admission: Admission
+) -> TaskGroup:
     """The group with the count that applies now. A lower count is part of the version that canaries try out."""
     job = view.job
     if job is None or group.update is None or not group.update.canary or progress.state.promoted:
@@ -81,6 +84,8 @@ def until_promotion(group: TaskGroup, classified: ClassifiedAllocs, view: GroupV
         and before.count > group.count
         and tasks_updated(job, old, group.name)
     ]
+    if progress.is_canarying and admission.earlier_count > group.count:
+        counts.append(admission.earlier_count)
     return group.changed(count=max(counts)) if counts else group
 
 

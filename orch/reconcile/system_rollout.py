@@ -12,6 +12,7 @@ from orch.model.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.job import Job, TaskGroup, is_stopped
 from orch.model.record import Record
 from orch.reconcile import descriptions
+from orch.reconcile.admission import Admission, admission_of
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Placement
 from orch.reconcile.node_rules import SystemAllocs
@@ -54,6 +55,17 @@ def tries_canaries(group: TaskGroup, rollout: SystemRollout) -> bool:
     return state is not None and not state.promoted
 
 
+def system_admission(
+    group: TaskGroup, view: NodeReconcileInput, rollout: SystemRollout, allocs: AllocSet, outdated: AllocSet
+) -> Admission:
+    """The group's admission. Canaries are tried from the first update until their promotion."""
+    admission = admission_of(view.job, group, rollout.current, allocs, view.versions)
+    if not tries_canaries(group, rollout):
+        return admission
+    has_updates = not view.job.stable and any(alloc.task_group == group.name for alloc in outdated)
+    return replace(admission, is_canarying=has_updates or admission.state.desired_canaries > 0)
+
+
 def join_rollout(
     system: SystemAllocs, places: Iterable[Placement], outdated: AllocSet, rollout: SystemRollout
 ) -> SystemRollout:
@@ -82,8 +94,13 @@ def without_false_start(rollout: SystemRollout, view: NodeReconcileInput, kept: 
 
     The status update is kept, as in Nomad, but has no effect without the deployment.
     """
-    runs_already = view.deployment is None and any(alloc.client_status != UNKNOWN for alloc in kept)
+    runs_already = view.deployment is None and any(shows_version_running(alloc, view) for alloc in kept)
     return replace(rollout, current=None) if runs_already else rollout
+
+
+def shows_version_running(alloc: Allocation, view: NodeReconcileInput) -> bool:
+    """Whether an allocation that is left alone runs the current version; on an ineligible node it may not."""
+    return alloc.client_status != UNKNOWN and _runs(alloc, view.job)
 
 
 def may_join(group: TaskGroup, job: Job, rollout: SystemRollout) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from orch.model.alloc import AllocMetric
 from orch.model.evaluation import Evaluation, Plan
+from orch.model.job import Job
 from orch.model.record import Record
 from orch.model.waiting import Waiting
 from orch.reconcile.changes import Reason
@@ -35,3 +36,5 @@ class Attempt(Record):
     """The node selectors of failed groups, where they cover all of the job's nodes."""
     waiting: Waiting | None = None
     """Why a service or batch job waits for what is in `failed`."""
+    failed_stable: Job | None = None
+    """The stable version, if a slot waits for a node for that version."""

@@ -72,6 +72,15 @@ class PlanDraft:
         self._allocs[alloc.id] = alloc
         self.overlay.place(alloc)
 
+    def put_finished(self, alloc: Allocation) -> None:
+        """Add an update of a complete allocation, which holds no resources and does not need its node."""
+        self._allocs[alloc.id] = alloc
+
+    def put_unless_changed(self, alloc: Allocation) -> None:
+        """`put`, unless the plan already stops or updates the allocation."""
+        if alloc.id not in self._stops and alloc.id not in self._allocs:
+            self.put(alloc)
+
     def put_new(self, allocs: Sequence[Allocation], rows: Sequence[int]) -> None:
         """Add new allocations of one group to the plan; `rows` holds the row of each allocation's node."""
         by_id = {alloc.id: alloc for alloc in allocs}

@@ -62,7 +62,7 @@ def attempt_cached(
 
 def _is_new(bundle: EvalBundle, job: Job, view: ClusterView) -> bool:
     """Whether the job has no allocations, older versions, deployments or volume claims."""
-    past = (bundle.allocs, bundle.versions, bundle.deployment, bundle.older_deployments, bundle.host_volume_claims)
+    past = (bundle.allocs, bundle.versions, bundle.deployment, bundle.host_volume_claims)
     return bundle.eval.triggered_by == JOB_REGISTER and not any(past) and not view.allocs_of(job.id)
 
 

@@ -6,18 +6,20 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from orch.model.alloc import LOST, Allocation
+from orch.model.alloc import COMPLETE, LOST, Allocation
 from orch.model.bundle import EvalBundle
+from orch.model.deployment import Deployment
 from orch.model.evaluation import Plan
 from orch.model.gang import is_on_node
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
 from orch.model.node import DOWN
+from orch.model.slots import is_pinned
 from orch.reconcile import descriptions, reconcile_cluster
-from orch.reconcile.changes import ReconcileResult
+from orch.reconcile.changes import ReconcileResult, Replacement
 from orch.reconcile.gang import reconcile_gang
 from orch.reconcile.limit import limited
-from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, versions_by_key
+from orch.reconcile.view import ClusterReconcileInput, VersionKey, ids_from, tainted_nodes, version_of, versions_by_key
 from orch.scheduling.arrays import Bools
 from orch.scheduling.attempt import Attempt
 from orch.scheduling.draft import PlanDraft
@@ -45,20 +47,50 @@ def attempt_generic(
     deferred: Mapping[str, int] = {}
     if job is not None and (limit := array_limit(job)):
         lost = frozenset(alloc.id for alloc in _stopped_and_lost(bundle, view))
-        result, deferred = limited(result, bundle.allocs, limit, lost)
+        fitting, stuck = _try_updates(bundle, job, result, facts, view, seed)
+        result, deferred = limited(replace(result, destructive_updates=fitting), bundle.allocs, limit, lost)
+        result = replace(result, destructive_updates=stuck)
     deployment_id = _newest_deployment(bundle, result)
     _write_changes(result, deployment_id, into=draft)
+    draft.deployment = _deployment_to_store(bundle, result)
     placing = None
     if job is not None and (result.places or result.destructive_updates):
         placing = Placing(
             bundle, job, result.current_deployment, draft, Eligibility(),
-            versions=versions, now=now, seed=seed, shard=shard,
+            versions=versions, now=now, seed=seed, shard=shard, admissions=result.admissions,
         )  # fmt: skip
         placing.place_all(result.destructive_updates, result.places, result.name_indexes)
+    for alloc in result.reconnect_updates:
+        draft.put_unless_changed(alloc)
     attempt = _attempt(bundle, result, draft, placing, deployment_id)
     if not deferred or attempt.failed:  # a blocked job asks for no more capacity than it may use
         return attempt
     return replace(attempt, queued={name: count + deferred.get(name, 0) for name, count in attempt.queued.items()})
+
+
+def _try_updates(
+    bundle: EvalBundle, job: Job, result: ReconcileResult, facts: ClusterReconcileInput, view: ClusterView, seed: str
+) -> tuple[tuple[Replacement, ...], tuple[Replacement, ...]]:
+    """For a job whose updates stop now and are placed later: the updates that fit, and those that must block.
+
+    If some updates fit, the others are tried again by the evaluation that follows each exit.
+    """
+    updates = result.destructive_updates
+    if not updates:
+        return (), ()
+    trial = PlanDraft(Overlay(view, job), facts.now)
+    _write_changes(result, "", into=trial)
+    placing = Placing(bundle, job, None, trial, Eligibility(), versions=facts.versions, now=facts.now, seed=seed)
+    placing.place_all(updates, (), {})
+    fitting = tuple(update for update in updates if trial.stops(update.stop.id))
+    return fitting, () if fitting else updates
+
+
+def _deployment_to_store(bundle: EvalBundle, result: ReconcileResult) -> Deployment | None:
+    """A new deployment, or an active deployment that a group has joined or now wants canaries in."""
+    current = result.current_deployment
+    has_changed = current is not None and current.is_active and current != bundle.deployment
+    return current if has_changed else result.deployment
 
 
 def _reconcile_input(
@@ -127,6 +159,7 @@ def _attempt(
         eligibility=placing.eligibility if placing else Eligibility(),
         followups=tuple(item for evals in result.followup_evals.values() for item in evals),
         missing_resources=tuple(sorted(placing.missing_resources)) if placing else (),
+        failed_stable=placing.failed_stable if placing else None,
         reasons=result.reasons,
         deployment_id=deployment_id,
     )
@@ -165,8 +198,13 @@ def _stopped_and_lost(bundle: EvalBundle, view: ClusterView) -> Iterator[Allocat
     for alloc in bundle.allocs:
         if alloc.is_server_terminal and is_on_node(alloc):
             node = view.node(alloc.node_id)
-            if node is None or node.status == DOWN:
+            if node is None or (node.status == DOWN and not _is_pinned(alloc, bundle)):
                 yield alloc
+
+
+def _is_pinned(alloc: Allocation, bundle: EvalBundle) -> bool:
+    job = version_of(alloc, bundle.job, versions_by_key(bundle.versions))
+    return job is not None and is_pinned(alloc, job.group(alloc.task_group))
 
 
 def _write_changes(result: ReconcileResult, deployment_id: str, *, into: PlanDraft) -> None:
@@ -174,14 +212,17 @@ def _write_changes(result: ReconcileResult, deployment_id: str, *, into: PlanDra
 
     An in-place update joins the newest deployment, even a terminal deployment, so that the allocation keeps its health.
     """
-    into.deployment, into.deployment_updates = result.deployment, result.deployment_updates
+    into.deployment_updates = result.deployment_updates
     for stop in result.stops:
         into.stop(
             stop.alloc, because=stop.because, client_status=stop.client_status, followup_eval_id=stop.followup_eval_id
         )
-    for alloc in (*result.disconnect_updates, *result.reconnect_updates):
+    for alloc in result.disconnect_updates:
         into.put(alloc)
     for alloc in result.in_place_updates:
+        if alloc.client_status == COMPLETE:
+            into.put_finished(alloc)
+            continue
         if alloc.deployment_id != deployment_id:
             alloc = replace(alloc, deployment_id=deployment_id, deployment_status=None)
         into.put(alloc)

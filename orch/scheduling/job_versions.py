@@ -6,11 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import final
 
-from orch.model.bundle import EvalBundle
 from orch.model.deployment import Deployment
 from orch.model.job import Job
+from orch.reconcile.admission import Admission
 from orch.reconcile.changes import Placement
-from orch.reconcile.view import VersionKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,31 +24,22 @@ class Version:
 class Versions:
     """The versions of one job. Read only."""
 
-    def __init__(
-        self, bundle: EvalBundle, job: Job, deployment: Deployment | None, known: Mapping[VersionKey, Job]
-    ) -> None:
+    def __init__(self, job: Job, deployment: Deployment | None, admissions: Mapping[str, Admission]) -> None:
         self.current = Version(job, deployment.id if deployment and deployment.is_active else "")
-        self._known = known
-        deployments = [*bundle.older_deployments, *filter(None, (bundle.deployment,))]
-        self._deployments = sorted(deployments, key=lambda item: -item.job_version)
+        self._admissions = admissions
+        self._stable = {
+            name: Version(admission.stable, "") for name, admission in admissions.items() if admission.stable
+        }
 
     def of(self, missing: Placement) -> Version:
-        """The current version. While canaries are unpromoted, other allocations get the last good version (R-269)."""
-        if not missing.is_downgrade:
-            return self.current
-        group, oldest = missing.group.name, missing.min_job_version
-        for deployment in self._deployments:
-            state = deployment.task_groups.get(group)
-            if state is not None and (state.promoted or state.desired_canaries == 0):
-                job = self._find(deployment.job_version)
-                if job is not None and job.version >= oldest and job.group(group):
-                    return Version(job, deployment.id)
-                break
-        job = self._find(oldest)
-        found = job.group(group) if job else None
-        if job is not None and found is not None and (found.update is None or found.update.is_empty):
-            return Version(job, "")
-        return self.current
+        """The slot's target: the current version if the rollout has admitted the slot, otherwise the stable (R-269)."""
+        return self._stable.get(missing.group.name, self.current) if missing.is_downgrade else self.current
 
-    def _find(self, version: int) -> Job | None:
-        return self._known.get((version, self.current.job.create_index))
+    def fallback(self, missing: Placement) -> Version | None:
+        """The version for an admitted empty slot if the current version finds no node. A new slot has no fallback."""
+        stable = self._stable.get(missing.group.name)
+        if stable is None or missing.is_downgrade or (missing.is_canary and not missing.node_id):
+            return None
+        index = missing.name.rpartition("[")[2].removesuffix("]")
+        is_new = index.isdecimal() and int(index) >= self._admissions[missing.group.name].earlier_count
+        return None if is_new else stable

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
+from operator import attrgetter
 from typing import Final, final
 
 import numpy as np
@@ -17,8 +18,9 @@ from orch.model.bundle import EvalBundle
 from orch.model.deployment import Deployment
 from orch.model.exit_rules import REQUEUE, rule_of
 from orch.model.job import Job, TaskGroup
+from orch.reconcile.admission import Admission
 from orch.reconcile.changes import Placement, Replacement
-from orch.reconcile.facts import index_of
+from orch.reconcile.facts import index_of, last_reschedule_failed
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reschedule import marked, tracker_of_replacement
 from orch.reconcile.view import VersionKey
@@ -74,6 +76,7 @@ class Placing:
         shard: Shard | None = None,
         rows: Bools | None = None,
         may_preempt: bool = True,
+        admissions: Mapping[str, Admission] | None = None,
     ) -> None:
         """`rows` restricts the candidate nodes."""
         self._only, self._may_preempt = rows, may_preempt
@@ -84,7 +87,10 @@ class Placing:
         self.missing_resources: set[str] = set()
         self.preempted: Counter[str] = Counter()
         self._now, self._alloc_ids, self._draw = now, many_ids(seed), draw_from(seed)
-        self._versions = Versions(bundle, job, deployment, versions)
+        self._versions = Versions(job, deployment, admissions or {})
+        self._exhausted: set[tuple[str, int]] = set()  # the groups and versions that found no node
+        self.failed_stable: Job | None = None
+        """A stable version that found no node."""
         self._placers: dict[tuple[str, int], Placer] = {}
         self._evictions: dict[tuple[str, int], Evictions] = {}
         self._placed: set[str] = set()
@@ -100,7 +106,7 @@ class Placing:
         placements: Sequence[Placement],
         names: Mapping[str, NameIndex],
     ) -> None:
-        """Place the replacements of running allocations first, and then the other placements, in the given order."""
+        """Place the replacements of running allocations, then the stable version, then the rest in the given order."""
         self._names = dict(names)
         if self.job.is_gang:
             members = [(item.group, item.stop) for item in replacements] + [(item.group, None) for item in placements]
@@ -108,11 +114,17 @@ class Placing:
         for item in replacements:
             missing = Placement(name=item.name, group=item.group, previous=item.stop)
             self._place(missing, self._versions.current, stop_because=item.because)
-        runs = groupby(placements, key=lambda item: (item.group.name, self._versions.of(item), self._is_simple(item)))
+        ordered = sorted(placements, key=attrgetter("is_downgrade"), reverse=True)
+        runs = groupby(ordered, key=lambda item: (item.group.name, self._versions.of(item), self._is_simple(item)))
         for (name, version, is_simple), items in runs:
             waiting = list(items)
             group = version.job.group(name)
-            if is_simple and group is not None and len(waiting) > 1 and name not in self.failed:
+            if (
+                is_simple
+                and group is not None
+                and len(waiting) > 1
+                and (name, version.job.version) not in self._exhausted
+            ):
                 waiting = self._place_many(waiting, version, group)
             for missing in waiting:
                 self._place(missing, version, stop_because="")
@@ -123,7 +135,11 @@ class Placing:
     def failed_placers(self) -> dict[str, Placer]:
         """The selectors of the groups that found no node among all nodes of the job's current version."""
         found = ((name, self._placers.get((name, self.job.version))) for name in self.failed)
-        return {name: placer for name, placer in found if placer is not None and self._only is None}
+        return {
+            name: placer
+            for name, placer in found
+            if placer is not None and self._only is None and self.failed_stable is None
+        }
 
     def _take_back(self, group: str) -> None:
         """Undo all placements of a group, because `all_at_once` is set and one placement failed."""
@@ -158,15 +174,31 @@ class Placing:
         return waiting[placed:]
 
     def _place(self, missing: Placement, version: Version, *, stop_because: str) -> None:
+        """Fill one slot. An update that finds no node leaves the old allocation running."""
+        previous = missing.previous
+        name = missing.group.name
+        is_first_failure = name not in self.failed
+        if self._try(missing, version, stop_because=stop_because):
+            return
+        if not is_first_failure:
+            ask = self._placer(version.job, version.job.group(name) or missing.group).ask
+            self.failed[name] = one_more(self.failed[name], ask)
+        fallback = None if stop_because else self._versions.fallback(missing)
+        if fallback is not None and self._try(missing, fallback, stop_because=""):
+            return
+        if is_first_failure or stop_because:
+            self._give_up(missing, is_stopped=bool(stop_because))
+        elif missing.is_reschedule and previous is not None and previous.client_status == FAILED:
+            self.draft.take_back_stop(previous.id)  # R-219
+
+    def _try(self, missing: Placement, version: Version, *, stop_because: str) -> bool:
+        """Place one allocation of this version, or record why the version finds no node."""
         job = version.job
         group = job.group(missing.group.name) or missing.group
+        if (group.name, job.version) in self._exhausted:
+            return False
         ask = self._placer(job, group).ask
         previous = missing.previous
-        if group.name in self.failed:
-            self.failed[group.name] = one_more(self.failed[group.name], ask)
-            if missing.is_reschedule and previous is not None and previous.client_status == FAILED:
-                self.draft.take_back_stop(previous.id)  # R-219
-            return
         if stop_because and previous is not None:
             self.draft.stop(previous, because=stop_because)
         leaving = previous if stop_because else None
@@ -174,9 +206,11 @@ class Placing:
         choice = admission.choice
         if choice is None:
             explain = partial(self._explain, self._placer(job, group), missing.name)
-            self.failed[group.name] = self._quota.failure(ask, admission, explain)
-            self._give_up(missing, is_stopped=bool(stop_because))
-            return
+            self.failed.setdefault(group.name, self._quota.failure(ask, admission, explain))
+            self._exhausted.add((group.name, job.version))
+            if job is not self.job:
+                self.failed_stable = job
+            return False
         score = NodeScore(scores=choice.scores, norm_score=choice.final)
         alloc = self._allocation(missing, version, group, choice.row, choice.grant, score)
         if choice.victims:
@@ -185,6 +219,7 @@ class Placing:
             self.draft.evict(choice.victims, by=alloc.id)
             self.preempted[group.name] += len(choice.victims)
         self._put((missing,), (alloc,), (choice.row,), victims=choice.victims, is_replacement=bool(stop_because))
+        return True
 
     def _with_their_gangs(self, victims: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
         """The victims and the other members of their gangs, whose capacity later placements can then use."""
@@ -202,7 +237,7 @@ class Placing:
         """
         if missing.previous is not None and (is_stopped or missing.is_reschedule):
             self.draft.take_back_stop(missing.previous.id)
-            if missing.is_reschedule:
+            if missing.is_reschedule and not last_reschedule_failed(missing.previous):
                 self.draft.put(marked(missing.previous, NO_PLACEMENT))
 
     def _put(
@@ -220,7 +255,8 @@ class Placing:
         for missing in items:
             if missing.is_reschedule and missing.previous is not None:
                 self.draft.note_on_stop(marked(missing.previous, OK))
-        if self.job.all_at_once:
+        is_current = allocs[0].job_version == self.job.version
+        if self.job.all_at_once and is_current:  # a version that does not fit must not undo a repair
             done = (Done(item, alloc, victims, is_replacement) for item, alloc in zip(items, allocs, strict=True))
             self._done.setdefault(items[0].group.name, []).extend(done)
 

@@ -6,22 +6,33 @@ Every allocation is bound to a node, so nodes are not ranked: each node is only 
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, final
 
 import numpy as np
 from msgspec.structs import asdict, replace
 
-from orch.model.alloc import PENDING, RUN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
+from orch.model.alloc import PENDING, RUN, UNKNOWN, Allocation, AllocDeploymentStatus, AllocMetric, NodeScore
 from orch.model.bundle import EvalBundle
 from orch.model.deployment import SUCCESSFUL, Deployment
-from orch.model.evaluation import BLOCKED, QUEUED_ALLOCS, ROLLING_UPDATE, DesiredUpdates, Evaluation, PlanAnnotations
+from orch.model.evaluation import (
+    BLOCKED,
+    NODE_UPDATE,
+    QUEUED_ALLOCS,
+    ROLLING_UPDATE,
+    DesiredUpdates,
+    Evaluation,
+    PlanAnnotations,
+)
 from orch.model.evaluation import PENDING as WAITING
 from orch.model.job import SYSTEM, Job, TaskGroup
 from orch.reconcile import descriptions, reconcile_nodes
-from orch.reconcile.changes import ReconcileResult
-from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, versions_by_key
+from orch.reconcile.allocs import AllocSet, by_group
+from orch.reconcile.changes import Placement, ReconcileResult
+from orch.reconcile.facts import health_of, lost_after
+from orch.reconcile.rollout import is_held
+from orch.reconcile.view import Ids, NodeReconcileInput, ids_from, tainted_nodes, version_of, versions_by_key
 from orch.scheduling.arrays import Bools
 from orch.scheduling.ask import Ask
 from orch.scheduling.attempt import Attempt
@@ -32,6 +43,7 @@ from orch.scheduling.feasibility.feasible import CandidateNodes, candidate_rows,
 from orch.scheduling.feasibility.volumes import volume_check
 from orch.scheduling.generic import lose_stopped
 from orch.scheduling.in_place import decide_updates
+from orch.scheduling.job_versions import Version, Versions
 from orch.scheduling.overlay import Overlay
 from orch.scheduling.preemption.borrowed import Borrowed
 from orch.scheduling.preemption.select import Evictions
@@ -39,25 +51,15 @@ from orch.scheduling.quota_gate import Admission, QuotaGate
 from orch.scheduling.quota_wait import waiting_for_quota
 from orch.scheduling.ranking.select import BINPACK, Choice, Placer, Shard
 from orch.scheduling.settings import settings_for
-from orch.scheduling.system_rollout import roll_out
+from orch.scheduling.system_nodes import feasible_rows, is_excluded, slot_rows
+from orch.scheduling.system_rollout import GroupProgress, plan_canaries, roll_out
 from orch.scheduling.view import ClusterView
 
-STOP_ORDER: Final = (descriptions.NOT_NEEDED, descriptions.NODE_TAINTED, descriptions.NODE_DOWN)
+STOP_ORDER: Final = ("stop", "migrate", "")
+"""By `Stop.counted_as`: unneeded, migrating and lost allocations."""
 STAGGER: Final = 30 * 10**9
 """The default delay between batches of a rolling update without a deployment (ns)."""
 PLACE_REMAINING: Final = "created to place remaining allocations"
-
-
-@dataclass(frozen=True, slots=True)
-class Missing:
-    """An allocation that one node lacks. `replaces`: `previous` was stopped for this placement."""
-
-    name: str
-    group: TaskGroup
-    node_id: str
-    previous: Allocation | None = None
-    replaces: bool = False
-    is_canary: bool = False
 
 
 def attempt_system(
@@ -72,16 +74,18 @@ def attempt_system(
     versions = versions_by_key((*bundle.versions, job))
     candidates = ready_nodes(view, job)
     in_pool = candidate_rows(view, job.node_pool, ("*",)) & ~view.ready[: view.size]
+    deployment = _deployment_for(job, bundle.deployment)
+    rows = slot_rows(view, job, bundle.versions, deployment)
     lose_stopped(bundle, view, into=draft)
     result = reconcile_nodes(
         NodeReconcileInput(
             job=job,
             now=now,
             ids=ids_from(seed),
-            ready=tuple(node for row in candidates.rows.nonzero()[0] if (node := view.nodes[row])),
+            ready=tuple(node for row in rows.nonzero()[0] if (node := view.nodes[row])),
             not_ready=frozenset(node.id for row in in_pool.nonzero()[0] if (node := view.nodes[row])),
             tainted=tainted_nodes(bundle.allocs, view.node),
-            deployment=_deployment_for(job, bundle.deployment),
+            deployment=deployment,
             allocs=bundle.allocs,
             versions=versions,
         ),
@@ -90,8 +94,10 @@ def attempt_system(
     run = _Run(bundle, job, result, draft, candidates, ids_from(seed), seed)
     run.write_stops()
     quota = QuotaGate(bundle, draft)
-    run.update()
-    run.place(quota)
+    outdated = run.update_in_place()
+    run.repair(quota)
+    for group in job.task_groups:
+        run.replace_outdated(group, outdated.get(group.name, ()), quota)
     return run.finish()
 
 
@@ -125,7 +131,13 @@ class _Run:
         self.view = draft.overlay.view
         self.is_system = job.type == SYSTEM
         self.deployment: Deployment | None = result.current_deployment if self.is_system else None
-        self.missing = [Missing(item.name, item.group, item.node_id, item.previous) for item in result.places]
+        self.versions = Versions(job, self.deployment, result.admissions)
+        self.known = versions_by_key((*bundle.versions, job))
+        self.kept = result.ignores
+        self.progress = {
+            name: GroupProgress(has_stable=admission.stable is not None)
+            for name, admission in result.admissions.items()
+        }
         counts = {name: Counter(asdict(update)) for name, update in result.desired_updates.items()}
         self.counts = {name: numbers for name, numbers in sorted(counts.items()) if numbers.total()}
         self.queued: Counter[str] = Counter()
@@ -134,48 +146,115 @@ class _Run:
         self.blocked: list[Evaluation] = []
         self.eligibility = Eligibility()
         self.kept_groups = {alloc.task_group for alloc in result.ignores}
-        self.canaries: dict[str, list[Missing]] = {}
         self._ids, self._seed = ids, seed
-        self._placers: dict[str, tuple[Placer, Evictions]] = {}
+        self._placers: dict[tuple[str, int], tuple[Placer, Evictions]] = {}
+        self._exhausted: set[tuple[str, str]] = set()
         self._borrowed = Borrowed(bundle, draft)
         self._preempts = settings_for(job, self.view.config, None).preempts
 
     def write_stops(self) -> None:
         """All stops and disconnects, in the order in which it must be stored (R-321)."""
-        for stop in sorted(self.result.stops, key=lambda stop: STOP_ORDER.index(stop.because)):
+        for stop in sorted(self.result.stops, key=lambda stop: STOP_ORDER.index(stop.counted_as)):
             self.draft.stop(stop.alloc, because=stop.because, client_status=stop.client_status)
         for alloc in self.result.disconnect_updates:
             self.draft.put(alloc)
+        groups = [self._version_of(alloc).group(alloc.task_group) for alloc in self.result.disconnect_updates]
+        for timeout in sorted(set(map(lost_after, groups)) - {0}):
+            self._evaluate_after(timeout, NODE_UPDATE)
+        if self.is_system and self.kept:
+            self._stop_excluded()
 
-    def update(self) -> None:
-        """Update allocations in place where possible, and replace the rest in batches (R-323, R-324)."""
-        updates = {item.stop.id: item for item in self.result.destructive_updates}
-        outdated = [item.stop for item in updates.values()]
-        decided = decide_updates(self.bundle, self.job, self.draft, outdated, self.result.reconnect_updates, self._seed)
+    def _stop_excluded(self) -> None:
+        """Stop the current allocations whose node has changed, and no longer meets their constraints (R-325)."""
+        for group in self.job.task_groups:
+            infeasible = self.reach.rows & ~feasible_rows(self.view, self.job, group)
+            node_ids = {node.id for row in infeasible.nonzero()[0] if (node := self.view.nodes[row])}
+            suspects = [alloc for alloc in self.kept if alloc.node_id in node_ids and alloc.task_group == group.name]
+            excluded = [alloc for alloc in suspects if self._is_excluded(alloc, self._version_of(alloc))]
+            for alloc in excluded:
+                self.draft.stop(alloc, because=descriptions.NOT_NEEDED)
+                self.counts[group.name].update(ignore=-1, stop=1)
+            self.kept -= excluded
+
+    def _version_of(self, alloc: Allocation) -> Job:
+        return version_of(alloc, self.job, self.known) or self.job
+
+    def _is_excluded(self, alloc: Allocation, job: Job) -> bool:
+        node = self.view.node(alloc.node_id)
+        return node is not None and is_excluded(node, job, self._version_of(alloc), alloc.task_group)
+
+    # --- updates -------------------------------------------------------------------------------------------
+
+    def update_in_place(self) -> Mapping[str, AllocSet]:
+        """Update allocations in place where possible and admitted (R-323). Returns those that need a replacement."""
+        updates = {item.stop.id: item.stop for item in self.result.destructive_updates}
+        returning = self.result.reconnect_updates
+        decided = decide_updates(self.bundle, self.job, self.draft, updates.values(), returning, self._seed)
         for alloc in decided.in_place:
-            self.kept_groups.add(alloc.task_group)
+            name = alloc.task_group
+            self.kept_groups.add(name)
+            is_admitted = self.result.admissions[name].admits_in_place
             if alloc.id in updates:
-                self.counts[alloc.task_group]["destructive_update"] -= 1
-                self.counts[alloc.task_group]["in_place_update"] += 1
-            if not alloc.is_terminal:
+                self.counts[name]["destructive_update"] -= 1
+                self.counts[name]["in_place_update" if is_admitted else "ignore"] += 1
+                self.progress[name].unfinished += 1
+            if is_admitted and not alloc.is_terminal:
                 deployment_id = self.deployment.id if self.deployment else ""
                 if alloc.deployment_id != deployment_id:
                     alloc = replace(alloc, deployment_id=deployment_id, deployment_status=None)
                 self.draft.put(alloc)
-        limits: dict[str, int] = {}
-        for alloc in decided.destructive:
-            group = self.job.group(alloc.task_group)
-            assert group is not None, "an allocation of a group that is gone is stopped, not updated"
-            if group.name not in limits:
-                limits[group.name] = self._limit(group, len(decided.destructive))
-            if limits[group.name] <= 0:
-                self._resume_later(group)
+        return by_group(decided.destructive)
+
+    def replace_outdated(self, group: TaskGroup, outdated: Sequence[Allocation], quota: QuotaGate) -> None:
+        """Replace as many allocations as the rollout admits (R-324, R-328). A failed placement uses no turn."""
+        name = group.name
+        admission = self.result.admissions[name]
+        progress = self.progress[name]
+        if not outdated and not admission.is_canarying:
+            return
+        feasible = feasible_rows(self.view, self.job, group)
+        has_nodes = bool(feasible.any())
+        is_canary = admission.is_canarying and self.deployment is not None
+        own = [alloc for alloc in (*self.kept, *self.result.reconnect_updates) if alloc.task_group == name]
+        if is_canary:
+            updates = sum(bool(feasible[self.view.rows[alloc.node_id]]) for alloc in outdated)
+            limit = plan_canaries(admission, (*own, *self.draft.new_allocs()), updates, into=progress)
+        else:
+            max_parallel = (group.update and group.update.max_parallel) or self.job.update.max_parallel or len(outdated)
+            limit = replace(admission, is_canarying=False).update_limit(max_parallel, self._on_trial(name, own))
+        may_exclude = has_nodes and not is_held(self.deployment) and not (is_canary and progress.desired_canaries)
+        for alloc in outdated:
+            item = Placement(name=alloc.name, group=group, node_id=alloc.node_id, previous=alloc, is_canary=is_canary)
+            row = self.view.rows.get(alloc.node_id)
+            if row is None or not self.view.ready[row]:
                 continue
-            is_canary = alloc.id in updates and updates[alloc.id].is_canary
-            limits[group.name] -= not is_canary
-            if alloc.desired_status == RUN:
-                self.draft.stop(alloc, because=descriptions.UPDATING)
-            self.missing.append(Missing(alloc.name, group, alloc.node_id, alloc, replaces=True, is_canary=is_canary))
+            if not feasible[row]:
+                self._skip_node(item, row)
+                self.counts[name]["destructive_update"] -= has_nodes
+                version = self.job if may_exclude else self._version_of(alloc)
+                if not alloc.is_terminal and self._is_excluded(alloc, version):
+                    self.draft.stop(alloc, because=descriptions.UPDATING)
+                continue
+            progress.unfinished += 1
+            if limit <= 0:
+                self._resume_later(group)
+            elif self._replace(item, alloc, quota):
+                limit -= 1
+
+    def _on_trial(self, name: str, own: Sequence[Allocation]) -> list[Allocation]:
+        """The allocations whose health decides on the next updates: those that can report, and those that failed."""
+        ended = [place.previous for place in self.result.places if place.previous and place.group.name == name]
+        reachable = [alloc for alloc in own if alloc.client_status != UNKNOWN]
+        return reachable + [alloc for alloc in ended if health_of(alloc) is False]
+
+    def _replace(self, item: Placement, old: Allocation, quota: QuotaGate) -> bool:
+        """Stop an allocation if its successor fits on the node, counting the capacity that the stop frees (R-251)."""
+        if old.desired_status == RUN:
+            self.draft.stop(old, because=descriptions.UPDATING)
+        is_placed = self._place(item, self.versions.current, quota, leaving=old)
+        if not is_placed:
+            self.draft.take_back_stop(old.id)
+        return is_placed
 
     def _resume_later(self, group: TaskGroup) -> None:
         """Delayed updates are continued by the deployment, or else by a follow-up evaluation.
@@ -185,14 +264,17 @@ class _Run:
         if self.deployment is not None or any(found.triggered_by == ROLLING_UPDATE for found in self.blocked):
             return
         pause = (group.update.stagger if group.update else 0) or self.job.update.stagger or STAGGER
+        self._evaluate_after(pause, ROLLING_UPDATE)
+
+    def _evaluate_after(self, pause: int, trigger: str) -> None:
         evaluation = self.bundle.eval
         self.blocked.append(
             Evaluation(
-                id=self._ids("rolling-update"),
+                id=self._ids(f"{trigger}/{pause}"),
                 namespace=evaluation.namespace,
                 priority=evaluation.priority,
                 type=evaluation.type,
-                triggered_by=ROLLING_UPDATE,
+                triggered_by=trigger,
                 job_id=evaluation.job_id,
                 job_modify_index=evaluation.job_modify_index,
                 status=WAITING,
@@ -200,50 +282,59 @@ class _Run:
             )
         )
 
-    def _limit(self, group: TaskGroup, updates: int) -> int:
-        """How many allocations may be replaced now: the limit minus the deployment's allocations of unknown health."""
-        own = group.update.max_parallel if group.update else 0
-        limit = own or self.job.update.max_parallel or updates
-        if self.deployment is not None:
-            limit -= sum(
-                alloc.task_group == group.name
-                and alloc.deployment_id == self.deployment.id
-                and (alloc.deployment_status is None or alloc.deployment_status.healthy is None)
-                for alloc in self.result.ignores
-            )
-        return limit
-
     # --- placing -------------------------------------------------------------------------------------------
 
-    def place(self, quota: QuotaGate) -> None:
-        """Place each missing allocation on its node."""
-        self.queued.update(item.group.name for item in self.missing)
-        for item in self.missing:
-            if self.reach.rows[self.view.rows[item.node_id]]:  # terminal allocations on gone nodes are not replaced
-                self._place(item, quota)
-        for name, metric in self.filtered.items():
-            if self.queued[name] <= 0 and name not in self.kept_groups and name not in self.failed:
-                self.failed[name] = metric
+    def repair(self, quota: QuotaGate) -> None:
+        """Fill each empty slot with its target version, or else with the stable version (R-254)."""
+        for item in self.result.places:
+            name = item.group.name
+            version = self.versions.of(item)
+            is_placed = self._place(item, version, quota)
+            if not is_placed and (fallback := self.versions.fallback(item)) is not None:
+                is_placed = self._may_fall_back(item) and self._place(item, fallback, quota)
+            if is_placed:
+                self.progress[name].unfinished += 1
+            elif self.is_system or self._is_filtered(item, version):
+                self.counts[name]["place"] -= 1
 
-    def _place(self, item: Missing, quota: QuotaGate) -> None:
-        placer, _ = self._placer(item.group)
-        row = self.view.rows[item.node_id]
-        name = item.group.name
+    def _may_fall_back(self, item: Placement) -> bool:
+        """Whether the node keeps its slot, although the current version cannot run there."""
+        node = self.view.node(item.node_id)
+        stable = self.result.admissions[item.group.name].stable
+        if node is None or stable is None or not is_excluded(node, self.job, stable, item.group.name):
+            return True
+        return not feasible_rows(self.view, self.job, item.group).any()
+
+    def _is_filtered(self, item: Placement, version: Version) -> bool:
+        placer, _ = self._placer(item.group, version.job)
+        return bool(placer.filter_reason(self.view.rows[item.node_id], item.name))
+
+    def _skip_node(self, item: Placement, row: int, job: Job | None = None) -> None:
+        """Record why a node is infeasible. That is reported if the group runs nowhere."""
+        placer, _ = self._placer(item.group, job or self.job)
         if placer.filter_reason(row, item.name):
             metric = failure(placer, (row,), Eligibility(), alloc_name=item.name, repeated=False)
-            self.filtered[name] = merged(self.filtered.get(name), metric)
-            self.queued[name] -= 1
-            self._count_infeasible(item)
-            return
-        leaving = item.previous if item.replaces else None
-        admission = quota.choose(placer.ask, leaving, partial(self._search, item, row))
+        else:  # the node is in another pool or datacenter
+            metric = AllocMetric(node_pool=self.job.node_pool)
+        self.filtered[item.group.name] = merged(self.filtered.get(item.group.name), metric)
+
+    def _place(self, item: Placement, version: Version, quota: QuotaGate, leaving: Allocation | None = None) -> bool:
+        """Place an allocation of this version on the slot's node, or record why that is impossible."""
+        job = version.job
+        placer, evictions = self._placer(item.group, job)
+        row = self.view.rows[item.node_id]
+        name = item.group.name
+        reach = self.reach if job is self.job else ready_nodes(self.view, job)
+        if not reach.rows[row] or placer.filter_reason(row, item.name):
+            self._skip_node(item, row, job)
+            return False
+        self.queued[name] += 1
+        admission = quota.choose(placer.ask, leaving, partial(self._search, placer, evictions, item.name, row))
         if admission.choice is None:
-            if admission.limits and leaving is not None:
-                self.draft.take_back_stop(leaving.id)
-            self._fail(item, row, quota, admission)
-            return
+            self._fail(item, placer, quota, admission)
+            return False
         node, grant, victims = admission.choice.node, admission.choice.grant, admission.choice.victims
-        deployment_id = self.deployment.id if self.deployment and self.deployment.is_active else ""
+        deployment_id = version.deployment_id
         alloc = Allocation(
             id=self._ids(f"alloc/{len(self.draft.new_ids)}"),
             namespace=self.job.namespace,
@@ -252,7 +343,7 @@ class _Run:
             node_id=node.id,
             node_name=node.name,
             job_id=self.job.id,
-            job_version=self.job.version,
+            job_version=job.version,
             job_create_index=self.job.create_index,
             task_group=name,
             allocated_resources=grant.resources,
@@ -274,14 +365,16 @@ class _Run:
         self.draft.put_new((alloc,), (row,))
         if self.bundle.eval.annotate_plan:
             self.counts.setdefault(name, Counter())["preemptions"] += len(victims)
+        return True
 
-    def _search(self, item: Missing, row: int, only: Bools | None, may_preempt: bool) -> Choice | None:
+    def _search(
+        self, placer: Placer, evictions: Evictions, name: str, row: int, only: Bools | None, may_preempt: bool
+    ) -> Choice | None:
         """What the allocation's own node can give, by preemption if necessary."""
-        placer, evictions = self._placer(item.group)
         node = self.view.nodes[row]
         if node is None or (only is not None and not only[row]):
             return None
-        if (grant := placer.ask_row(row, item.name)) is not None:
+        if (grant := placer.ask_row(row, name)) is not None:
             return Choice(row=row, node=node, grant=grant, final=0.0, scores={})
         found = evictions.on_row(row) if may_preempt and (self._preempts or self._borrowed) else None
         if found is None:
@@ -289,28 +382,27 @@ class _Run:
         victims = tuple(victim.alloc for victim in found.victims)
         return Choice(row=row, node=node, grant=found.grant, final=0.0, scores={}, victims=victims)
 
-    def _placer(self, group: TaskGroup) -> tuple[Placer, Evictions]:
-        if group.name not in self._placers:
-            settings = settings_for(self.job, self.view.config, self.view.pools.get(self.job.node_pool))
+    def _placer(self, group: TaskGroup, job: Job) -> tuple[Placer, Evictions]:
+        key = (group.name, job.version)
+        if key not in self._placers:
+            group = job.group(group.name) or group
+            settings = settings_for(job, self.view.config, self.view.pools.get(job.node_pool))
             placer = Placer(
-                self.draft.overlay, Ask(self.job, group, settings.oversubscribe), np.ones(self.view.size, np.bool_),
+                self.draft.overlay, Ask(job, group, settings.oversubscribe), np.ones(self.view.size, np.bool_),
                 draw_from(self._seed), volumes=volume_check(self.bundle, group), is_system=True,
             )  # fmt: skip
             evictions = Evictions(placer, self.draft, borrowed=self._borrowed, by_priority=self._preempts)
-            self._placers[group.name] = (placer, evictions)
-        return self._placers[group.name]
+            self._placers[key] = (placer, evictions)
+        return self._placers[key]
 
-    def _count_infeasible(self, item: Missing) -> None:
-        counts = self.counts.setdefault(item.group.name, Counter())
-        counts["place"] -= 1
-        if item.replaces:
-            counts["destructive_update"] -= 1
-
-    def _fail(self, item: Missing, row: int, quota: QuotaGate, admission: Admission) -> None:
+    def _fail(self, item: Placement, placer: Placer, quota: QuotaGate, admission: Admission) -> None:
         """A group's first failure is explained, and gets an evaluation that waits for the node or quota (R-326)."""
-        name, (placer, _) = item.group.name, self._placer(item.group)
-        if self.is_system:
-            self._count_infeasible(item)
+        name = item.group.name
+        row = self.view.rows[item.node_id]
+        if (item.name, item.node_id) in self._exhausted:  # neither version fits, and the slot counts once
+            self.queued[name] -= 1
+            return
+        self._exhausted.add((item.name, item.node_id))
         if name in self.failed:
             more = one_more(self.failed[name], placer.ask)
             self.failed[name] = replace(more, quota_exhausted=more.quota_exhausted or admission.limits)
@@ -352,6 +444,11 @@ class _Run:
 
     def finish(self) -> Attempt:
         """Build the attempt's result: the plan with its deployment, and the counts."""
+        for alloc in self.result.reconnect_updates:
+            self.draft.put_unless_changed(alloc)
+        for name, metric in self.filtered.items():
+            if self.queued[name] <= 0 and name not in self.kept_groups and name not in self.failed:
+                self.failed[name] = metric
         if self.is_system:
             for counts in self.counts.values():
                 counts["place"] += counts["in_place_update"] + counts["ignore"] + counts["destructive_update"]
@@ -360,7 +457,7 @@ class _Run:
             update for update in self.result.deployment_updates if update.deployment_id in known
         )
         if self.deployment is not None and self.deployment.is_active and not self.job.stop:
-            canaries = roll_out(self.job, self.deployment, self.result.ignores, self.counts, into=self.draft)
+            canaries = roll_out(self.job, self.deployment, self.kept, self.counts, self.progress, into=self.draft)
             for name, number in canaries.items():
                 self.counts[name]["canary"] = number
             if self.draft.deployment == self.bundle.deployment:  # an unchanged deployment needs no plan

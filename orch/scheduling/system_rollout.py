@@ -4,15 +4,50 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from math import ceil
 
 from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
-from orch.model.deployment import INITIALIZING, PENDING, SUCCESSFUL, Deployment, DeploymentStatusUpdate, GroupDeployment
-from orch.model.job import Job, TaskGroup
+from orch.model.deployment import (
+    INITIALIZING,
+    PAUSED,
+    PENDING,
+    SUCCESSFUL,
+    Deployment,
+    DeploymentStatusUpdate,
+    GroupDeployment,
+)
+from orch.model.job import Job
 from orch.reconcile import descriptions
+from orch.reconcile.admission import Admission
+from orch.reconcile.facts import is_older
+from orch.reconcile.rollout import is_held
 from orch.scheduling.draft import PlanDraft
+
+
+@dataclass(slots=True)
+class GroupProgress:
+    """What one attempt found out about a group's rollout."""
+
+    has_stable: bool = False
+    """The version must be healthy somewhere before it takes the place of the stable version."""
+    unfinished: int = 0
+    """The slots that the attempt changes, or that still wait for their update."""
+    desired_canaries: int = 0
+    canaries: tuple[str, ...] = ()
+
+
+def plan_canaries(admission: Admission, allocs: Iterable[Allocation], updates: int, *, into: GroupProgress) -> int:
+    """How many more slots are admitted as canaries. `canary` is a percentage of the slots to update (R-328)."""
+    group = admission.group
+    assert group.update is not None and admission.is_canarying, "only an update block asks for canaries"
+    own = [alloc for alloc in allocs if alloc.task_group == group.name]
+    into.canaries = tuple(alloc.id for alloc in own if alloc.is_canary and not is_older(alloc, admission.job))
+    share = ceil(group.update.canary * (updates + len(into.canaries)) / 100)
+    into.desired_canaries = min(share, group.update.max_parallel)
+    return 0 if is_held(admission.deployment) else into.desired_canaries - len(into.canaries)
 
 
 def roll_out(
@@ -20,67 +55,45 @@ def roll_out(
     deployment: Deployment,
     kept: Iterable[Allocation],
     counts: Mapping[str, Counter[str]],
+    progress: Mapping[str, GroupProgress],
     *,
     into: PlanDraft,
 ) -> Mapping[str, int]:
-    """Add the deployment and its totals to the plan, and drop canaries beyond the allowed number.
+    """Add the deployment and its totals to the plan. Returns the number of canaries of each group that has some.
 
-    `counts` has, for each group, how many nodes can run it (`place`) and how many are updated. Returns the number
-    of canaries of each group that has some.
+    `counts` has, for each group, how many nodes can run it (`place`). The outdated allocations among `kept` are on
+    nodes that take no update now, and the deployment does not wait for them.
     """
-    kept = tuple(kept)
+    out_of_reach = Counter(alloc.task_group for alloc in kept if is_older(alloc, job))
     groups: dict[str, GroupDeployment] = {}
     canaries: dict[str, int] = {}
+    is_complete = bool(deployment.task_groups)
     for name, state in deployment.task_groups.items():
-        group, numbers = job.group(name), counts.get(name, Counter[str]())
-        if group is None or numbers["place"] < 1:
-            groups[name] = state
-            continue
-        state = replace(state, desired_total=numbers["place"])
-        if _is_canarying(job, group, state, numbers["destructive_update"]):
-            own = [alloc for alloc in kept if alloc.task_group == name and alloc.is_canary]
-            state = _trim_canaries(group, state, own, numbers["destructive_update"], into=into)
-            canaries[name] = len(state.placed_canaries)
+        total = counts.get(name, Counter[str]())["place"] - out_of_reach[name]
+        group = progress.get(name, GroupProgress())
+        if total > 0:
+            state = replace(state, desired_total=total)
+        if group.desired_canaries:
+            new = (alloc.id for alloc in into.new_allocs() if alloc.task_group == name and alloc.is_canary)
+            placed = tuple(dict.fromkeys((*group.canaries, *new)))
+            state = replace(state, desired_canaries=group.desired_canaries, placed_canaries=placed)
+            canaries[name] = len(placed)
         groups[name] = state
+        is_untried = group.has_stable and not state.healthy_allocs
+        if group.unfinished or is_untried or state.healthy_allocs < state.desired_total:
+            is_complete = False
     deployment = replace(deployment, task_groups=groups)
     if _waits_for_promotion(groups):
         promotes_itself = all(state.auto_promote for state in groups.values() if state.desired_canaries)
-        deployment = replace(
-            deployment,
-            status_description=descriptions.PROMOTES_ITSELF if promotes_itself else descriptions.NEEDS_PROMOTION,
-        )
-    elif groups and all(state.healthy_allocs >= state.desired_total for state in groups.values()):
+        if deployment.status != PAUSED:
+            description = descriptions.PROMOTES_ITSELF if promotes_itself else descriptions.NEEDS_PROMOTION
+            deployment = replace(deployment, status_description=description)
+    elif is_complete:
         _move_on(deployment, SUCCESSFUL, descriptions.DEPLOYMENT_DONE, into=into)
     elif deployment.status == INITIALIZING:
         _move_on(deployment, PENDING, descriptions.PENDING_FOR_PEERS, into=into)
     into.deployment = deployment
     return canaries
-
-
-def _is_canarying(job: Job, group: TaskGroup, state: GroupDeployment, updates: int) -> bool:
-    """A job's first version has no previous version, so it never has canaries."""
-    update = group.update
-    return bool(update and update.max_parallel and update.canary and not state.promoted and job.version and updates > 0)
-
-
-def _trim_canaries(
-    group: TaskGroup, state: GroupDeployment, own: list[Allocation], updates: int, *, into: PlanDraft
-) -> GroupDeployment:
-    """Keep as many canaries as the group's percentage allows: running canaries first, then new ones."""
-    assert group.update is not None
-    share = ceil(group.update.canary * (updates + len(own)) / 100)
-    allowed = min(share, group.update.max_parallel)
-    before = set(state.placed_canaries)
-    new = sorted(
-        (alloc for alloc in into.new_allocs() if alloc.task_group == group.name and alloc.is_canary),
-        key=lambda alloc: alloc.previous_allocation not in before,  # replacements of canaries come first
-    )
-    budget = max(allowed - len(own), 0)
-    for alloc in new[budget:]:
-        into.take_back(alloc)
-        into.take_back_stop(alloc.previous_allocation)
-    kept = tuple(alloc.id for alloc in (*own, *new[:budget]))
-    return replace(state, desired_canaries=allowed, placed_canaries=kept)
 
 
 def _waits_for_promotion(groups: Mapping[str, GroupDeployment]) -> bool:

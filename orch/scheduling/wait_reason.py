@@ -28,7 +28,8 @@ BEHIND_ENDLESS: Final = (
 
 def why_waiting(attempt: Attempt, bundle: EvalBundle, view: ClusterView, now: int) -> Waiting | None:
     """Why a service or batch job must wait after this attempt; None if the job need not wait."""
-    job, terms = bundle.job, bundle.terms
+    job = attempt.failed_stable or bundle.job
+    terms = bundle.terms
     if job is None or not attempt.failed:
         return None
     waiting = _reason(attempt, bundle, job, view, now)
@@ -44,6 +45,8 @@ def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, n
         return Waiting(reason=RESOURCES, message=f"waiting for {', '.join(attempt.missing_resources)}")
     steps = _alternatives(job, attempt)
     possible = [needs for needs in steps if fits_empty_cluster(bundle, job, view, needs, attempt.placers)]
+    if not possible and attempt.failed_stable is not None:  # the current version may be waiting too
+        return Waiting(reason=RESOURCES, message=NO_CAPACITY)
     if not possible:
         exhausted = (name for metric in attempt.failed.values() for name in metric.dimension_exhausted)
         if any(name.endswith(HELD_BY_RAY) for name in exhausted):  # Ray's share is missing from a node's capacity

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from orch.model.alloc import COMPLETE, FAILED, RUN, Allocation, DesiredTransition
+from orch.model.alloc import COMPLETE, FAILED, LOST, RUN, Allocation, DesiredTransition
 from orch.model.bundle import EvalBundle
 from orch.model.evaluation import Evaluation
 from orch.model.holds import array_limit
@@ -25,23 +25,19 @@ def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job:
     allocs = tuple(
         [_with_live_followup(view, one) if one.followup_eval_id else one for one in view.allocs_by_job(*key)]
     )
-    newest = view.latest_deployment(*key)
-    deployments = view.deployments_by_job(*key)
-    older = tuple(found for found in deployments if found is not newest)
-    needed = {alloc.job_version for alloc in allocs} | {deployment.job_version for deployment in deployments}
+    versions = _older_versions(view, key, job, {alloc.job_version for alloc in allocs})
     return EvalBundle(
         eval=evaluation,
         token=token,
         index=view.index,
         job=job,
-        versions=_older_versions(view, key, needed - {-1 if job is None else job.version}),
-        allocs=_completed_as_stubs(allocs) if job is not None and array_limit(job) and not job.is_gang else allocs,
-        deployment=newest,
-        older_deployments=older,
+        versions=versions,
+        allocs=_completed_as_stubs(allocs, job) if job is not None and array_limit(job) and not job.is_gang else allocs,
+        deployment=view.latest_deployment(*key),
         quota=job_quota(view, *key),
         borrowers=borrowers(view),
         policy=policy_of(view.namespace(evaluation.namespace)),
-        host_volumes=_volumes(view, job),
+        host_volumes=_volumes(view, job, versions),
         host_volume_claims=view.host_volume_claims(*key),
         csi_volumes=tuple(
             replace(volume, secrets={}) for volume in view.csi_volumes() if volume.namespace == evaluation.namespace
@@ -50,17 +46,18 @@ def eval_bundle(view: Snapshot, evaluation: Evaluation, *, token: str = "", job:
 
 
 def _with_live_followup(view: Snapshot, alloc: Allocation) -> Allocation:
-    """A failed allocation without a follow-up that has ended and has not replaced it, as for lack of capacity.
+    """A failed or lost allocation without a follow-up that has ended and has not replaced it.
 
     A scheduler whose clock is behind then plans a new follow-up, instead of counting on the old follow-up.
     """
-    if alloc.client_status != FAILED or alloc.desired_status != RUN or alloc.next_allocation:
+    is_failed = alloc.client_status == FAILED and alloc.desired_status == RUN
+    if not (is_failed or alloc.client_status == LOST) or alloc.next_allocation:
         return alloc
     followup = view.eval(alloc.followup_eval_id)
     return replace(alloc, followup_eval_id="") if followup is not None and followup.is_terminal else alloc
 
 
-def _completed_as_stubs(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
+def _completed_as_stubs(allocs: tuple[Allocation, ...], job: Job) -> tuple[Allocation, ...]:
     """Reduce completed work to its identity. A job with `max_parallel` is evaluated after every exit.
 
     A scheduler only counts such an allocation, unless the allocation is part of a replacement or is marked for one.
@@ -71,6 +68,7 @@ def _completed_as_stubs(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...
             _stub(alloc)
             if alloc.client_status == COMPLETE
             and alloc.desired_status == RUN
+            and alloc.job_version == job.version
             and not (alloc.previous_allocation or alloc.next_allocation or alloc.alloc_states)
             and alloc.desired_transition == unmarked
             else alloc
@@ -102,17 +100,25 @@ def _current(view: Snapshot, key: tuple[str, str]) -> Job | None:
     return job.changed(stop=True) if job is not None and is_held else job
 
 
-def _older_versions(view: Snapshot, key: tuple[str, str], needed: set[int]) -> tuple[Job, ...]:
+def _older_versions(view: Snapshot, key: tuple[str, str], job: Job | None, running: set[int]) -> tuple[Job, ...]:
+    """The versions that allocations run. Until a version is stable, its history also decides (R-212, R-269)."""
     known = (*view.job_versions(*key), *view.kept_versions(*key))
-    return tuple(version for version in known if version.version in needed)
+    if job is None:
+        return tuple(version for version in known if version.version in running)
+    older = [version for version in known if version.version != job.version]
+    return tuple([version for version in older if version.version in running or not job.stable])
 
 
-def _volumes(view: Snapshot, job: Job | None) -> tuple[HostVolume, ...]:
-    """The dynamic host volumes that any group of the job requests by name."""
+def _volumes(view: Snapshot, job: Job | None, versions: tuple[Job, ...]) -> tuple[HostVolume, ...]:
+    """The dynamic host volumes that any group of the job, or of an older version, requests by name."""
     if job is None:
         return ()
     sources = {
-        request.source for group in job.task_groups for request in group.volumes.values() if request.type == "host"
+        request.source
+        for version in (job, *versions)
+        for group in version.task_groups
+        for request in group.volumes.values()
+        if request.type == "host"
     }
     if not sources:
         return ()

@@ -59,12 +59,15 @@ def write_planned(planned: Deployment, view: Snapshot, *, into: Tables) -> None:
     """Store a plan's deployment.
 
     The plan may be older than the state, so the stored counts, deadlines, promotions and groups that the plan lacks are
-    kept (R-175).
+    kept, as is a pause or an end (R-175).
     """
     existing = view.deployment(planned.id)
     if existing is None:
         into.deployment.put(replace(planned, create_index=view.index, modify_index=view.index))
     else:
+        is_decided = states.PAUSED in (existing.status, planned.status) or not existing.is_active
+        if is_decided and planned.is_active and planned.modify_index:
+            planned = replace(planned, status=existing.status, status_description=existing.status_description)
         merged = dict(existing.task_groups)
         for name, group in planned.task_groups.items():
             merged[name] = _merge_group(merged.get(name), group)

@@ -26,5 +26,6 @@ leader that is still to be applied would be decided a second time.
 - `dispatch.py`: dispatch of parameterized jobs
 - `root_keys.py`: the activation of prepublished root keys
 - `gc.py`: garbage collection
+- `retention.py`: the terminal records that schedulers still need
 - `volume_claims.py`, `volumes.py`: granting and releasing CSI volume claims
 """

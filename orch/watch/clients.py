@@ -123,17 +123,33 @@ def _evaluation(
             return
         trigger = words.ALLOC_FAILURE if update.client_status == FAILED else words.QUEUED_ALLOCS
     elif update.client_status == FAILED and not stored.followup_eval_id:
-        group = job.group(stored.task_group)
+        group = (snapshot.job_of(stored) or job).group(stored.task_group)
         if group is not None and has_attempt_left(
             replace(stored, task_states=update.task_states), group.reschedule_policy, now=now
         ):
             trigger = words.ALLOC_FAILURE
+    elif update.client_status == COMPLETE and _leaves_slot_empty(snapshot, stored, job):
+        trigger = words.NODE_UPDATE
     if stored.client_status == UNKNOWN:
         trigger = words.RECONNECT
     elif job is not None and job.type == SYSTEM and _lost_its_network(update):  # no reschedule policy replaces it
         trigger = words.NODE_UPDATE
     if trigger:
         yield _make(stored, job, trigger, now, ids)
+
+
+def _leaves_slot_empty(snapshot: Snapshot, stored: Allocation, job: Job) -> bool:
+    """Whether an allocation that should run forever has ended, and no evaluation has planned its replacement.
+
+    A node ends an allocation by itself for `stop_on_client_after`. A system job's stopped allocation is replaced on its
+    own node, after the exit.
+    """
+    if job.type not in (SERVICE, SYSTEM) or job.stop or stored.is_client_terminal or stored.next_allocation:
+        return False
+    if not stored.is_server_terminal:
+        return True
+    node = snapshot.node(stored.node_id)
+    return job.type == SYSTEM and bool(stored.desired_transition.migrate) and node is not None and node.is_ready
 
 
 def _make(alloc: Allocation, job: Job | None, trigger: str, now: int, ids: Callable[[], str]) -> Evaluation:

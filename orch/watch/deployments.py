@@ -159,8 +159,7 @@ class DeploymentWatcher:
         replaceable = {
             alloc.id: DesiredTransition(reschedule=True)
             for alloc in allocs
-            if (rollout.is_unhealthy(alloc) or _fails_while_blocked(alloc, deployment))
-            and not alloc.desired_transition.reschedule
+            if (rollout.is_unhealthy(alloc) or _awaits_replacement(alloc)) and not alloc.desired_transition.reschedule
         }
         if not replaceable and not _has_new_health(snapshot, deployment, allocs):
             self._pushes.pop(deployment.id, None)
@@ -190,9 +189,9 @@ def _is_held(snapshot: Snapshot, deployment: Deployment) -> bool:
     return part is not None and part.is_held and (part.job_create_index, part.job_version) == version
 
 
-def _fails_while_blocked(alloc: Allocation, deployment: Deployment) -> bool:
-    """A deployment stays blocked for as long as a partition lasts, so its failed allocations must be replaced."""
-    return deployment.status == BLOCKED and alloc.client_status == FAILED and not alloc.next_allocation
+def _awaits_replacement(alloc: Allocation) -> bool:
+    """A deployment may be paused, blocked or unpromoted for any time, so no failure can wait for its end."""
+    return alloc.client_status == FAILED and alloc.desired_status == RUN and not alloc.next_allocation
 
 
 def _in_step(time: int) -> int:

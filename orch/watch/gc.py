@@ -28,6 +28,8 @@ from orch.model.values import MILLISECOND, SECOND
 from orch.options.server import BATCH_EVAL_GC, DEPLOYMENT_GC, EVAL_GC, GC_INTERVAL, JOB_GC, NODE_GC, TOKEN_GC
 from orch.state.snapshot import Snapshot
 from orch.watch.nodes import deregister
+from orch.watch.retention import Retention
+from orch.watch.successors import may_still_run
 
 PAUSE: Final = 5 * MILLISECOND
 MAX_ALLOCS: Final = 500
@@ -58,7 +60,7 @@ AT_ONCE: Final = Thresholds(*[MILLISECOND] * 6)
 
 
 def old_evals(
-    snapshot: Snapshot, evaluation: Evaluation, *, cutoff: int, now: int, with_batch: bool = False
+    snapshot: Snapshot, evaluation: Evaluation, retention: Retention, *, cutoff: int, now: int, with_batch: bool = False
 ) -> tuple[bool, tuple[str, ...]]:
     """Whether an evaluation is collectable, and which of its allocations are (R-741).
 
@@ -79,6 +81,7 @@ def old_evals(
         ]
     else:
         old = [alloc for alloc in allocs if is_old_alloc(alloc, job, cutoff=cutoff, now=now)]
+    old = [alloc for alloc in old if not retention.keeps_alloc(alloc, job if may_run_again else None)]
     return len(old) == len(allocs), tuple(alloc.id for alloc in old)
 
 
@@ -111,7 +114,7 @@ def is_old_job(snapshot: Snapshot, job: Job, *, cutoff: int) -> bool:
 
 def is_old_deployment(snapshot: Snapshot, deployment: Deployment, *, cutoff: int) -> bool:
     """Whether a deployment and all its allocations are terminal (R-744)."""
-    if deployment.is_active or deployment.modify_time > cutoff:
+    if deployment.is_active or deployment.modify_time > cutoff or Retention(snapshot).keeps_deployment(deployment):
         return False
     return all(alloc.is_terminal for alloc in snapshot.allocs_by_deployment(deployment.id))
 
@@ -120,7 +123,7 @@ def is_old_node(snapshot: Snapshot, node: Node, *, cutoff: int) -> bool:
     """Whether a node has been down for long enough, and the schedulers have handled all its allocations (R-744)."""
     if node.status != DOWN or node.status_updated_at * SECOND > cutoff:
         return False
-    return all(alloc.is_terminal for alloc in snapshot.allocs_by_node(node.id))
+    return all(alloc.is_terminal and not may_still_run(snapshot, alloc) for alloc in snapshot.allocs_by_node(node.id))
 
 
 # --- collectors ------------------------------------------------------------------------------------------------
@@ -137,11 +140,12 @@ class _Round:
 
 
 def _collect_evals(found: Iterable[Evaluation], this: _Round) -> Iterator[Command]:
+    retention = Retention(this.snapshot)
     gone_evals: list[str] = []
     gone_allocs: list[str] = []
     for evaluation in found:
         keep = this.keep.batch_evals if evaluation.type == BATCH else this.keep.evals
-        may_go, allocs = old_evals(this.snapshot, evaluation, cutoff=this.now - keep, now=this.now)
+        may_go, allocs = old_evals(this.snapshot, evaluation, retention, cutoff=this.now - keep, now=this.now)
         gone_evals += [evaluation.id] * may_go
         gone_allocs += allocs
     yield from _delete_evals(gone_evals, gone_allocs)
@@ -150,6 +154,7 @@ def _collect_evals(found: Iterable[Evaluation], this: _Round) -> Iterator[Comman
 def _collect_jobs(found: Iterable[Job], this: _Round) -> Iterator[Command]:
     """A job is collected together with all its evaluations, or not at all."""
     cutoff = this.now - this.keep.jobs
+    retention = Retention(this.snapshot)
     gone_evals: list[str] = []
     gone_allocs: list[str] = []
     gone_jobs: list[JobRef] = []
@@ -158,7 +163,8 @@ def _collect_jobs(found: Iterable[Job], this: _Round) -> Iterator[Command]:
             continue
         related = this.snapshot.evals_by_job(job.namespace, job.id)
         results = [
-            old_evals(this.snapshot, evaluation, cutoff=cutoff, now=this.now, with_batch=True) for evaluation in related
+            old_evals(this.snapshot, evaluation, retention, cutoff=cutoff, now=this.now, with_batch=True)
+            for evaluation in related
         ]
         if all(may_go for may_go, _ in results):
             gone_jobs.append(JobRef(namespace=job.namespace, id=job.id, purge=True))

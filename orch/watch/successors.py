@@ -1,8 +1,8 @@
 """Order across nodes: a replacement is withheld from its node until its predecessor has stopped.
 
 A predecessor is a replaced allocation, or an earlier allocation of the same name. A job with one copy, such as a single
-writer, thus never has two. A predecessor whose node is down or disconnected cannot report its end, and is not awaited:
-the group's `disconnect` block decides whether it is replaced at all.
+writer, thus never has two. A predecessor whose node is down or disconnected cannot report its end, and is awaited
+only with `disconnect { replace = false }`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from orch.model.alloc import PENDING, UNKNOWN, Allocation
 from orch.model.command import Event
 from orch.model.job import SYSBATCH, SYSTEM
 from orch.model.node import READY
+from orch.model.slots import is_pinned
 from orch.state.snapshot import Snapshot
 
 MAX_CHAIN: Final = 32
@@ -75,10 +76,18 @@ def _namesakes(snapshot: Snapshot, alloc: Allocation) -> Iterable[Allocation]:
 
 
 def _is_stopping(snapshot: Snapshot, alloc: Allocation) -> bool:
-    if not alloc.is_server_terminal or alloc.is_client_terminal or alloc.client_status == UNKNOWN:
-        return False
     node = snapshot.node(alloc.node_id)
-    return node is not None and node.status == READY
+    if not alloc.is_server_terminal or alloc.is_client_terminal or node is None:
+        return False
+    return (node.status == READY and alloc.client_status != UNKNOWN) or may_still_run(snapshot, alloc)
+
+
+def may_still_run(snapshot: Snapshot, alloc: Allocation) -> bool:
+    """Whether the allocation allows no second copy, and neither its node nor an operator has said that it ended."""
+    if alloc.is_client_terminal or snapshot.alloc(alloc.id) is None or snapshot.node(alloc.node_id) is None:
+        return False
+    job = snapshot.job_of(alloc)
+    return job is not None and is_pinned(alloc, job.group(alloc.task_group))
 
 
 @final

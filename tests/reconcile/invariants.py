@@ -89,11 +89,12 @@ def _check_group(
     existing = [alloc for alloc in view.allocs if alloc.task_group == group.name]
     canaries = group.update.canary if group.update is not None else 0
     places = [place for place in result.places if place.group.name == group.name]
-    assert len(places) <= group.count, "never more is placed than the count (R-406)"
+    slots = max(group.count, result.admissions[group.name].slot_count)
+    assert len(places) <= slots + canaries, "never more is placed than the slots and canaries (R-406)"
     assert counts.canary <= canaries, "never more canaries than wanted (R-407)"
     assert counts.destructive_update <= group.count, "never more is replaced than the count (R-409)"
     changed = counts.canary + counts.place + counts.destructive_update
-    assert changed <= group.count + canaries, "nor more of all that is new (R-410)"
+    assert changed <= slots + canaries, "nor more of all that is new (R-410)"
     for number in (counts.in_place_update, counts.destructive_update, counts.migrate, counts.reconnect, counts.ignore):
         assert number <= len(existing), "only what exists changes, moves or stays (R-411, R-414, R-415)"
     stay = counts.ignore + counts.disconnect + counts.in_place_update + counts.destructive_update + counts.stop

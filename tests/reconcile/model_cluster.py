@@ -159,7 +159,8 @@ class ModelCluster:
         ready = [node.id for node in self.nodes.values() if node.status == READY and node.drain_strategy is None]
         if not ready:
             return
-        job = self._good_version(placement) if placement.is_downgrade else self.job
+        stable = result.admissions[placement.group.name].stable
+        job = stable if placement.is_downgrade and stable else self.job
         current = result.current_deployment if job is self.job else None
         previous = placement.previous
         tracker = None
@@ -187,11 +188,6 @@ class ModelCluster:
             self._store(replace(self.allocs[previous.id], next_allocation=alloc.id))
         if placement.is_canary and self.deployment is not None:
             self._count(placement.group.name, canary=alloc.id)
-
-    def _good_version(self, placement: Placement) -> Job:
-        """While canaries are unpromoted: the newest job version that is not the canaries' version."""
-        older = [job for job in self.versions.values() if placement.min_job_version <= job.version < self.job.version]
-        return max(older, key=lambda job: job.version, default=self.job)
 
     # --- nodes and the deployment watcher ------------------------------------------------------------------
 

@@ -176,34 +176,25 @@ def _held_up() -> ClusterReconcileInput:
 
 def test_a_paused_deployment_replaces_lost_and_failed_allocations_once_each() -> None:
     """Nomad replaces the failed allocation twice and the lost allocation not at all (R-254)."""
-    assert _placed(reconcile_cluster(_held_up())) == [("web.api[2]", "a2"), ("web.api[1]", "a1")]
+    assert _placed(reconcile_cluster(_held_up())) == [("web.api[1]", "a1"), ("web.api[2]", "a2")]
 
 
-@pytest.mark.parametrize("because", [descriptions.NODE_DOWN, descriptions.MIGRATING])
 @pytest.mark.parametrize(
     ("status", "wanted_canaries"), [("running", 1), ("paused", 0), ("failed", 0)], ids=["canaries", "paused", "failed"]
 )
-def test_a_held_deployment_retries_replacements_that_found_no_node(
-    because: str, status: str, wanted_canaries: int
-) -> None:
-    gone = _alloc(1, "complete", desired_description=because)
-    newcomer = _alloc(2, "complete", id="later", create_index=9, desired_description=descriptions.NOT_NEEDED)
+def test_a_held_deployment_fills_empty_slots_with_the_stable_version(status: str, wanted_canaries: int) -> None:
     group = GroupDeployment(desired_canaries=wanted_canaries, desired_total=3)
     view = _view(
-        [
-            _alloc(0),
-            replace(gone, desired_status="stop"),
-            replace(_alloc(2, "complete", desired_description=because), desired_status="stop"),
-            replace(newcomer, desired_status="stop"),
-        ],
+        [_alloc(0), replace(_alloc(1, "lost"), desired_status="stop")],
         version=1,
         deployment=Deployment(job_create_index=10, job_version=1, status=status, task_groups={"api": group}),
         update=UpdateStrategy(max_parallel=1, canary=wanted_canaries),
     )
-    lost = [(place.name, place.is_downgrade) for place in reconcile_cluster(view).places if place.is_lost]
-    assert lost == [("web.api[1]", wanted_canaries > 0)]
-    replaced = [replace(alloc, next_allocation="other") if alloc.id == "a1" else alloc for alloc in view.allocs]
-    assert not [place for place in reconcile_cluster(replace(view, allocs=tuple(replaced))).places if place.is_lost]
+    stable = view.job.changed(version=0, stable=True)
+    result = reconcile_cluster(replace(view, versions={(0, 10): stable}))
+    repairs = [(place.name, place.previous and place.previous.id) for place in result.places if place.is_downgrade]
+    assert repairs == [("web.api[1]", "a1"), ("web.api[2]", None)]
+    assert result.admissions["api"].stable is stable
 
 
 def test_desired_total_of_a_deployment_never_exceeds_the_count() -> None:
@@ -310,11 +301,12 @@ def test_a_lower_count_waits_for_the_promotion(canary: int, is_promoted: bool, s
     assert sorted(_stopped(reconcile_cluster(view))) == stopped
 
 
-@pytest.mark.parametrize(("description", "canaries"), [(" - rolling back to job version 0", 0), ("", 1)])
-def test_an_automatic_revert_needs_no_canaries(description: str, canaries: int) -> None:
-    failed = Deployment(job_version=1, job_create_index=10, status="failed", status_description=f"Failed{description}")
+@pytest.mark.parametrize(("is_stable", "canaries"), [(True, 0), (False, 1)])
+def test_an_automatic_revert_needs_no_canaries(is_stable: bool, canaries: int) -> None:
+    failed = Deployment(job_version=1, job_create_index=10, status="failed")
     update = UpdateStrategy(canary=1, max_parallel=1, auto_revert=True)
-    result = reconcile_cluster(_view([_alloc(0, job_version=1)], version=2, count=1, update=update, deployment=failed))
+    view = _view([_alloc(0, job_version=1)], version=2, count=1, update=update, deployment=failed)
+    result = reconcile_cluster(replace(view, job=view.job.changed(stable=is_stable)))
     assert (len(result.places), len(result.destructive_updates)) == (canaries, 1 - canaries)
 
 

@@ -83,9 +83,10 @@ def test_max_parallel_bounds_replacements_and_placements_together() -> None:
 
 
 @pytest.mark.parametrize("status", ["paused", "failed", "pending", "initializing"])
-def test_a_held_deployment_replaces_and_adds_nothing(status: str) -> None:
+def test_a_held_deployment_admits_no_slot(status: str) -> None:
     result = _rolling([_new(0, True), _alloc(1)], _deployment(status), canary=1)
-    assert (_replaced(result), _placed(result), _stopped(result)) == ([], [], {})
+    assert (_replaced(result), _stopped(result)) == ([], {})
+    assert [place.is_downgrade for place in result.places] == [True] * (status in ("paused", "failed"))
 
 
 def test_old_allocations_stay_until_the_canaries_are_promoted() -> None:
@@ -127,7 +128,7 @@ def test_a_deployment_starts_for_a_new_version_but_not_for_a_replacement() -> No
 
 
 @pytest.mark.parametrize(
-    ("status", "asked", "placed"), [("running", False, 0), ("running", True, 1), ("failed", True, 0)]
+    ("status", "asked", "placed"), [("running", False, 0), ("running", True, 1), ("failed", True, 1)]
 )
 def test_a_deployment_controls_the_rescheduling_of_its_failed_allocations(
     status: str, asked: bool, placed: int

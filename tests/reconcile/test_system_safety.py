@@ -57,7 +57,7 @@ def _changed(view: NodeReconcileInput, **fields: Any) -> NodeReconcileInput:
         (_alloc(1, **FINISHED), _on(DOWN) | {"kind": SYSBATCH}, "ignores"),
         (_alloc(1), _on(DOWN) | {"kind": SYSBATCH}, "lost"),
         (_alloc(1), {"ready": (), "not_ready": frozenset({"n1"})}, "ignores"),
-        (_alloc(1), {"ready": (), "not_ready": frozenset({"n1"}), "version": 1}, "stops"),
+        (_alloc(1), {"ready": (), "not_ready": frozenset({"n1"}), "version": 1}, "ignores"),
         (_alloc(1), {"ready": ()}, "stops"),
     ],
 )

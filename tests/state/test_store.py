@@ -137,7 +137,7 @@ def test_job_version_used_by_allocations_outlives_the_version_history() -> None:
     assert view.job_version("default", "a", 0) is None
     assert getattr(view.job_of(alloc), "version", None) == 0
     bundle = eval_bundle(view, make_eval("e", "a"))
-    assert [version.version for version in bundle.versions] == [0]
+    assert 0 in [version.version for version in bundle.versions]
     store.apply(store.index + 1, commands.EvalDelete(allocs=("alloc0", "alloc1", "alloc2")))
     assert store.snapshot().kept_versions("default", "a") == ()
 

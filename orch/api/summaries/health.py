@@ -7,12 +7,15 @@ from typing import Final
 
 from orch.api.summaries.allocs import cause, health
 from orch.api.summaries.jobs import JobHealth, job_health
-from orch.model.alloc import PENDING, RUNNING
-from orch.model.job import DEAD, Job
+from orch.model.alloc import PENDING, RUNNING, UNKNOWN
+from orch.model.job import BATCH, DEAD, SERVICE, Job
+from orch.model.node import is_unreachable
 from orch.model.record import Record
+from orch.reconcile.facts import is_replaced_on_disconnect
 from orch.state import stored
 from orch.state.snapshot import Snapshot
 from orch.state.steps import Steps
+from orch.watch.successors import may_still_run
 
 HEALTHY: Final = "healthy"
 DEGRADED: Final = "degraded"
@@ -52,7 +55,7 @@ def health_of(state: Snapshot, job: Job, now: int) -> Steps[Health]:
     if job.status == DEAD or job.stop:
         return Health(namespace=job.namespace, job_id=job.id, status=DEAD)
     found = yield from job_health(state, job, now)
-    problems = tuple(_problems(found, now))
+    problems = (*_problems(found, now), *_unconfirmed_stops(state, job))
     counts = found.tally.counts
     is_starting = job.status == PENDING or ((counts[PENDING] or found.unplaced) and not counts[RUNNING])
     return Health(
@@ -90,3 +93,14 @@ def _problems(found: JobHealth, now: int) -> Iterator[HealthProblem]:
         yield HealthProblem(kind=health(alloc, now), message=message, alloc_id=alloc.id, name=alloc.name, task=task)
     if found.missing:
         yield HealthProblem(kind=MISSING, message=f"{found.missing} allocation(s) cannot be placed")
+
+
+def _unconfirmed_stops(state: Snapshot, job: Job) -> Iterator[HealthProblem]:
+    """Stopped allocations with `replace = false` on unreachable nodes, for which their successors wait."""
+    groups = (group for version in state.job_versions(job.namespace, job.id) for group in version.task_groups)
+    if job.type not in (SERVICE, BATCH) or all(map(is_replaced_on_disconnect, groups)):
+        return
+    for alloc in state.allocs_by_job(job.namespace, job.id):
+        if alloc.is_server_terminal and is_unreachable(state.node(alloc.node_id)) and may_still_run(state, alloc):
+            message = f"its node is unreachable; if its tasks have stopped, run `orch alloc stop {alloc.id[:8]}`"
+            yield HealthProblem(kind=UNKNOWN, message=message, alloc_id=alloc.id, name=alloc.name)

@@ -87,7 +87,8 @@ def _count_health(state: Snapshot, job: Job, now: int) -> Steps[HealthCounts]:
             status = health(alloc, now)
             is_failure = status == FAILED or (status == LOST and job.type != "system")
             is_failure = is_failure or (is_batch and job.status == DEAD and status != COMPLETE)
-            if is_failure and alloc.job_version == job.version:
+            is_wanted = job.type == "service" and not alloc.is_server_terminal  # it may run the stable version
+            if is_failure and (is_wanted or alloc.job_version == job.version):
                 counts[status] += 1
                 broken.append(alloc)
             elif status == COMPLETE and is_batch:

@@ -14,6 +14,7 @@ from zlib import crc32
 
 from orch.model.alloc import COMPLETE, FAILED, RUN, UNKNOWN, Allocation
 from orch.model.command import Event
+from orch.model.deployment import PAUSED
 from orch.model.evaluation import ALLOC_STOP, FAILED_FOLLOW_UP, PENDING, Evaluation
 from orch.model.job import BATCH, SERVICE, Job, TaskGroup
 from orch.model.node import READY, Node
@@ -22,6 +23,7 @@ from orch.model.values import SECOND
 from orch.reconcile.descriptions import RESCHEDULED
 from orch.sim.checkers import Violation
 from orch.sim.gangs import check_batch
+from orch.sim.guarantees import Guarantees
 from orch.sim.order import OrderChecker
 from orch.sim.quotas import check_quotas
 from orch.sim.starvation import has_reservation
@@ -51,6 +53,7 @@ class ClusterCheckers:
         """A checksum of all events; the same for a given seed in every process."""
         self._events: dict[int, tuple[Event, ...]] = {}
         self._order = OrderChecker()
+        self._guarantees = Guarantees(is_concurrent=True)
 
     def on_applied(self, server: int, index: int, events: tuple[Event, ...], state: Snapshot, *, now: int) -> None:
         """Check a command that a server has just applied."""
@@ -76,6 +79,7 @@ class ClusterCheckers:
         check_batch(events, state)
         check_quotas(events, state, self._running)
         self._order.check(events, state)
+        self._guarantees.check(events, state)
         _check_pace(events, state)
         _check_moves(events, state, now)
         for event in events:
@@ -292,7 +296,7 @@ def unsettled(state: Snapshot, *, now: int) -> str:
     for deployment in state.deployments():
         has_placed = any(group.placed_allocs for group in deployment.task_groups.values())
         job = state.job(deployment.namespace, deployment.job_id)
-        if deployment.is_active and has_placed and not _lacks_members(job, state):
+        if deployment.is_active and deployment.status != PAUSED and has_placed and not _lacks_members(job, state):
             return f"the deployment of {deployment.job_id} is still active"  # else it is blocked on capacity
     return next(filter(None, (_unsettled_job(job, state, now) for job in state.jobs())), "")
 
@@ -317,23 +321,32 @@ def _unsettled_job(job: Job, state: Snapshot, now: int) -> str:
         return f"{job.id} was not launched after {last}" if last + 2 * EVERY < now // SECOND else ""
     if job.stop or job.is_parameterized:
         return f"{job.id} is stopped, and {_name(live[0])} runs" if live else ""
-    newest = state.latest_deployment(job.namespace, job.id)
-    if job.type not in (SERVICE, BATCH) or (newest is not None and newest.status == "failed"):
-        return ""  # a failed deployment does not converge
+    if job.type not in (SERVICE, BATCH):
+        return ""
     for group in job.task_groups:
-        members = [one for one in live if one.task_group == group.name]
-        progress = newest.task_groups.get(group.name) if newest is not None and newest.is_active else None
-        lacks_canaries = progress is not None and len(progress.placed_canaries) < progress.desired_canaries
-        if lacks_canaries and state.blocked_evals_by_job(job.namespace, job.id):
-            continue  # a lower count applies only after the promotion, and the canaries wait for capacity
-        if len(members) > group.count:
+        members = [one for one in live if one.task_group == group.name and not one.is_canary]
+        counts = _possible_counts(job, group, state)
+        if len(members) > max(counts):
             return f"{job.id} has {len(members)} allocations, but its count is {group.count}"
-        is_short = job.type == SERVICE and len(members) < group.count and not _may_be_behind_reservation(job, state)
-        if is_short and (node := _node_with_capacity(group, state)):
-            return f"{job.id} has {len(members)} of {group.count} allocations, and {node} has capacity"
+        if job.type == SERVICE and len(members) < min(counts):  # guarantee 1
+            lack = f"{job.id} has {len(members)} of {min(counts)} allocations"
+            if not state.blocked_evals_by_job(job.namespace, job.id):
+                return f"{lack}, and no blocked evaluation"
+            if not _may_be_behind_reservation(job, state) and (node := _node_with_capacity(group, state)):
+                return f"{lack}, and {node} has capacity"
         if job.type == SERVICE and (idle := next((one for one in members if one.client_status != "running"), None)):
             return f"{_name(idle)} is {idle.client_status}"
     return ""
+
+
+def _possible_counts(job: Job, group: TaskGroup, state: Snapshot) -> list[int]:
+    """The group's count; until its canaries are promoted, the count of an earlier version may apply."""
+    newest = state.latest_deployment(job.namespace, job.id)
+    progress = newest.task_groups.get(group.name) if newest and newest.job_version == job.version else None
+    if progress is None or progress.promoted or not progress.desired_canaries:
+        return [group.count]
+    versions = (*state.job_versions(job.namespace, job.id), *state.kept_versions(job.namespace, job.id))
+    return [earlier.count for version in versions if (earlier := version.group(group.name))]
 
 
 def _may_be_behind_reservation(job: Job, state: Snapshot) -> bool:

@@ -16,6 +16,7 @@ from orch.actors.messages import Ask
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
+from orch.model.deployment import PAUSED
 from orch.model.errors import NoLeader, NotFound, OrchError, Timeout
 from orch.model.values import SECOND, Json
 from orch.sim.cluster.checkers import EVERY
@@ -72,6 +73,7 @@ class Users:
             self._drain: 1,
             self._dispatch: 1,
             self._stop_alloc: 1,
+            self._hold_deployment: 2,
             self._work_under_quota: 3,
             self._batch_work: 5,
         }
@@ -164,9 +166,23 @@ class Users:
             self.histories[job_id].append(Operation(kind=kind, value=value, began=began, ended=ended, client=user))
 
     async def _scale(self, user: str, servers: Servers) -> None:
-        job_id = self._some_job("service")
+        job_id = self._some_job("service", "service", "batch")
         count = self._rng.randrange(1, 16)
         await self._quietly(servers, "job.scale", Namespace="default", JobID=job_id, Group="g", Count=count)
+
+    async def _hold_deployment(self, user: str, servers: Servers) -> None:
+        """Fail, pause or resume a deployment. Some stay paused to the end, and their jobs must heal all the same."""
+        leader = self._cluster.leader()
+        active = [deployment for deployment in leader.state().deployments() if deployment.is_active] if leader else []
+        if not active:
+            return
+        deployment = self._rng.choice(active)
+        if self._rng.random() < 0.5:
+            await self._quietly(servers, "deployment.fail", DeploymentID=deployment.id)
+        else:
+            await self._quietly(
+                servers, "deployment.pause", DeploymentID=deployment.id, Pause=deployment.status != PAUSED
+            )
 
     async def _dispatch(self, user: str, servers: Servers) -> None:
         """Dispatch once, retrying until there is a response."""

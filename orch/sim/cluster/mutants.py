@@ -147,7 +147,7 @@ CLUSTER_MUTANTS: Final[tuple[Mutant, ...]] = (
     Mutant("a purge frees quota at once", apply_jobs, "hold_purged", always(None)),
     Mutant("a new leader skips evaluations of down nodes", nodes, "after_election", always(())),
     Mutant("missed heartbeats are not detected", Heartbeats, "silent", always(())),
-    Mutant("rolling updates ignore max_parallel", cluster, "update_limit", always(10**6)),
+    Mutant("rolling updates ignore max_parallel", cluster, "replacement_limit", always(10**6)),
     Mutant("drains ignore max_parallel", migration, "_allowance", always(10**6)),
     Mutant("drains ignore their deadline", Drainer, "_pass_deadlines", always(None)),
     Mutant("deployments ignore their deadline", rollout, "deadlines", always({})),

@@ -16,6 +16,7 @@ from orch.reconcile import reconcile_cluster
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import ReconcileResult
 from orch.reconcile.view import ClusterReconcileInput, UpdateDecisions
+from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.mistakes import nomads_mistakes
 from tests.vectors.reconcile.reading import (
     NEW_DEPLOYMENT,
@@ -34,7 +35,7 @@ from tests.vectors.support import Case, cases, check_cases
 
 @pytest.mark.parametrize("folder", ["scenarios", "random"])
 def test_service_and_batch_jobs(folder: str) -> None:
-    check_cases(cases("reconcile", f"{folder}/*.json"), _check, {})
+    check_cases(cases("reconcile", f"{folder}/*.json"), or_without_guarantees(_check), {})
 
 
 def _check(case: Case) -> str | None:
@@ -105,7 +106,7 @@ def _answer(view: ClusterReconcileInput, result: ReconcileResult, given: Raw) ->
                 "Reschedule": place.is_reschedule,
                 "Lost": place.is_lost,
                 "DowngradeNonCanary": place.is_downgrade,
-                "MinJobVersion": place.min_job_version,
+                "MinJobVersion": place.previous.job_version if place.previous else 0,
             }
             for place in result.places
         ],

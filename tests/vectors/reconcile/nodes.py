@@ -17,6 +17,7 @@ from orch.reconcile.node import survey
 from orch.reconcile.system_rollout import open_system_rollout
 from orch.reconcile.view import NodeReconcileInput
 from tests.reconcile.invariants import outcomes
+from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.reading import (
     NEW_DEPLOYMENT,
     Raw,
@@ -38,7 +39,7 @@ DIFFERS: Final[dict[str, str]] = {}
 
 
 def test_system_and_sysbatch_jobs() -> None:
-    check_cases(cases("reconcile", "node/*.json"), _check, DIFFERS)
+    check_cases(cases("reconcile", "node/*.json"), or_without_guarantees(_check), DIFFERS)
 
 
 def _check(case: Case) -> str | None:

@@ -17,6 +17,7 @@ from orch.reconcile.classify import rule_for
 from orch.reconcile.names import NameIndex
 from orch.reconcile.reconnect import choose
 from orch.reconcile.updates import tasks_updated
+from tests.vectors.reconcile.guarantees import or_without_guarantees
 from tests.vectors.reconcile.reading import changed_jobs, group_view, read_alloc, read_job, read_nodes
 from tests.vectors.support import Case, cases, check_cases, documents
 
@@ -53,7 +54,7 @@ FLAGS: Final = {"migrate": "Migrate", "no_placement": "MigrateDisablePlacement",
 def test_each_allocation_is_classified_as_in_nomad() -> None:
     for table in documents("reconcile", "units/classify*.json"):
         rows = [{"id": " ".join(row), "in": dict(zip(table["columns"], row, strict=True))} for row in table["rows"]]
-        check_cases(rows, _classify, {})
+        check_cases(rows, or_without_guarantees(_classify), {})
 
 
 def _classify(case: Case) -> str | None:
@@ -109,7 +110,7 @@ def _facts(case: Case) -> str | None:
 
 
 def test_reschedule_now_later_or_not() -> None:
-    check_cases(cases("reconcile", "units/reschedulable*.json"), _reschedulable, {})
+    check_cases(cases("reconcile", "units/reschedulable*.json"), or_without_guarantees(_reschedulable), {})
 
 
 def _reschedulable(case: Case) -> str | None:

@@ -23,6 +23,7 @@ from tests.vectors.support import Case, cases, check_cases
 DIFFERS: dict[str, str] = {
     "c156": "Nomad assumes bridge networking on agents before 0.12, which orch does not have",
     "c352": "the recorded input lost the earlier attempts that the answer counts",
+    "c397": "Nomad counts updates that wait for a promotion as queued, which health would report as unplaceable",
     "c421": "Nomad forgets the job's own allocations when it looks for victims, and fills the node beyond its CPU",
 }
 

@@ -1,0 +1,43 @@
+"""Slots: the places that a job's allocations fill. A slot is a name, and for a system job a name on one node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from operator import attrgetter
+from typing import TypeAlias
+
+from orch.model.alloc import Allocation
+from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
+from orch.model.termination import Reason
+
+Slot: TypeAlias = tuple[str, str]
+"""An allocation name, and a node ID that is empty except in system and sysbatch jobs."""
+
+
+def slot_of(alloc: Allocation, job: Job) -> Slot:
+    """The slot that an allocation of the job fills."""
+    return alloc.name, alloc.node_id if job.type in (SYSTEM, SYSBATCH) else ""
+
+
+def holders(allocs: Iterable[Allocation], job: Job) -> dict[Slot, Allocation]:
+    """The newest allocation of each slot, terminal or not. A service's canary runs beside the slot's holder."""
+    return {
+        slot_of(alloc, job): alloc
+        for alloc in sorted(allocs, key=attrgetter("create_index"))
+        if alloc.job_create_index == job.create_index and (job.type == SYSTEM or not alloc.is_canary)
+    }
+
+
+def is_stopped_by_operator(alloc: Allocation) -> bool:
+    """Whether `alloc stop` was called for the allocation."""
+    return alloc.desired_transition.reason == Reason.STOPPED.value
+
+
+def is_pinned(alloc: Allocation, group: TaskGroup | None) -> bool:
+    """Whether the allocation keeps its slot for as long as its node is unreachable (R-144).
+
+    With `stop_on_client_after` the node stops the allocation itself, so a later replacement is no second copy.
+    """
+    if group is None or group.disconnect is None or group.disconnect.replace is not False:
+        return False
+    return not group.disconnect.stop_on_client_after and not is_stopped_by_operator(alloc)

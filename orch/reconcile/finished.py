@@ -1,0 +1,48 @@
+"""Finished batch work that a new job version takes over instead of repeating (R-212)."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from orch.model.alloc import COMPLETE
+from orch.model.job import PENDING, RUNNING, Job
+from orch.model.slots import holders
+from orch.model.termination import Reason, reason_of
+from orch.reconcile.allocs import NOTHING, AllocSet
+from orch.reconcile.facts import index_of
+from orch.reconcile.group import GroupView
+from orch.reconcile.updates import tasks_updated
+
+
+def carried_over(old: AllocSet, view: GroupView) -> AllocSet:
+    """Those terminal allocations of older versions whose success still counts, updated to the current version."""
+    job = view.job
+    if not old or job is None or view.group is None:
+        return NOTHING
+    first = _start_of_run(job, view)
+    candidates = AllocSet(holders(view.allocs, job).values()) & old.ids
+    return AllocSet(
+        [
+            replace(alloc, job_version=job.version)
+            for alloc in candidates
+            if alloc.job_version >= first
+            and alloc.client_status == COMPLETE
+            and reason_of(alloc) is Reason.SUCCESS
+            and index_of(alloc) < view.group.count
+        ]
+    )
+
+
+def _start_of_run(job: Job, view: GroupView) -> int:
+    """The oldest version since which the job has not finished or stopped, and the group's tasks have not changed.
+
+    A stored version keeps the status that the job had when the next version was registered.
+    """
+    first = job.version
+    for key in sorted(view.versions, reverse=True):
+        version = view.versions[key]
+        if version.create_index == job.create_index and version.version < first:
+            if version.stop or version.status not in (PENDING, RUNNING) or tasks_updated(job, version, view.name):
+                break
+            first = version.version
+    return first

@@ -1,0 +1,122 @@
+"""Repair: fills every empty slot of a service or batch group, whatever emptied the slot (R-252, R-254, R-258)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from orch.model.alloc import LOST, UNKNOWN, Allocation
+from orch.model.deployment import INITIALIZING, PENDING
+from orch.reconcile import descriptions
+from orch.reconcile.admission import Admission
+from orch.reconcile.alloc_status import ClassifiedAllocs
+from orch.reconcile.allocs import AllocSet
+from orch.reconcile.changes import Changes, Placement
+from orch.reconcile.facts import doubles_last, in_order, is_substituted
+from orch.reconcile.group import GroupView
+from orch.reconcile.names import NameIndex
+from orch.reconcile.rollout import is_held
+from orch.reconcile.surplus import Kept
+
+
+def find_missing(
+    count: int, kept: Kept, classified: ClassifiedAllocs, admission: Admission
+) -> tuple[tuple[Placement, ...], NameIndex]:
+    """The placements that fill `count` slots: for failed allocations, then for lost allocations, then the rest.
+
+    Every due failure is replaced, even beyond the count. Returns the placements and the remaining names.
+    """
+    if classified.is_blocked:
+        return (), kept.names
+    failed = [replacement_of(alloc, admission, is_reschedule=True) for alloc in doubles_last(in_order(classified.due))]
+    occupants = slot_occupants((*kept.untainted, *kept.migrating, *classified.due), admission)
+    empty = max(0, count - len(occupants))
+    lost = doubles_last(in_order(slot_occupants(classified.lost, admission)))[:empty]
+    fresh, names = take_free_names(empty - len(lost), count, kept.names, (*occupants, *lost))
+    replacements = [replacement_of(alloc, admission, is_lost=True) for alloc in lost]
+    if admission.admits_all:
+        new = [Placement(name=name, group=admission.group) for name in fresh]
+    else:
+        new = [_refill(name, admission) for name in fresh]
+    return (*failed, *replacements, *new), names
+
+
+def _refill(name: str, admission: Admission) -> Placement:
+    """The placement for a slot that was empty before this pass."""
+    previous = moved_out(name, admission)
+    if previous is not None:
+        return replacement_of(previous, admission, is_lost=True)
+    return Placement(name=name, group=admission.group, is_downgrade=not admission.admits((name, "")))
+
+
+def moved_out(name: str, admission: Admission) -> Allocation | None:
+    """The allocation that was lost or migrated during a held rollout, and whose disk its replacement may take over."""
+    holder = admission.holders.get((name, ""))
+    if holder is None or holder.next_allocation or not (admission.is_canarying or is_held(admission.deployment)):
+        return None
+    has_moved = holder.client_status == LOST or holder.desired_transition.migrate
+    return holder if has_moved and holder.is_server_terminal else None
+
+
+def slot_occupants(allocs: Sequence[Allocation], admission: Admission) -> Sequence[Allocation]:
+    """The allocations that fill a slot: neither unpromoted canaries, nor unknown allocations with a replacement."""
+    if admission.is_canarying:
+        allocs = [alloc for alloc in allocs if not alloc.is_canary]
+    return [alloc for alloc in allocs if not (alloc.next_allocation and is_substituted(alloc))]
+
+
+def take_free_names(
+    wanted: int, count: int, names: NameIndex, occupants: Sequence[Allocation]
+) -> tuple[tuple[str, ...], NameIndex]:
+    """The names of empty slots. A canary or an unknown allocation may have such a name without filling the slot."""
+    if wanted <= 0 or (not names.used and names.count == count):
+        return names.take(wanted)
+    fresh, filled = NameIndex.of(names.job_id, names.group, count, occupants).take(wanted)
+    return fresh, replace(names, used=names.used | filled.used)
+
+
+def replacement_of(
+    alloc: Allocation, admission: Admission, *, is_reschedule: bool = False, is_lost: bool = False
+) -> Placement:
+    """A placement in the allocation's slot."""
+    is_admitted = admission.admits((alloc.name, ""), alloc)
+    return Placement(
+        name=alloc.name,
+        group=admission.group,
+        previous=alloc,
+        is_canary=alloc.is_canary and is_admitted,
+        is_reschedule=is_reschedule,
+        is_lost=is_lost,
+        is_downgrade=not is_admitted,
+    )
+
+
+def fill_slots(
+    missing: Sequence[Placement], kept: Kept, classified: ClassifiedAllocs, admission: Admission, *, into: Changes
+) -> None:
+    """Place the missing allocations, and stop the failed allocations that they replace."""
+    if classified.is_blocked:  # nothing is placed yet, and a stop would drop the reschedule history (R-219)
+        return
+    if admission.status in (INITIALIZING, PENDING):  # the deployment has not started in this region
+        missing = [placement for placement in missing if placement.previous is not None]
+    into.place(missing)
+    moving = kept.migrating.ids | classified.silent.ids
+    failed = classified.due.where(lambda alloc: alloc.id not in moving and alloc.client_status != UNKNOWN)
+    into.stop(failed, because=descriptions.RESCHEDULED)
+
+
+def migrate(migrating: AllocSet, view: GroupView, admission: Admission, *, into: Changes) -> None:
+    """Stop the migrating allocations and place replacements on other nodes (R-258).
+
+    A batch allocation that was drained or stopped manually is not replaced here: either its work is done, or its
+    reschedule policy decides.
+    """
+    ordered = in_order(migrating)
+    replaced = [
+        alloc
+        for alloc in ordered
+        if not view.is_of_batch_job(alloc)
+        or not (alloc.desired_transition.reschedule or alloc.desired_transition.migrate_disable_placement)
+    ]
+    into.migrate(ordered, [replacement_of(alloc, admission) for alloc in replaced], because=descriptions.MIGRATING)

@@ -1,0 +1,54 @@
+"""The nodes on which a system job has slots (R-325)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from orch.model.constraint import Constraint
+from orch.model.deployment import FAILED, Deployment
+from orch.model.job import SYSTEM, Job, TaskGroup
+from orch.model.node import Node
+from orch.scheduling.arrays import Bools
+from orch.scheduling.ask import Ask
+from orch.scheduling.feasibility.feasible import feasibility_for, ready_nodes, unmet_constraints
+from orch.scheduling.view import ClusterView
+
+
+def slot_rows(view: ClusterView, job: Job, versions: Iterable[Job], deployment: Deployment | None) -> Bools:
+    """The ready nodes of the job's pool and datacenters.
+
+    A version that has failed, or that reaches no node, takes no nodes away from the stable version.
+    """
+    candidates = ready_nodes(view, job)
+    has_failed = deployment is not None and deployment.status == FAILED
+    if job.type != SYSTEM or job.stable or (candidates.count and not has_failed):
+        return candidates.rows
+    stable = max(versions, key=lambda version: (version.stable, version.version), default=job)
+    rows: Bools = candidates.rows | ready_nodes(view, stable).rows
+    return rows
+
+
+def feasible_rows(view: ClusterView, job: Job, group: TaskGroup) -> Bools:
+    """The ready nodes that could run the group if they were empty."""
+    rows: Bools = ready_nodes(view, job).rows & feasibility_for(view, Ask(job, group)).fine
+    return rows
+
+
+def is_excluded(node: Node, job: Job, running: Job, group: str) -> bool:
+    """Whether the job's constraints take the node's slot away from an allocation of the version `running`.
+
+    A fingerprinted attribute can vanish for a moment, as when Consul restarts. A constraint on an attribute therefore
+    counts only if the allocation was placed without that constraint.
+    """
+    earlier = _constraints(running, group)
+    binding = [
+        constraint
+        for constraint in _constraints(job, group)
+        if constraint not in earlier or "${attr." not in constraint.left_target + constraint.right_target
+    ]
+    return any(unmet_constraints(node, binding))
+
+
+def _constraints(job: Job, name: str) -> tuple[Constraint, ...]:
+    group = job.group(name)
+    return () if group is None else (*job.constraints, *Ask(job, group).constraints)

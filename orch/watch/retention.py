@@ -1,0 +1,77 @@
+"""The terminal records that a scheduler still decides by, which garbage collection therefore keeps (R-745)."""
+
+from __future__ import annotations
+
+from typing import final
+
+from orch.model import deployment as deployments
+from orch.model.alloc import COMPLETE, FAILED, LOST, RUN, Allocation
+from orch.model.deployment import Deployment
+from orch.model.gang import is_on_node
+from orch.model.job import BATCH, DEAD, SERVICE, SYSBATCH, SYSTEM, Job
+from orch.model.node import READY
+from orch.model.slots import holders
+from orch.state.snapshot import Snapshot
+from orch.watch.rollout import is_healthy
+from orch.watch.successors import may_still_run
+
+
+@final
+class Retention:
+    """Answers for one snapshot. A job's slots are computed once, since many evaluations share the job."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._snapshot = snapshot
+        self._holders: dict[tuple[str, str], frozenset[str]] = {}
+
+    def keeps_alloc(self, alloc: Allocation, job: Job | None) -> bool:
+        """Whether a decision about the allocation's slot would change without the allocation."""
+        if may_still_run(self._snapshot, alloc) or self._sets_deadline(alloc):
+            return True
+        node = self._snapshot.node(alloc.node_id)
+        if is_on_node(alloc) and node is not None and node.status == READY:  # it holds capacity until its node reports
+            return True
+        if job is None or job.stop or alloc.next_allocation or alloc.job_create_index != job.create_index:
+            return False
+        if alloc.client_status == LOST and self._has_followup(alloc):  # its node may not have stopped it yet
+            return True
+        if job.type == SERVICE and alloc.client_status == FAILED and alloc.desired_status == RUN:
+            return True  # without the allocation, the slot would get attempts beyond its reschedule policy
+        return self._is_history_needed(alloc, job) and alloc.id in self._holder_ids(job)
+
+    def keeps_deployment(self, deployment: Deployment) -> bool:
+        """Whether the deployment is the record that the latest rollout has failed, or that a system job has had one."""
+        key = (deployment.namespace, deployment.job_id)
+        job = self._snapshot.job(*key)
+        if job is None or job.stop or (deployment.status != deployments.FAILED and job.type != SYSTEM):
+            return False
+        return self._snapshot.latest_deployment(*key) is deployment
+
+    def _is_history_needed(self, alloc: Allocation, job: Job) -> bool:
+        """Whether the slot's last allocation shows finished work, that a version has run, or what was admitted."""
+        if job.type == BATCH:
+            return alloc.job_version == job.version or (alloc.client_status == COMPLETE and job.status != DEAD)
+        if job.type in (SYSTEM, SYSBATCH) and self._snapshot.node(alloc.node_id) is None:
+            return False
+        if job.type == SYSBATCH:
+            return True
+        if job.type == SERVICE and job.stable:
+            return alloc.job_version == job.version
+        deployment = self._snapshot.latest_deployment(job.namespace, job.id)
+        return deployment is not None and (deployment.is_active or deployment.status == deployments.FAILED)
+
+    def _sets_deadline(self, alloc: Allocation) -> bool:
+        """An active deployment's deadline counts from the end of a healthy allocation (R-768)."""
+        deployment = self._snapshot.deployment(alloc.deployment_id)
+        return deployment is not None and deployment.is_active and is_healthy(alloc)
+
+    def _has_followup(self, alloc: Allocation) -> bool:
+        followup = self._snapshot.eval(alloc.followup_eval_id)
+        return followup is not None and not followup.is_terminal
+
+    def _holder_ids(self, job: Job) -> frozenset[str]:
+        key = (job.namespace, job.id)
+        if key not in self._holders:
+            slots = holders(self._snapshot.allocs_by_job(*key), job)
+            self._holders[key] = frozenset(alloc.id for alloc in slots.values())
+        return self._holders[key]

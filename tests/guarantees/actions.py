@@ -1,0 +1,149 @@
+"""All that can happen next in a world, by name. A list of names replays a run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from orch.model.alloc import COMPLETE, FAILED
+from orch.model.values import SECOND
+from tests.guarantees.scopes import JOB, MAX_COUNT, MAX_NODES, NODE_CPU, Scope
+from tests.guarantees.world import World, health_of
+
+Actions = Iterator[tuple[str, Callable[[], None]]]
+URGENT = "urgent"
+BUSY = "busy"
+
+
+class Impossible(Exception):
+    """An action cannot happen in this state."""
+
+
+def started(scope: Scope) -> World:
+    """The world in which the scope's search begins."""
+    return play(World(scope), *scope.start)
+
+
+def play(world: World, *names: str) -> World:
+    """Perform the actions in order. After `busy`, the schedulers see the next two actions together."""
+    for name in names:
+        possible = dict(actions(world))
+        if name not in possible:
+            raise Impossible(f"{name!r} is not among: {', '.join(possible)}")
+        possible[name]()
+        world.settle()
+        world.is_busy = name == BUSY
+    return world
+
+
+def actions(world: World) -> Actions:
+    yield "tick", world.tick
+    yield "wait", partial(_wait, world)
+    yield from _job_actions(world)
+    yield from _alloc_actions(world)
+    yield from _node_actions(world)
+    yield "collect", world.collect
+    yield "elect", world.elect
+    if not world.is_busy:
+        yield BUSY, world.settle
+
+
+def _wait(world: World) -> None:
+    for _ in range(4):
+        world.tick()
+
+
+def _job_actions(world: World) -> Actions:
+    job = world.job
+    count = job.task_groups[0].count
+    for release in ("good", "bad", "large", "nowhere"):
+        document = world.scope.job(f"{release}-{job.version + 1}", count)
+        yield f"submit {release}", partial(world.ask, "job.register", Job=document)
+    if job.type != "system":
+        document = world.scope.job(f"good-{job.version + 1}", count % MAX_COUNT + 1)
+        yield "submit resized", partial(world.ask, "job.register", Job=document)
+    if len(world.state.job_versions("default", JOB)) > 1:
+        yield "revert", partial(world.ask, "job.revert", JobID=JOB, JobVersion=job.version - 1)
+    deployment = world.deployment
+    if deployment is None or not deployment.is_active:
+        for other in range(1, MAX_COUNT + 1) if job.type in ("service", "batch") else ():
+            if other != count:
+                yield f"scale {other}", partial(world.ask, "job.scale", JobID=JOB, Group="a", Count=other)
+        return
+    tell = partial(world.ask, DeploymentID=deployment.id)
+    is_paused = deployment.status == "paused"
+    yield "resume" if is_paused else "pause", partial(tell, "deployment.pause", Pause=not is_paused)
+    yield "fail", partial(tell, "deployment.fail")
+    healthy = {alloc.id for alloc in world.allocs() if health_of(alloc) and not alloc.is_terminal}
+    trials = [group for group in deployment.task_groups.values() if group.desired_canaries and not group.promoted]
+    if trials and all(len(healthy & set(group.placed_canaries)) >= group.desired_canaries for group in trials):
+        yield "promote", partial(tell, "deployment.promote", All=True)
+
+
+def _alloc_actions(world: World) -> Actions:
+    """An allocation is named by its slot. Each later allocation of that name has one more prime."""
+    labels: set[str] = set()
+    running = {alloc.id for alloc in world.running()}
+    for alloc in world.allocs():
+        if alloc.is_client_terminal:
+            continue
+        label = alloc.name.removeprefix(f"{JOB}.")
+        while label in labels:
+            label += "'"
+        labels.add(label)
+        yield f"stop {label}", partial(world.ask, "alloc.stop", AllocID=alloc.id)
+        if alloc.id in running:
+            yield f"crash {label}", partial(world.end, alloc, FAILED)
+            yield f"finish {label}", partial(world.end, alloc, COMPLETE)
+
+
+def _node_actions(world: World) -> Actions:
+    if len(world.node_ids) < MAX_NODES:
+        yield "join", world.join
+    urgent = world.state.job("default", URGENT)
+    is_preempting = urgent is not None and not urgent.stop
+    if is_preempting:
+        yield "release", partial(world.ask, "job.deregister", JobID=URGENT)
+    for number, node_id in enumerate(world.node_ids, start=1):
+        node = world.state.node(node_id)
+        if node is not None and node.scheduling_eligibility == "eligible":
+            yield (
+                f"drain {number}",
+                partial(world.ask, "node.drain", NodeID=node_id, DrainSpec={"Deadline": 40 * SECOND}),
+            )
+            if world.scope.kind == "system":
+                yield (
+                    f"close {number}",
+                    partial(world.ask, "node.eligibility", NodeID=node_id, Eligibility="ineligible"),
+                )
+        elif node is not None:
+            yield f"open {number}", partial(world.ask, "node.drain", NodeID=node_id, MarkEligible=True)
+        if node_id in world.unreachable:
+            yield f"reconnect {number}", partial(world.connect, node_id)
+            continue
+        yield f"down {number}", partial(_lose, world, node_id, has_crashed=True)
+        if world.scope.disconnect:
+            yield f"disconnect {number}", partial(_lose, world, node_id, has_crashed=False)
+            yield f"partition {number}", partial(world.unreachable.add, node_id)  # noticed at the next tick
+        if not is_preempting and node.is_ready:
+            yield f"preempt {number}", partial(_preempt, world, node_id)
+
+
+def _lose(world: World, node_id: str, *, has_crashed: bool) -> None:
+    world.unreachable.add(node_id)
+    if has_crashed:
+        world.processes -= {alloc.id for alloc in world.state.allocs_by_node(node_id)}
+    world.miss_heartbeats()
+
+
+def _preempt(world: World, node_id: str) -> None:
+    """A job of higher priority takes the whole node, until `release`."""
+    task = {"Name": "t", "Driver": "mock_driver", "Resources": {"CPU": NODE_CPU}}
+    job = {
+        "ID": URGENT,
+        "Type": "batch",
+        "Priority": 90,
+        "Constraints": [{"LTarget": "${node.unique.id}", "Operand": "=", "RTarget": node_id}],
+        "TaskGroups": [{"Name": "g", "Tasks": [task], "ReschedulePolicy": {"Attempts": 0, "Unlimited": False}}],
+    }
+    world.ask("job.register", Job=job)

@@ -1,0 +1,263 @@
+"""The production control plane in one thread, with nodes that do as they are told. A world can be copied."""
+
+from __future__ import annotations
+
+import pickle
+from collections.abc import Iterable
+from random import Random
+from typing import Any
+
+from orch.broker.apply import plan_command
+from orch.broker.queues import LeaderQueues
+from orch.broker.verify import verify_plan
+from orch.lifecycle.fake_nodes import fake_node
+from orch.model.alloc import COMPLETE, FAILED, RUNNING, Allocation, AllocDeploymentStatus, TaskEvent, TaskState
+from orch.model.command import Command, EvalUpdate
+from orch.model.deployment import Deployment
+from orch.model.evaluation import Evaluation, Plan
+from orch.model.job import Job
+from orch.model.node import READY
+from orch.model.values import MILLISECOND
+from orch.requests import Context, execute
+from orch.scheduling.evaluate import Committed, Evaluator, Finish
+from orch.scheduling.view import ClusterView
+from orch.sim.checkers import Violation
+from orch.sim.guarantees import Guarantees, allows_no_second_copy
+from orch.state.snapshot import Snapshot
+from orch.state.store import StateStore
+from orch.watch import clients, gc, nodes
+from orch.watch.deployments import DeploymentWatcher
+from orch.watch.drains import Drainer
+from orch.watch.successors import awaited
+from tests.guarantees.scopes import JOB, TICK, Scope
+from tests.support.small_world import KINDS, START
+
+MAX_ROUNDS = 60
+
+
+class Ids:
+    """Consecutive IDs. Unlike a closure, an instance is copied with its world."""
+
+    def __init__(self) -> None:
+        self._last = 0
+
+    def __call__(self) -> str:
+        self._last += 1
+        return f"{self._last:08x}-0000-4000-9000-000000000000"
+
+
+class World:
+    """One leader, its nodes and one job. Every write is checked against the safety guarantees."""
+
+    def __init__(self, scope: Scope) -> None:
+        self.scope = scope
+        self.store = StateStore()
+        self.view = ClusterView()
+        self.now = START
+        self.ids = Ids()
+        self.guarantees = Guarantees(is_concurrent=False)
+        self.node_ids: list[str] = []
+        self.unreachable: set[str] = set()
+        self.processes: set[str] = set()
+        """The allocations whose tasks run, whatever the servers believe."""
+        self.is_busy = False
+        """The schedulers take no evaluation."""
+        self.elect()
+        self.ask("scheduler.configure", Config={"PreemptionConfig": {"BatchSchedulerEnabled": True}})
+        for _ in range(scope.nodes):
+            self.join()
+        self.ask("job.register", Job=scope.job("good", scope.count))
+        self.settle()
+
+    def copy(self) -> World:
+        """An independent world, with the leader's queues and timers as they are."""
+        twin = World.__new__(World)
+        memory = {name: value for name, value in vars(self).items() if name not in ("store", "view")}
+        vars(twin).update(pickle.loads(pickle.dumps(memory)), store=self.store.copy(), view=ClusterView())
+        return twin
+
+    # --- reading --------------------------------------------------------------------------------------------------
+
+    @property
+    def state(self) -> Snapshot:
+        return self.store.snapshot()
+
+    @property
+    def job(self) -> Job | None:
+        return self.state.job("default", JOB)
+
+    @property
+    def deployment(self) -> Deployment | None:
+        return self.state.latest_deployment("default", JOB)
+
+    def allocs(self) -> list[Allocation]:
+        allocs = self.state.allocs_by_job("default", JOB)
+        return sorted(allocs, key=lambda alloc: (alloc.name, alloc.create_index, alloc.node_name))
+
+    def running(self) -> list[Allocation]:
+        """The job's allocations that run on reachable nodes."""
+        return [
+            alloc for alloc in self.allocs() if alloc.id in self.processes and alloc.node_id not in self.unreachable
+        ]
+
+    def release_of(self, alloc: Allocation) -> str:
+        return release_in(self.state.job_of(alloc), alloc.task_group)
+
+    # --- the leader -----------------------------------------------------------------------------------------------
+
+    def elect(self) -> None:
+        """Start a leader that knows only the store."""
+        self.queues = LeaderQueues(ids=self.ids, rng=Random(1))
+        self.queues.broker.on_timing = _ignore  # the default cannot be pickled
+        self.watchers = (DeploymentWatcher(ids=self.ids), Drainer(ids=self.ids))
+        for part in (self.queues, *self.watchers):
+            part.restore(self.state, now=self.now)
+        self.write(nodes.after_election(self.state, now=self.now, ids=self.ids))
+
+    def write(self, commands: Iterable[Command]) -> None:
+        for command in tuple(commands):
+            events = self.store.apply(self.store.index + 1, command)
+            self.guarantees.check(events, self.state)
+            self.queues.observe(events, self.state, now=self.now)
+            for watcher in self.watchers:
+                watcher.observe(events, now=self.now)
+
+    def ask(self, operation: str, **arguments: Any) -> None:
+        self.write(execute(operation, self.state, arguments, Context(now=self.now, ids=self.ids)).commands)
+
+    def collect(self) -> None:
+        """Delete whatever garbage collection may delete at any age, except the job itself."""
+        for name in ("eval-gc", "deployment-gc", "node-gc"):
+            self.write(
+                gc.collect(name, self.state, keep=gc.Thresholds(*[-MILLISECOND] * 6), now=self.now, ids=self.ids)
+            )
+
+    def settle(self) -> None:
+        """Do all that is due now."""
+        for _ in range(MAX_ROUNDS):
+            index = self.store.index
+            self.write(filter(None, [self.queues.tick(self.state, now=self.now)]))
+            for watcher in self.watchers:
+                self.write(watcher.tick(self.state, now=self.now))
+            for evaluation, token in () if self.is_busy else self.queues.broker.dequeue(KINDS, 1, now=self.now):
+                self._evaluate(evaluation, token)
+            self._run_nodes()
+            if self.store.index == index:
+                return
+        raise Violation("guarantee 6", "the servers keep writing although no time passes")
+
+    def _evaluate(self, evaluation: Evaluation, token: str) -> None:
+        self.view.apply(self.store.view_delta(self.view.index))
+        evaluator = Evaluator(self.queues.bundle(self.state, evaluation, token), self.view, now=self.now, seed=token)
+        request = evaluator.begin()
+        while not isinstance(request, Finish):
+            if isinstance(request, Plan):
+                result = verify_plan(self.state, request)
+                if result.refresh_index:
+                    raise Violation("guarantee 1", "the plan applier rejects a plan that was made on the newest state")
+                self.write((plan_command(self.state, request, result, now=self.now, ids=self.ids),))
+                request = evaluator.resume(Committed(result=result))
+            else:
+                self.write((EvalUpdate(evals=request.evals),))
+                request = evaluator.resume()
+        if request.reblock:
+            self.queues.reblock(request.eval, token, now=self.now)
+        self.write((EvalUpdate(evals=(request.eval,)),))
+        self.queues.broker.ack(evaluation.id, token, now=self.now)
+
+    def tick(self) -> None:
+        """Let time pass: missed heartbeats are noticed, running tasks prove good or bad, and timers fire."""
+        self.is_busy = False
+        self.miss_heartbeats()
+        for alloc in self.running():
+            if self.release_of(alloc).startswith("bad"):
+                self.end(alloc, FAILED)
+            elif health_of(alloc) is None and self.scope.kind != "batch":
+                self.report(alloc, RUNNING, healthy=True)
+        end = self.now + TICK
+        self.settle()
+        while self.now < end:
+            timers = [part.next_wake() for part in (self.queues, *self.watchers)]
+            self.now = min([end, *(max(time, self.now + 50 * MILLISECOND) for time in timers if time is not None)])
+            self.settle()
+
+    # --- the nodes ------------------------------------------------------------------------------------------------
+
+    def join(self) -> None:
+        self.node_ids.append(fake_node(len(self.node_ids) + 1).id)
+        self.connect(self.node_ids[-1])
+
+    def connect(self, node_id: str) -> None:
+        """The node registers if necessary, heartbeats, reports its allocations and heartbeats again."""
+        self.unreachable.discard(node_id)
+        if self.state.node(node_id) is None:
+            node = fake_node(self.node_ids.index(node_id) + 1)
+            self.write(nodes.register(self.state, node, now=self.now, ids=self.ids))
+        self.write(nodes.update_status(self.state, node_id, READY, now=self.now, ids=self.ids))
+        for alloc in self.state.allocs_by_node(node_id):
+            if alloc.id in self.processes:
+                self.report(alloc, RUNNING)
+        self._run_nodes()
+        self.write(nodes.update_status(self.state, node_id, READY, now=self.now, ids=self.ids))
+
+    def miss_heartbeats(self) -> None:
+        late = [node.id for node in self.state.nodes() if node.id in self.unreachable and node.status == READY]
+        self.write(nodes.miss_heartbeats(self.state, late, now=self.now, ids=self.ids))
+
+    def _run_nodes(self) -> None:
+        """Reachable nodes stop and start what the leader sends them, and report tasks that have died with the host."""
+        self.processes = {alloc_id for alloc_id in self.processes if self.state.alloc(alloc_id)}
+        for alloc in sorted(self.state.allocs(), key=lambda alloc: not alloc.is_server_terminal):
+            if alloc.node_id in self.unreachable or alloc.is_client_terminal:
+                continue
+            if alloc.is_server_terminal:
+                self.end(alloc, COMPLETE, event="Killed")
+            elif alloc.id in self.processes:
+                continue
+            elif alloc.task_states:
+                self.end(alloc, FAILED)
+            elif awaited(self.state, alloc) is None:
+                self._start(alloc)
+
+    def _start(self, alloc: Allocation) -> None:
+        for other in map(self.state.alloc, self.processes):
+            if other.name == alloc.name and not alloc.is_canary and allows_no_second_copy(other, self.state):
+                raise Violation("guarantee 4", f"{alloc.name} runs on {other.node_name} and on {alloc.node_name}")
+        self.processes.add(alloc.id)
+        self.report(alloc, RUNNING)
+
+    def end(self, alloc: Allocation, status: str, *, event: str = "Terminated") -> None:
+        """The allocation's task exits. As on a real node, only the first health result counts."""
+        self.processes.discard(alloc.id)
+        is_unhealthy = status == FAILED and health_of(alloc) is None and self.scope.kind != "batch"
+        self.report(alloc, status, healthy=False if is_unhealthy else None, event=event)
+
+    def report(self, alloc: Allocation, status: str, *, healthy: bool | None = None, event: str = "Started") -> None:
+        task = TaskState(
+            state="running" if status == RUNNING else "dead",
+            failed=status == FAILED,
+            started_at=alloc.create_time if alloc.task_states or status == RUNNING else 0,
+            finished_at=0 if status == RUNNING else self.now,
+            events=(TaskEvent(type=event),),
+        )
+        update = Allocation(
+            id=alloc.id,
+            node_id=alloc.node_id,
+            deployment_id=alloc.deployment_id,
+            client_status=status,
+            task_states={"t": task},
+            deployment_status=None if healthy is None else AllocDeploymentStatus(healthy=healthy, timestamp=self.now),
+        )
+        self.write(clients.update_allocs(self.state, alloc.node_id, (update,), now=self.now, ids=self.ids))
+
+
+def _ignore(*_: object) -> None:
+    pass
+
+
+def release_in(job: Job, group: str = "a") -> str:
+    return job.group(group).tasks[0].env.get("RELEASE", "")
+
+
+def health_of(alloc: Allocation) -> bool | None:
+    return alloc.deployment_status.healthy if alloc.deployment_status else None

@@ -1,0 +1,168 @@
+"""Nomad's rules where they break a guarantee of `docs/guarantees.md`, put in the place of orch's rules.
+
+A recorded answer that breaks a guarantee must be orch's answer under these rules, so all else in it is compared.
+`guarantees.txt` lists those cases, each with the rules that it needs.
+"""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from orch.model.alloc import UNKNOWN, Allocation
+from orch.model.deployment import FAILED
+from orch.reconcile import (
+    alloc_status,
+    classify,
+    cluster,
+    descriptions,
+    node_rules,
+    placements,
+    reconnect,
+    repair,
+    reschedule,
+    system_rollout,
+)
+from orch.reconcile.admission import Admission
+from orch.reconcile.alloc_status import ClassifiedAllocs
+from orch.reconcile.changes import Changes, Placement
+from orch.reconcile.facts import is_older
+from orch.reconcile.rollout import is_held
+from orch.reconcile.surplus import Kept
+from tests.vectors.support import Case, StaleEntry
+
+
+def held_rollout_repairs_little(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 1: a held group replaces only some lost and failed allocations, and canaries count as slots."""
+    fill_slots = cluster.fill_slots
+
+    def fill_some(
+        missing: Sequence[Placement], kept: Kept, classified: ClassifiedAllocs, admission: Admission, *, into: Changes
+    ) -> None:
+        if not admission.is_canarying and not is_held(admission.deployment):
+            fill_slots(missing, kept, classified, admission, into=into)
+            return
+        into.place(missing[: len(classified.lost)])
+        for placement in missing:
+            previous = placement.previous
+            if not placement.is_reschedule:
+                continue
+            if admission.status == FAILED and previous.deployment_id == admission.deployment.id:
+                continue
+            into.place((placement,))
+            if previous.id not in classified.silent.ids:
+                into.stop((previous,), because=descriptions.RESCHEDULED)
+
+    patch.setattr(repair, "moved_out", lambda name, admission: None)
+    patch.setattr(cluster, "fill_slots", fill_some)
+    patch.setattr(cluster, "placement_limit", lambda admission: admission.group.count)
+    patch.setattr(Admission, "slot_count", property(lambda self: self.group.count))
+
+
+def every_allocation_fills_a_slot(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 1: a canary, or an unknown allocation that has a replacement, hides an empty slot."""
+    for module in (repair, cluster):
+        patch.setattr(module, "slot_occupants", lambda allocs, admission: allocs)
+    patch.setattr(repair, "take_free_names", lambda wanted, count, names, occupants: names.take(wanted))
+
+
+def lost_canary_is_forgotten(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 1: canaries are placed only while an outdated allocation runs, and not for a complete canary."""
+    patch.setattr(alloc_status, "counts_as_canary", lambda alloc: True)
+    patch.setattr(cluster, "needs_canaries", lambda *given: bool(given[-1]) and placements.needs_canaries(*given))
+
+
+def disconnect_is_tried_once(patch: pytest.MonkeyPatch) -> None:
+    """Guarantees 1 and 4: exactly its follow-up evaluation replaces an unknown allocation, whatever `replace` says."""
+
+    def is_followup(alloc: Allocation, view) -> bool:
+        deployment = view.deployment
+        is_deploying = deployment is not None and deployment.is_active and alloc.deployment_id == deployment.id
+        if (is_deploying or view.is_batch) and not alloc.desired_transition.reschedule:
+            return False
+        return alloc.client_status == UNKNOWN and alloc.followup_eval_id == view.eval_id
+
+    patch.setattr(reschedule, "needs_substitute", is_followup)
+
+
+def held_version_gains_slots(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 2: replacements and in-place updates get a paused or failed version."""
+
+    def admits(self: Admission, slot: object, previous: Allocation | None = None) -> bool:
+        return not self.is_canarying or (previous is not None and previous.is_canary)
+
+    patch.setattr(Admission, "admits", admits)
+    patch.setattr(Admission, "admits_in_place", True)
+
+
+def outdated_allocation_hides_update(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 2: an outdated allocation on a draining node leaves a system job's update without a deployment."""
+    patch.setattr(system_rollout, "shows_version_running", lambda alloc, view: alloc.client_status != UNKNOWN)
+
+
+def outdated_stops_without_successor(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 3: an outdated allocation stops when its node reconnects, or in a system job is ineligible."""
+    patch.setattr(reconnect, "is_superseded", lambda original, replacements, view: is_older(original, view.job))
+    stop = node_rules.NodeRule(node_rules.STOP, "", lambda given: given.is_node_closed and given.is_outdated)
+    patch.setattr(node_rules, "RULES", (*node_rules.RULES[:-4], stop, *node_rules.RULES[-4:]))
+
+
+def unknown_gets_second_copy(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 4: expiry, a drain and an update replace an unknown allocation, whatever `replace` says."""
+    patch.setattr(classify, "is_pinned", lambda alloc, group: False)
+    patch.setattr(placements, "without_unreachable", lambda updates, view: updates)
+
+
+def client_stop_is_awaited_once(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 6: only the first evaluation waits for `stop_on_client_after`."""
+    patch.setattr(alloc_status, "awaits_client_stop", lambda view: False)
+
+
+RULES = (
+    held_rollout_repairs_little,
+    every_allocation_fills_a_slot,
+    lost_canary_is_forgotten,
+    disconnect_is_tried_once,
+    held_version_gains_slots,
+    outdated_allocation_hides_update,
+    outdated_stops_without_successor,
+    unknown_gets_second_copy,
+    client_stop_is_awaited_once,
+)
+
+
+@contextmanager
+def without_guarantees(rules: Iterable[Callable[[pytest.MonkeyPatch], None]] = RULES) -> Iterator[None]:
+    """Within this block, orch follows these rules of Nomad."""
+    with pytest.MonkeyPatch.context() as patch:
+        for rule in rules:
+            rule(patch)
+        yield
+
+
+def or_without_guarantees(check: Callable[[Case], str | None]) -> Callable[[Case], str | None]:
+    """`check`, which also accepts orch's answer under Nomad's rules. A warning names such a case if it is unlisted."""
+    lines = Path(__file__).with_suffix(".txt").read_text(encoding="utf-8").splitlines()
+    listed = {line.rpartition(": ")[0] for line in lines}
+
+    def check_both(case: Case) -> str | None:
+        if check(case) is None:
+            return None
+        rules = list(RULES)
+        with without_guarantees(rules):
+            difference = check(case)
+        if difference is not None or case["id"] in listed:
+            return difference
+        for rule in RULES:
+            with without_guarantees(other for other in rules if other is not rule):
+                if check(case) is None:
+                    rules.remove(rule)
+        names = " ".join(rule.__name__ for rule in rules)
+        warnings.warn(f"add to guarantees.txt: {case['id']}: {names}", StaleEntry, stacklevel=2)
+        return None
+
+    return check_both
