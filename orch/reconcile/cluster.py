@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from orch.model.alloc import LOST, UNKNOWN
 from orch.model.deployment import INITIALIZING, DeploymentStatusUpdate
+from orch.model.gang import is_on_node
 from orch.model.job import is_stopped
 from orch.model.record import Record
 from orch.reconcile import descriptions
@@ -21,6 +22,7 @@ from orch.reconcile.alloc_status import cancel_unneeded_canaries, classify_alloc
 from orch.reconcile.allocs import NOTHING, AllocSet, by_group
 from orch.reconcile.changes import Changes, GroupResult, Placement, Reason, ReconcileResult, merged
 from orch.reconcile.classify import classify, rule_for
+from orch.reconcile.facts import health_of
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
 from orch.reconcile.placements import (
@@ -138,7 +140,7 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     return GroupOutcome(
         result=result,
         rollout=rollout,
-        is_complete=is_settled and is_group_complete(group, rollout),
+        is_complete=is_settled and is_group_complete(group, rollout) and not awaits_health(admission, kept),
         names=names,
         admission=admission,
     )
@@ -150,6 +152,17 @@ def replacement_limit(admission: Admission, kept: Kept, missing: Sequence[Placem
     max_parallel = group.update.max_parallel if group.update and is_rolling(group.update) else group.count
     limit = admission.update_limit(max_parallel, slot_occupants(kept.untainted, admission))
     return max(0, min(limit, group.count) - len(missing))
+
+
+def awaits_health(admission: Admission, kept: Kept) -> bool:
+    """Whether a replacement has yet to prove healthy. The deployment's count still includes its predecessor."""
+    deployment = admission.deployment
+    if deployment is None or admission.state.placed_allocs <= admission.state.desired_total:
+        return False
+    return any(
+        alloc.deployment_id == deployment.id and is_on_node(alloc) and health_of(alloc) is None
+        for alloc in kept.untainted
+    )
 
 
 def placement_limit(admission: Admission) -> int:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from orch.model.alloc import FAILED, LOST, RUNNING, UNKNOWN
+from collections.abc import Sequence
+
+from orch.model.alloc import FAILED, LOST, RUNNING, UNKNOWN, Allocation
 from orch.model.job import TaskGroup
 from orch.model.record import Record
 from orch.reconcile import descriptions
@@ -58,13 +60,19 @@ def stop_surplus(
     replaced = [alloc for alloc in stoppable - canaries if alloc.name in promoted]
     failed = [alloc for alloc in stoppable - replaced if alloc.client_status == FAILED]
     candidates = [*replaced, *failed, *first_to_go(classified.migrating), *(stoppable - replaced - failed)]
-    stopped = AllocSet(candidates[:surplus])
+    stopped = first_stopped(candidates, surplus)
     into.stop(stopped, because=descriptions.NOT_NEEDED)
     return Kept(
         untainted=classified.untainted - stopped,
         migrating=classified.migrating - stopped,
         names=names.holding(holders - stopped),
     )
+
+
+def first_stopped(candidates: Sequence[Allocation], surplus: int) -> AllocSet:
+    """The first candidates that make up the surplus. Stopping an unknown allocation does not reduce the surplus."""
+    counted = [position for position, alloc in enumerate(candidates) if alloc.client_status != UNKNOWN][:surplus]
+    return AllocSet(candidates[: counted[-1] + 1] if counted else ())
 
 
 def until_promotion(

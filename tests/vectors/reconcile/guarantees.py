@@ -25,10 +25,12 @@ from orch.reconcile import (
     reconnect,
     repair,
     reschedule,
+    surplus,
     system_rollout,
 )
 from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
+from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Changes, Placement
 from orch.reconcile.facts import is_older
 from orch.reconcile.rollout import is_held
@@ -122,6 +124,12 @@ def client_stop_is_awaited_once(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(alloc_status, "awaits_client_stop", lambda view: False)
 
 
+def second_evaluation_continues(patch: pytest.MonkeyPatch) -> None:
+    """Guarantee 6: the next evaluation stops more of the surplus, or completes a deployment early."""
+    patch.setattr(surplus, "first_stopped", lambda candidates, number: AllocSet(candidates[:number]))
+    patch.setattr(cluster, "awaits_health", lambda admission, kept: False)
+
+
 RULES = (
     held_rollout_repairs_little,
     every_allocation_fills_a_slot,
@@ -132,6 +140,7 @@ RULES = (
     outdated_stops_without_successor,
     unknown_gets_second_copy,
     client_stop_is_awaited_once,
+    second_evaluation_continues,
 )
 
 

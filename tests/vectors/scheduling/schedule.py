@@ -23,7 +23,6 @@ from tests.vectors.support import Case, cases, check_cases
 DIFFERS: dict[str, str] = {
     "c156": "Nomad assumes bridge networking on agents before 0.12, which orch does not have",
     "c352": "the recorded input lost the earlier attempts that the answer counts",
-    "c397": "Nomad counts updates that wait for a promotion as queued, which health would report as unplaceable",
     "c421": "Nomad forgets the job's own allocations when it looks for victims, and fills the node beyond its CPU",
 }
 
@@ -38,10 +37,25 @@ def _schedule(case: Case) -> str | None:
     bundle, view = _world(given)
     plans, created, end = _run(bundle, view, given["now"])
     actual = _outcome(bundle, view, plans, created, end)
+    if bundle.eval.type == "system":
+        _allow_guarantees(actual, expect)
     for path in varies:
         _drop(actual, path.split("/"))
     wrong = {key: (actual.get(key), value) for key, value in expect.items() if actual.get(key) != value}
     return "; ".join(f"{key}: {got} instead of {want}" for key, (got, want) in wrong.items()) or None
+
+
+def _allow_guarantees(actual: Json, expect: Json) -> None:
+    """Two deliberate differences of system jobs, beside which all else is compared.
+
+    c376: orch plans an evaluation for the end of `lost_after`, and Nomad leaves that to any later evaluation.
+    c397: Nomad counts the updates that wait for a promotion as queued, which health would report as unplaceable.
+    """
+    actual["evals_created"] = [item for item in actual["evals_created"] if item["TriggeredBy"] != "node-update"]
+    for update in expect.get("eval_updates", ()):
+        for name, counts in update.get("DesiredTGUpdates", {}).items():
+            if counts.get("Canary") and update.get("QueuedAllocations") and not update.get("FailedTGAllocs"):
+                update["QueuedAllocations"][name] = 0
 
 
 def _world(given: Json) -> tuple[EvalBundle, ClusterView]:
