@@ -41,7 +41,7 @@ class HostFacts(Record):
     ray_auth: bool | None = None
     ray_tls: bool = False
     exposed_paths: tuple[str, ...] = ()
-    """The data directory and key files, if other users of the host can access them."""
+    """The data directory and the private paths of options, if other users of the host can access them."""
     audit_error: str = ""
 
 

@@ -8,15 +8,18 @@ from pathlib import Path
 from typing import Final
 
 from orch.agent.config.loader import HOST_DIRECTORY, host_paths
+from orch.agent.options import NODE_OPTIONS
+from orch.options.integrations import plain_name
+from orch.options.server import OPTIONS
 
-_OPTIONS: Final = ("keyring_file", ".key_file", ".token_file", "audit.path", ".auth.config", ".tls.key")
-"""How the names of the options end that name such a file."""
+_OPTIONS: Final = {option.name for option in (*OPTIONS.values(), *NODE_OPTIONS.values()) if option.is_private}
 _VARIABLES: Final = ("RAY_AUTH_TOKEN_PATH", "RAY_TLS_SERVER_KEY")
 
 
 def named_by(options: Mapping[str, str]) -> tuple[str, ...]:
-    """The keys, tokens and audit log that server or node options name."""
-    return tuple(sorted(path for name, path in options.items() if path and name.endswith(_OPTIONS)))
+    """The private paths that server or node options name. The URL of a bucket is no path."""
+    values = (value for name, value in options.items() if plain_name(name) in _OPTIONS)
+    return tuple(sorted(value for value in values if value and "://" not in value))
 
 
 def of_this_host() -> tuple[str, ...]:

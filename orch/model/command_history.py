@@ -15,7 +15,10 @@ class HistoryUpdate(Command):
 
     `added` has only what is new for each job. `archived` names the pieces that the archive has received. `kept`
     names the pieces that a node has copied, and `OUTPUT_PREFIX` for the outputs. A piece that waits for the archive is
-    `evicted` only if a node has a copy, or if its job is in `lost`.
+    `evicted` only if a node has a copy, or if its job is in `lost`. Only logs of release 0.3.0 have `kept`.
+
+    No run resumes from `evicted_checkpoints`. The leader then rewrites the generations, and names the jobs again in
+    `dropped_checkpoints`.
     """
 
     added: tuple[JobHistory, ...] = ()
@@ -26,6 +29,8 @@ class HistoryUpdate(Command):
     deleted: tuple[HistoryKey, ...] = ()
     kept: tuple[tuple[HistoryKey, str, tuple[str, ...]], ...] = ()
     lost: tuple[tuple[HistoryKey, HistoryLoss], ...] = ()
+    evicted_checkpoints: tuple[HistoryKey, ...] = ()
+    dropped_checkpoints: tuple[HistoryKey, ...] = ()
 
 
 class WebhookUpsert(Command):

@@ -21,7 +21,7 @@ from orch.model.values import DAY, MINUTE
 HISTORY: Final = "job_history"
 """The table of the index."""
 DIRECTORY: Final = "\x00history"
-"""Owns a namespace's pieces in the blob store. No job can have this ID."""
+"""Owns a namespace's pieces in the run data store. No job can have this ID."""
 SHORT_ID: Final = 13
 """The index has this many characters of each allocation's ID."""
 HOLD: Final = MINUTE
@@ -29,6 +29,13 @@ HOLD: Final = MINUTE
 LOSS_SHOWN: Final = DAY
 """How long a loss of history needs attention."""
 OUTPUT_PREFIX: Final = "output-"
+NOTHING_STORED: Final = 1
+"""The `output_bytes` of a job that names outputs or a checkpoint, and has stored none; 0 would mean an eviction."""
+OUTPUTS_EVICTED: Final = (
+    "evicted from the history of jobs: see the server options history.max_mb and history.output_retention, "
+    "the namespace's max_stored_bytes, and `orch status` for a full store"
+)
+CUT: Final = b"[orch: earlier output was not kept]\n"
 FAKE_ATTRIBUTE: Final = "unique.orch.fake"
 """Marks a fake node, which has no logs."""
 
@@ -41,7 +48,7 @@ class HistoryPiece(Record):
 
     `name` is empty if the allocations had no output. `allocs` are their short IDs, separated by spaces. A piece that
     `is_partial` was read while its allocations ran. `size` is 0 once the blob has been evicted from the servers.
-    `is_cut`: the node had more of a log than the piece has. `kept_on` is a node with a copy for the archive.
+    `is_cut`: the node had more of a log than the piece has. `kept_on` is a node to which release 0.3.0 moved it.
     """
 
     name: str = ""
@@ -70,9 +77,10 @@ class HistoryLoss(Record):
 class JobHistory(Record):
     """The index of one job's history. `logs` are oldest first.
 
-    `record` shows the job at `record_index`. `output_bytes` is 0 once the outputs have been evicted from the servers.
-    A purged job keeps its row until the archive has deleted the job's objects. `outputs_kept_on` is a node with a copy
-    for the archive. `after` has the job's dependencies.
+    `record` shows the job at `record_index`. `output_bytes` is the size of the newest generations, and 0 once they
+    have been evicted from the servers; only the checkpoint needs `checkpoint_bytes` of them. A purged job keeps its
+    row until the archive has deleted the job's objects. `outputs_kept_on` is a node to which release 0.3.0 moved the
+    outputs. `after` has the job's dependencies.
     """
 
     namespace: str
@@ -88,6 +96,8 @@ class JobHistory(Record):
     outputs_kept_on: str = ""
     loss: HistoryLoss | None = None
     after: tuple[str, ...] = ()
+    checkpoint_bytes: int = 0
+    is_checkpoint_evicted: bool = False
 
     @property
     def key(self) -> HistoryKey:

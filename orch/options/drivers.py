@@ -116,7 +116,11 @@ ALLOW_SECURITY_OPTS = Option(
     "Patterns of allowed security options, such as `seccomp=*`; `no-new-privileges` needs none",
 )
 AUTH_CONFIG = Option(
-    "docker.auth.config", str, "", "File with registry credentials or helpers, in the format of Docker's `config.json`"
+    "docker.auth.config",
+    str,
+    "",
+    "File with registry credentials or helpers, in the format of Docker's `config.json`",
+    is_private=True,
 )
 AUTH_HELPER = Option(
     "docker.auth.helper",
@@ -175,7 +179,7 @@ DOCKER_LOG_OPTIONS = Option("docker.logging.config.NAME", str, "", "An option of
 DOCKER_TLS = (
     Option("docker.tls.ca", str, "", "CA certificate that verifies a `tcp://` endpoint; default the host's CAs"),
     Option("docker.tls.cert", str, "", "Client certificate that the node presents to a `tcp://` endpoint"),
-    Option("docker.tls.key", str, "", "Private key of `docker.tls.cert`"),
+    Option("docker.tls.key", str, "", "Private key of `docker.tls.cert`", is_private=True),
 )
 DOCKER_MODES = (*(_modes(name, f"{name}_mode") for name in ("pid", "ipc", "uts")), _modes("cgroupns", "cgroupns"))
 DOCKER_ENDPOINT = Option(

@@ -50,7 +50,9 @@ CONSUL_ADDRESS = Option(
     "Address of the Consul agent, such as `https://127.0.0.1:8501`; `ORCH_CONSUL_ADDR` changes the default",
 )
 CONSUL_TOKEN = Option("consul.token", str, "", "ACL token of the node")
-CONSUL_TOKEN_FILE = Option("consul.token_file", str, "", "File with the node's ACL token, read for every request")
+CONSUL_TOKEN_FILE = Option(
+    "consul.token_file", str, "", "File with the node's ACL token, read for every request", is_private=True
+)
 CONSUL_SSL = switch("consul.ssl", "0", "`1`: use TLS even if the address does not start with `https://`")
 CONSUL_CA_FILE = Option("consul.ca_file", str, "", "CA certificates that verify Consul; default the host's CAs")
 CONSUL_GRPC_CA_FILE = Option(
@@ -60,7 +62,7 @@ CONSUL_GRPC_CA_FILE = Option(
     "CA certificates with which Envoy verifies Consul's gRPC port; default `consul.ca_file`, if the address uses TLS",
 )
 CONSUL_CERT_FILE = Option("consul.cert_file", str, "", "Client certificate that the node presents to Consul")
-CONSUL_KEY_FILE = Option("consul.key_file", str, "", "Private key of `consul.cert_file`")
+CONSUL_KEY_FILE = Option("consul.key_file", str, "", "Private key of `consul.cert_file`", is_private=True)
 CONSUL_VERIFY = switch("consul.verify_ssl", "1", "`0`: do not verify Consul's certificate")
 CONSUL_SERVICE_METHOD = Option(
     "consul.service_auth_method", str, "nomad-workloads", "Consul auth method for service identities"
@@ -85,7 +87,7 @@ VAULT_ADDRESS = Option(
 VAULT_CA_FILE = Option("vault.ca_file", str, "", "CA certificate that verifies Vault; default the host's CAs")
 VAULT_CA_PATH = Option("vault.ca_path", str, "", "Directory of CA certificates that verify Vault")
 VAULT_CERT_FILE = Option("vault.cert_file", str, "", "Client certificate that the node presents to Vault")
-VAULT_KEY_FILE = Option("vault.key_file", str, "", "Private key of `vault.cert_file`")
+VAULT_KEY_FILE = Option("vault.key_file", str, "", "Private key of `vault.cert_file`", is_private=True)
 VAULT_SERVER_NAME = Option(
     "vault.tls_server_name", str, "", "Name in Vault's certificate, if it differs from the host in `vault.address`"
 )

@@ -27,6 +27,8 @@ class Option(Generic[T]):
     """The keys of Nomad's agent configuration for this option, where they do not follow from `name`."""
     may_be_empty: bool = False
     """Whether an empty value stands for the default."""
+    is_private: bool = False
+    """Whether the value may be the path of secrets or of tenants' data, which tasks and other users must not see."""
 
     @property
     def default(self) -> T:

@@ -92,7 +92,7 @@ VAULT_TTL = Option("vault.default_identity.ttl", DURATION, "1h", "TTL of Vault i
 
 TLS_HTTP = Option("tls.http", SWITCH, "0", "`1`: serve the API over [TLS](security.md#tls) only")
 TLS_CERT_FILE = Option("tls.cert_file", ABSOLUTE_PATH, "", "Server certificate, on the server's host")
-TLS_KEY_FILE = Option("tls.key_file", ABSOLUTE_PATH, "", "Private key of the server certificate")
+TLS_KEY_FILE = Option("tls.key_file", ABSOLUTE_PATH, "", "Private key of the server certificate", is_private=True)
 TLS_CA_FILE = Option("tls.ca_file", ABSOLUTE_PATH, "", "CA certificates that verify clients and other regions")
 TLS_VERIFY_CLIENT = Option("tls.verify_https_client", SWITCH, "0", "`1`: require a client certificate")
 
@@ -118,8 +118,11 @@ RUN_DATA_URL = Option(
     _ARCHIVE,
     "",
     "[Store of run data](run-data.md): a shared directory, `s3://` or `gs://`; default: the servers' disks",
+    is_private=True,
 )
-RUN_DATA_KEY = Option("run_data.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of that bucket")
+RUN_DATA_KEY = Option(
+    "run_data.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of that bucket", is_private=True
+)
 RUN_DATA_ENDPOINT = Option("run_data.endpoint", WEB_ADDRESS, "", "URL of a store that is compatible with S3 or GCS")
 RUN_DATA_REGION = Option("run_data.region", str, "us-east-1", "Region of that S3 bucket")
 RUN_DATA_PORT = Option("run_data.port", number(0, 65535), "0", "Port for run data from other hosts; `0`: any free port")
@@ -127,21 +130,38 @@ RUN_DATA_DELETION_DELAY = Option(
     "run_data.deletion_delay", DURATION, "24h", "How long run data stays after garbage collection or a restore"
 )
 
-HISTORY_MAX_MB = Option("history.max_mb", number(1, 2000), "1024", "MiB of [job history](history.md) on each server")
+HISTORY_MAX_MB = Option(
+    "history.max_mb", number(1, 10**9), "1024", "MiB of [job history](history.md#limits) on each server"
+)
+HISTORY_RETENTION = Option(
+    "history.output_retention", DURATION, "168h", "How long no default limit evicts a job's outputs and checkpoint"
+)
 HISTORY_LOG_KB = Option("history.log_kb", number(1, 4096), "128", "KiB that history keeps of the end of each log")
-HISTORY_MAX_JOBS = Option("history.max_jobs", _POSITIVE, "50000", "Jobs in history, also in the archive")
+HISTORY_MAX_JOBS = Option("history.max_jobs", _POSITIVE, "50000", "Collected jobs whose history the servers keep")
 ARCHIVE_URL = Option(
-    "archive.url", _ARCHIVE, "", "[Archive](history.md#archive): a shared directory, `s3://` or `gs://`"
+    "archive.url",
+    _ARCHIVE,
+    "",
+    "[Archive](history.md#archive): a shared directory, `s3://` or `gs://`",
+    is_private=True,
 )
 ARCHIVE_RETENTION = Option("archive.retention", DURATION, "720h", "How long the archive keeps a job")
-ARCHIVE_MAX_PENDING_MB = Option("archive.max_pending_mb", _POSITIVE, "10240", "MiB that may wait for the archive")
-ARCHIVE_KEY = Option("archive.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of the archive's bucket")
+ARCHIVE_MAX_PENDING_MB = Option(
+    "archive.max_pending_mb", _POSITIVE, "", "MiB that may wait for the archive; default: no limit"
+)
+ARCHIVE_KEY = Option(
+    "archive.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of the archive's bucket", is_private=True
+)
 ARCHIVE_ENDPOINT = Option("archive.endpoint", WEB_ADDRESS, "", "URL of a store that is compatible with S3 or GCS")
 ARCHIVE_REGION = Option("archive.region", str, "us-east-1", "Region of the archive's S3 bucket")
 
 AUDIT_ENABLED = Option("audit.enabled", SWITCH, "0", "`1`: write the audit log")
 AUDIT_PATH = Option(
-    "audit.path", ABSOLUTE_PATH, "", "Audit log file; default `audit/audit.log` in the server's directory"
+    "audit.path",
+    ABSOLUTE_PATH,
+    "",
+    "Audit log file; default `audit/audit.log` in the server's directory",
+    is_private=True,
 )
 AUDIT_ROTATE_BYTES = Option("audit.rotate_bytes", number(1024, 10**15), "104857600", "Size at which the log rotates")
 AUDIT_MAX_FILES = Option("audit.rotate_max_files", number(1, 10_000), "10", "Rotated audit logs to keep")
@@ -154,7 +174,7 @@ AUDIT_GUARANTEE = Option(
 
 ACL_ENABLED = switch("acl_enabled", "0", "`1`: enforce ACLs", nomad=("acl.enabled",))
 ENABLE_DEBUG = switch("enable_debug", "0", "`1`: serve the debug endpoints to everyone", nomad=("enable_debug",))
-KEYRING_FILE = Option("keyring_file", str, "", "File with the key that encrypts the keyring")
+KEYRING_FILE = Option("keyring_file", str, "", "File with the key that encrypts the keyring", is_private=True)
 RAFT_MULTIPLIER = Option("raft_multiplier", number(1, 10), "1", "Factor for Raft's timeouts")
 FLAGS: Final = frozenset(one.name for one in (ACL_ENABLED, ENABLE_DEBUG, KEYRING_FILE, RAFT_MULTIPLIER))
 """The options that have a flag of their own, or that `orch dev` sets. The reference does not list them."""

@@ -43,19 +43,9 @@ class ChunkDirectory:
     def put(self, name: str, stored: bytes) -> None:
         if self.room() < len(stored):
             raise DiskFull(f"the disk of {self._root} has less than {RESERVED_BYTES >> 30} GiB of disk space left")
-        path = self._root / name
-        draft = path.with_name(os.urandom(8).hex() + DRAFT)
         try:
-            _make_directory(path.parent)
-            with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
-                file.write(stored)
-                file.flush()
-                disk.sync_data(file.fileno())
-            draft.replace(path)
-            disk.sync_directory(path.parent)
+            write_durably(self._root / name, stored)
         except OSError as error:
-            with suppress(OSError):
-                draft.unlink()
             kind = DiskFull if error.errno in (errno.ENOSPC, errno.EDQUOT) else StorageError
             raise kind(f"cannot store run data in {self._root}: {error.strerror}") from None
 
@@ -98,6 +88,23 @@ class ChunkDirectory:
             return shutil.disk_usage(existing).free - RESERVED_BYTES
         except OSError as error:
             raise StorageError(f"cannot store run data in {self._root}: {error.strerror}") from None
+
+
+def write_durably(path: Path, data: bytes) -> None:
+    """Write a file whole or not at all. Only the owner can read the file and its new directories. Raises: OSError."""
+    draft = path.with_name(os.urandom(8).hex() + DRAFT)
+    try:
+        _make_directory(path.parent)
+        with open(disk.open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+            file.write(data)
+            file.flush()
+            disk.sync_data(file.fileno())
+        draft.replace(path)
+        disk.sync_directory(path.parent)
+    except OSError:
+        with suppress(OSError):
+            draft.unlink()
+        raise
 
 
 def _make_directory(path: Path) -> None:

@@ -125,6 +125,7 @@ class Client:
         volume_plugins = VOLUME_PLUGIN_DIR.of(config.options)
         self.volumes = HostVolumes(config.data_dir / "host_volumes", store, volume_plugins)
         self.storage = StoragePlugins(config.data_dir / "csi", connect_storage)
+        self.servers = servers
         self.storage_volumes = StorageVolumes(self.storage, store, servers)
         self.uploads = UploadCache(config.data_dir / "uploads", UPLOAD_CACHE_MB.of(config.options) << 20)
         self._reporter = Reporter(self._report, on_updates, self._acknowledge)

@@ -50,7 +50,11 @@ def update_history(command: HistoryUpdate, view: Snapshot, *, into: Tables) -> N
             table.put(replace(row, outputs_kept_on=node_id) if OUTPUT_PREFIX in names else row)
     lost = dict(command.lost)
     for row in filter(None, map(table.rows.get, command.evicted_outputs)):
-        table.put(replace(row, output_bytes=0))
+        table.put(replace(row, output_bytes=0, checkpoint_bytes=0))
+    for row in filter(None, map(table.rows.get, command.evicted_checkpoints)):
+        table.put(replace(row, is_checkpoint_evicted=True))
+    for row in filter(None, map(table.rows.get, command.dropped_checkpoints)):
+        table.put(replace(row, output_bytes=max(row.output_bytes - row.checkpoint_bytes, 0), checkpoint_bytes=0))
     for row in filter(None, map(table.rows.get, command.evicted)):
         table.put(_with_pieces(row, partial(_evicted, is_lost=row.key in lost)))
     _purge(command.purged, into=into)
@@ -94,7 +98,7 @@ def _merged(known: JobHistory | None, new: JobHistory) -> JobHistory:
         if not piece.is_partial or not newer.issuperset(allocs):
             logs.append(piece)
         newer.update(allocs)
-    base = known if new.record is None else new
+    base = replace(known, output_bytes=known.output_bytes or new.output_bytes) if new.record is None else new
     return replace(base, logs=(*pieces[:first], *reversed(logs)), updated_at=new.updated_at, loss=known.loss)
 
 
@@ -135,9 +139,15 @@ def has_history(job: Job | None) -> bool:
     return job is not None and job.type in (BATCH, SYSBATCH) and not job.is_template
 
 
-def has_outputs(job: Job) -> bool:
-    """Whether a task of the job names outputs."""
-    return any(task.orch and task.orch.outputs for group in job.task_groups for task in group.tasks)
+def has_checkpoint(job: Job) -> bool:
+    """Whether a task of the job names a checkpoint."""
+    return any(task.orch and task.orch.checkpoint for group in job.task_groups for task in group.tasks)
+
+
+def has_generations(job: Job) -> bool:
+    """Whether a task of the job names a checkpoint or outputs."""
+    tasks = (task for group in job.task_groups for task in group.tasks)
+    return has_checkpoint(job) or any(task.orch and task.orch.outputs for task in tasks)
 
 
 def has_logs(state: Snapshot, alloc: Allocation) -> bool:

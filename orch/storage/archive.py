@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
 from orch.model.errors import SystemFailure
 from orch.options.server import ARCHIVE_ENDPOINT, ARCHIVE_KEY, ARCHIVE_REGION, ARCHIVE_URL
 from orch.rundata.bucket import failure_reason, is_cloud, open_cloud, read_key
 from orch.rundata.core.protocol import BucketSettings
+from orch.rundata.disk import write_durably
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore
@@ -23,7 +26,8 @@ def open_store(options: Mapping[str, str]) -> ObjectStore:
 
     url = ARCHIVE_URL.text(options)
     if not is_cloud(url):
-        return LocalStore(url, mkdir=True, automatic_cleanup=True)
+        Path(url).mkdir(mode=0o700, parents=True, exist_ok=True)
+        return LocalStore(url, automatic_cleanup=True)
     settings = BucketSettings(
         url=url,
         endpoint=ARCHIVE_ENDPOINT.text(options),
@@ -31,6 +35,14 @@ def open_store(options: Mapping[str, str]) -> ObjectStore:
         key=read_key(ARCHIVE_KEY.text(options), ARCHIVE_KEY.name),
     )
     return open_cloud(settings, read_timeout="5m")
+
+
+def _write_private(root: Path, path: str, data: bytes) -> None:
+    """obstore neither syncs its files nor restricts their modes."""
+    write_durably(root / path, data)
+    with suppress(OSError):  # release 0.3.0 left the cluster's directory open to all users
+        if (top := root / path.partition("/")[0]).stat().st_mode & 0o077:
+            top.chmod(0o700)
 
 
 @final
@@ -54,15 +66,19 @@ class Archive:
             reason = failure_reason(error, ARCHIVE_KEY.name)
             raise SystemFailure(f"the archive {ARCHIVE_URL.text(self._options)} failed: {reason}") from None
 
-    async def put(self, path: str, data: bytes | AsyncIterator[bytes]) -> None:
+    async def put(self, path: str, data: bytes) -> None:
         """Write an object."""
+        url = ARCHIVE_URL.text(self._options)
         with self._store() as store:
-            await store.put_async(path, data, max_concurrency=2)
+            if is_cloud(url):
+                await store.put_async(path, data, use_multipart=False)
+            else:
+                await asyncio.to_thread(_write_private, Path(url), path, data)
 
     async def get(self, path: str) -> bytes | None:
         """An object; None if it does not exist."""
         with self._store() as store, suppress(FileNotFoundError):
-            return bytes(await (await store.get_async(path)).bytes_async())
+            return await asyncio.to_thread(bytes, await (await store.get_async(path)).bytes_async())
         return None
 
     async def size(self, path: str) -> int | None:

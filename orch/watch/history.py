@@ -2,39 +2,62 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping
+import heapq
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Final, NamedTuple
 
 from orch.model.command_history import HistoryUpdate
 from orch.model.job_history import LOSS_SHOWN, HistoryKey, HistoryLoss, JobHistory
 from orch.model.security import policy_of
-from orch.options.server import (
-    ARCHIVE_MAX_PENDING_MB,
-    ARCHIVE_RETENTION,
-    HISTORY_LOG_KB,
-    HISTORY_MAX_JOBS,
-    HISTORY_MAX_MB,
-)
+from orch.options.server import ARCHIVE_RETENTION, HISTORY_LOG_KB, HISTORY_MAX_JOBS, HISTORY_MAX_MB, HISTORY_RETENTION
+from orch.state import stored
 from orch.state.job_history import histories, is_in_state
 from orch.state.snapshot import Snapshot
 
 MAX_KEYS: Final = 2000
 """Jobs of each kind in one command."""
+LARGE_BYTES: Final = 512 << 20
+RELIEF_BYTES: Final = 1 << 30
+"""What one round evicts from a store that is low on space."""
 NO_ARCHIVE: Final = "it was evicted while it waited for an archive that is no longer configured"
+TOO_MUCH: Final = "more history waited for the archive than archive.max_pending_mb allows"
+LOW_SPACE: Final = "its checkpoint or outputs were evicted early, because the run data store was low on space"
 
 
 @dataclass(frozen=True, slots=True)
 class HistoryPolicy:
-    """The limits of job history. `retention` is in ns; it and `max_pending_mb` apply with an archive."""
+    """The limits of job history. A limit is None unless the operator has set it. Times are in ns."""
 
-    max_mb: int = HISTORY_MAX_MB.default
+    max_mb: int | None = None
     log_kb: int = HISTORY_LOG_KB.default
-    max_jobs: int = HISTORY_MAX_JOBS.default
-    retention: int = ARCHIVE_RETENTION.default
-    max_pending_mb: int = ARCHIVE_MAX_PENDING_MB.default
+    max_jobs: int | None = None
+    output_retention: int = HISTORY_RETENTION.default
+    archive_retention: int = ARCHIVE_RETENTION.default
+    max_pending_mb: int | None = None
     archive_url: str = ""
+    has_bucket: bool = False
+
+
+class Kind(IntEnum):
+    """What a namespace gives up, in this order."""
+
+    CHECKPOINT = 0
+    LARGE_OUTPUTS = 1
+    OUTPUTS = 2
+    PIECES = 3
+
+
+class Item(NamedTuple):
+    """A part of one job's history. `is_pending`: the part waits for the archive."""
+
+    kind: Kind
+    time: int
+    key: HistoryKey
+    size: int
+    is_pending: bool = False
 
 
 def stored_bytes(row: JobHistory) -> int:
@@ -42,69 +65,122 @@ def stored_bytes(row: JobHistory) -> int:
     return sum(piece.size for piece in row.pieces)
 
 
-class Excess(NamedTuple):
-    """A job's outputs, or else its pieces, which exceed a limit. `is_pending`: they wait for the archive."""
+def trim(
+    state: Snapshot, policy: HistoryPolicy, run_data: Mapping[str, int], *, now: int, is_low: bool = False
+) -> HistoryUpdate:
+    """Evict what exceeds a limit, and purge what has expired. `run_data` is what namespaces store besides history."""
+    rows = {key: row for key, row in histories(state).items() if not row.is_purged}
+    collected = {key for key in rows if not is_in_state(state, key)}
+    retained = {key for key, row in rows.items() if row.output_bytes and row.updated_at > now - policy.output_retention}
+    items = sorted(item for key, row in rows.items() for item in _items(row, policy, is_collected=key in collected))
+    settled = [item for item in items if not item.is_pending]
+    budget = (policy.max_mb or HISTORY_MAX_MB.default) << 20
+    exempt = retained if policy.max_mb is None or policy.has_bucket else set()
 
-    key: HistoryKey
-    is_outputs: bool
-    is_pending: bool
+    evicted = set(_over_quota(state, settled, run_data))
+    evicted.update(_over([item for item in settled if item not in evicted and item.key not in exempt], budget))
+    reasons: dict[Item, str] = {}
+    if is_low:
+        left = [item for item in settled if item not in evicted]
+        relief = _over(left, max(budget, _total(settled) - RELIEF_BYTES))
+        evicted.update(relief)
+        reasons = {item: LOW_SPACE for item in relief if item.key in retained and not _is_archived(rows[item.key])}
+    if policy.max_pending_mb is not None:
+        overflow = _over([item for item in items if item.is_pending], policy.max_pending_mb << 20)
+        evicted.update(overflow)
+        reasons |= dict.fromkeys(overflow, TOO_MUCH)
 
+    surplus = _surplus(rows.values(), collected - retained if policy.max_jobs is None else collected, policy)
+    archived = {key for key in surplus if policy.archive_url and _is_archived(rows[key])}
+    evicted.update(item for item in settled if item.key in archived)
+    purged = (surplus - archived) | {key for key in collected if _has_expired(rows[key], policy, now)}
 
-def is_pending(row: JobHistory, policy: HistoryPolicy) -> bool:
-    """Whether the archive has yet to receive a part of the job's history."""
-    return bool(policy.archive_url) and row.awaits_archive
-
-
-def trim(state: Snapshot, policy: HistoryPolicy, run_data: Mapping[str, int], *, now: int) -> HistoryUpdate:
-    """Evict what is `over_budget` and does not wait for the archive, and purge what has expired."""
-    rows = [row for row in histories(state).values() if not row.is_purged]
-    rows.sort(key=lambda row: (is_pending(row, policy), row.updated_at))
-    collected = [row for row in rows if not is_in_state(state, row.key)]
-    evicted = [one for one in over_budget(state, policy, run_data) if not one.is_pending]
-    excess = max(len(rows) - policy.max_jobs, 0)
-    expired = collected[:excess] + [row for row in collected[excess:] if _has_expired(row, policy, now)]
-    keys = tuple(one.key for one in evicted if not one.is_outputs)[:MAX_KEYS]
-    unwanted = (key for key in keys if histories(state)[key].awaits_archive)  # an archive was configured earlier
+    chosen = sorted(evicted)[:MAX_KEYS]
+    for item in chosen:
+        if item.kind is Kind.PIECES and not policy.archive_url and rows[item.key].awaits_archive:
+            reasons[item] = NO_ARCHIVE
+    outputs = dict.fromkeys(item.key for item in chosen if item.kind in (Kind.LARGE_OUTPUTS, Kind.OUTPUTS))
     return HistoryUpdate(
-        evicted_outputs=tuple(one.key for one in evicted if one.is_outputs)[:MAX_KEYS],
-        evicted=keys,
-        purged=tuple(row.key for row in expired)[:MAX_KEYS],
-        lost=tuple((key, HistoryLoss(time=now, reason=NO_ARCHIVE)) for key in unwanted),
+        evicted_checkpoints=tuple(
+            item.key for item in chosen if item.kind is Kind.CHECKPOINT and item.key not in outputs
+        ),
+        evicted_outputs=tuple(outputs),
+        evicted=tuple(item.key for item in chosen if item.kind is Kind.PIECES),
+        purged=tuple(sorted(purged))[:MAX_KEYS],
+        lost=tuple((item.key, HistoryLoss(time=now, reason=reasons[item])) for item in chosen if item in reasons),
     )
 
 
+def _items(row: JobHistory, policy: HistoryPolicy, *, is_collected: bool) -> Iterator[Item]:
+    has_archive = bool(policy.archive_url)
+    if is_collected and row.output_bytes:
+        is_pending = has_archive and row.outputs_await_archive
+        is_recallable = has_archive and row.record is not None and row.record.is_archived
+        checkpoint = 0 if is_recallable else row.checkpoint_bytes
+        if checkpoint:
+            yield Item(Kind.CHECKPOINT, row.updated_at, row.key, checkpoint, is_pending)
+        size = row.output_bytes - checkpoint
+        yield Item(
+            Kind.LARGE_OUTPUTS if size > LARGE_BYTES else Kind.OUTPUTS, row.updated_at, row.key, size, is_pending
+        )
+    if size := stored_bytes(row):
+        yield Item(Kind.PIECES, row.updated_at, row.key, size, has_archive and row.awaits_archive)
+
+
+def _total(items: Iterable[Item]) -> int:
+    return sum(item.size for item in items)
+
+
+def _by_namespace(items: Iterable[Item]) -> dict[str, deque[Item]]:
+    queues: defaultdict[str, deque[Item]] = defaultdict(deque)
+    for item in items:
+        queues[item.key[0]].append(item)
+    return queues
+
+
+def _over(items: Sequence[Item], limit: int) -> list[Item]:
+    """What must go to meet a limit. Namespaces have equal shares, so the largest gives up its next item."""
+    queues = _by_namespace(items)
+    largest = sorted((-_total(queue), namespace) for namespace, queue in queues.items())
+    excess = _total(items) - limit
+    chosen = []
+    while excess > 0 and largest:
+        negative_size, namespace = heapq.heappop(largest)
+        item = queues[namespace].popleft()
+        chosen.append(item)
+        excess -= item.size
+        if queues[namespace]:
+            heapq.heappush(largest, (negative_size + item.size, namespace))
+    return chosen
+
+
+def _over_quota(state: Snapshot, items: Sequence[Item], run_data: Mapping[str, int]) -> Iterator[Item]:
+    """Chunks that history shares, as with a run that resumed from it, count once."""
+    only_history: Counter[str] = stored.usage(state) - stored.usage(state, with_history=False)
+    for namespace, queue in _by_namespace(items).items():
+        if limit := policy_of(state.namespace(namespace)).max_stored_bytes:
+            shared = max(_total(queue) - only_history[namespace], 0)
+            yield from _over(queue, limit - run_data.get(namespace, 0) + shared)
+
+
+def _surplus(rows: Iterable[JobHistory], removable: set[HistoryKey], policy: HistoryPolicy) -> set[HistoryKey]:
+    """The jobs beyond `max_jobs`. A job that waits for the archive, or that only the archive has, does not count."""
+    limit = policy.max_jobs or HISTORY_MAX_JOBS.default
+    jobs = []
+    for row in rows:
+        if policy.archive_url and (row.awaits_archive or not (row.output_bytes or stored_bytes(row))):
+            continue
+        if row.key in removable:
+            jobs.append(Item(Kind.PIECES, row.updated_at, row.key, 1))
+    return {item.key for item in _over(sorted(jobs), limit)}
+
+
+def _is_archived(row: JobHistory) -> bool:
+    return any(piece.is_archived for piece in row.pieces)
+
+
 def _has_expired(row: JobHistory, policy: HistoryPolicy, now: int) -> bool:
-    if policy.archive_url and row.updated_at < now - policy.retention:
+    if policy.archive_url and row.updated_at < now - policy.archive_retention:
         return not row.awaits_archive
     is_loss_shown = row.loss is not None and row.loss.time > now - LOSS_SHOWN
-    return not is_loss_shown and not any(piece.is_readable for piece in row.pieces)
-
-
-def over_budget(state: Snapshot, policy: HistoryPolicy, run_data: Mapping[str, int]) -> list[Excess]:
-    """What exceeds the budget, or what `run_data` leaves of a namespace's limit, oldest first.
-
-    The outputs of collected jobs go first, because they are large. What waits for the archive has a budget of its own,
-    and goes last at a namespace's limit.
-    """
-    rows = sorted(histories(state).values(), key=lambda row: row.updated_at)
-    sizes = [
-        (Excess(row.key, True, bool(policy.archive_url) and row.outputs_await_archive), row.output_bytes)
-        for row in rows
-        if row.output_bytes and not is_in_state(state, row.key)
-    ]
-    sizes += [(Excess(row.key, False, is_pending(row, policy)), size) for row in rows if (size := stored_bytes(row))]
-    sizes.sort(key=lambda one: one[0].is_pending)
-    used: Counter[str] = Counter()
-    free = {False: policy.max_mb << 20, True: policy.max_pending_mb << 20}
-    for one, size in sizes:
-        used[one.key[0]] += size
-        free[one.is_pending] -= size
-    found = []
-    for one, size in sizes:
-        namespace = one.key[0]
-        limit = policy_of(state.namespace(namespace)).max_stored_bytes
-        if free[one.is_pending] < 0 or (limit and used[namespace] + run_data.get(namespace, 0) > limit):
-            found.append(one)
-            used[namespace] -= size
-            free[one.is_pending] += size
-    return found
+    return not is_loss_shown and not row.output_bytes and not any(piece.is_readable for piece in row.pieces)

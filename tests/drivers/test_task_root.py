@@ -143,6 +143,14 @@ def test_capabilities_that_lead_to_root_need_an_option(supervisors: Supervisors,
 def test_the_private_paths_of_a_host(monkeypatch: pytest.MonkeyPatch) -> None:
     options = {"keyring_file": "/k", "tls.key_file": "/t", "tls.ca_file": "/ca", "vault.prod.key_file": "/v"}
     assert named_by(options) == ("/k", "/t", "/v")
+    for store in ("archive", "run_data"):
+        assert named_by({f"{store}.url": "/a", f"{store}.credentials_file": "/c"}) == ("/a", "/c")
+        assert named_by({f"{store}.url": "s3://a"}) == ()
+    assert named_by({"podman.auth.config": "/p", "docker.tls.key": "/d", "consul.token_file": "/c"}) == (
+        "/c",
+        "/d",
+        "/p",
+    )
     monkeypatch.setenv("ORCH_CONFIG", "/usr/local/etc/a.hcl")
     monkeypatch.setenv("RAY_AUTH_TOKEN_PATH", "/etc/ray-token")
     assert {"/etc/orch", "/usr/local/etc/a.hcl", "/etc/ray-token"} <= set(of_this_host())

@@ -73,12 +73,8 @@ def key_file(directory, key_id):
 
 
 async def test_s3_objects_are_written_listed_and_deleted_with_the_key(bucket, tmp_path):
-    async def parts():
-        yield b"a"
-        yield b"b"
-
     archive = Archive({"archive.url": "s3://ml/prod", **bucket.options, **key_file(tmp_path, "FIRST")})
-    await archive.put("job/1/log", parts())
+    await archive.put("job/1/log", b"ab")
     await archive.put("job/10/log", b"other")
     assert bucket.objects["prod/job/1/log"] == await archive.get("job/1/log") == b"ab"
     assert (await archive.names("job/1"), await archive.size("job/1/log")) == (["log"], 2)
@@ -138,9 +134,6 @@ class Metadata(Bucket):
 
 @pytest.mark.parametrize("scheme", ["s3", "gs"])
 async def test_without_a_key_no_request_asks_the_metadata_service(bucket, tmp_path, monkeypatch, scheme):
-    async def parts():
-        yield b"a"
-
     with ThreadingHTTPServer(("127.0.0.1", 0), Metadata) as metadata:
         metadata.paths, address = [], f"127.0.0.1:{metadata.server_port}"
         for name in ("GCE_METADATA_HOST", "GCE_METADATA_IP"):
@@ -151,7 +144,7 @@ async def test_without_a_key_no_request_asks_the_metadata_service(bucket, tmp_pa
         try:
             archive = Archive({"archive.url": f"{scheme}://ml", **bucket.options})
             await archive.put("job/record", b"a")
-            await archive.put("job/log", parts())
+            await archive.put("job/log", b"a")
             assert (await archive.get("job/log"), await archive.size("job/record")) == (b"a", 1)
             await archive.delete("job")
         finally:

@@ -4,7 +4,6 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -43,12 +42,17 @@ def cli(world, *arguments):
 
 
 def maintain(world, later=0):
+    """Let the store's clock advance, first for unused records and then for their chunks."""
+    for _ in range(2):
+        world.do(world.parts.server.run_data.upkeep.round(later))
     for server in world.parts.servers.values():
-        world.do(server.blobs.maintain(time.time() + later))
+        world.do(server.run_data.upkeep.round(0))
 
 
 def stored(world, namespace):
-    return [server.blobs.store.usage()[namespace] for server in world.parts.servers.values()]
+    """The bytes of the namespace's chunks on each server's disk."""
+    directories = (Path(server.settings["data_dir"]) for server in world.parts.servers.values())
+    return [sum(file.stat().st_size for file in path.glob(f"chunks/*-{namespace}/*/*")) for path in directories]
 
 
 def test_a_collected_job_keeps_its_status_logs_and_outputs(world, tmp_path):
@@ -101,7 +105,7 @@ def test_history_follows_the_acl_and_ends_with_its_namespace(world):
     world.client.put("/v1/namespace/team", {"Name": "team"})
     with pytest.raises(NotFound):
         world.log(alloc)
-    maintain(world)
+    maintain(world, later=300)
     assert stored(world, "team") == [0, 0, 0]
 
 
@@ -142,7 +146,7 @@ def test_history_makes_way_for_run_data(world):
     [alloc] = world.finish(batch("old", "head -c 4000 /dev/urandom", Namespace="small"))
     world.collect("old", "small")
     assert max(stored(world, "small")) > 4000
-    world.client.put("/v1/blob/part-0", b"x" * 19_000, namespace="small", job="next")
+    world.client.put("/v1/blob/part-0", os.urandom(19_000), namespace="small", job="next")
     wait_until(lambda: world.row("old") is None)
     maintain(world, later=600)
     assert max(stored(world, "small")) == 19_000
@@ -196,12 +200,18 @@ def test_the_archive_keeps_everything_and_recovers_from_a_failure(tmp_path):
         wait_until(lambda: all(piece.is_archived for piece in world.row("big").pieces))
         world.collect("big")
         wait_until(lambda: not world.row("big").output_bytes)
-        maintain(world)
+        maintain(world, later=300)
         assert stored(world, "default")[0] < 1 << 20
         assert world.log(alloc) == LONG
         assert world.log(alloc, offset=len(LONG) - 5) == b"5000\n"
         cli(world, "job", "outputs", "-o", str(tmp_path / "out"), "big")
         assert (tmp_path / "out/model").stat().st_size == 2_000_000
+        maintain(world, later=3600)
+        assert stored(world, "default")[0] < 1 << 20, "the copy for the download is deleted again"
+        assert not any(path.stat().st_mode & 0o077 for path in (archive, *archive.rglob("*")))
+        archive.chmod(0o755)
+        checks = {check["ID"]: check for check in world.client.get("/v1/operator/hardening").data}
+        assert str(archive) in checks["file-modes"]["Detail"]
         world.client.delete("/v1/job/big", purge=True)
         wait_until(lambda: world.row("big") is None)
         assert not [one for one in archive.rglob("*") if one.is_file()]
@@ -213,7 +223,7 @@ def test_the_archive_keeps_everything_and_recovers_from_a_failure(tmp_path):
         ({"archive.url": "logs"}, "an absolute path"),
         ({"archive.url": "s3://key:secret@bucket"}, "s3://BUCKET"),
         ({"archive.retention": "24h"}, "without the server option archive.url"),
-        ({"history.max_mb": "0"}, "from 1 to 2000"),
+        ({"history.max_mb": "0"}, "from 1 to"),
     ],
 )
 def test_invalid_options_are_rejected(options, problem):

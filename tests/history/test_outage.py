@@ -1,4 +1,4 @@
-"""While the archive fails, nodes keep what the servers cannot, and every loss is reported."""
+"""While the archive fails, the servers and the nodes keep what waits, and every loss is reported."""
 
 from io import StringIO
 
@@ -12,7 +12,7 @@ from orch.model.values import DAY
 from orch.runtime.fs import gc, spool
 from orch.state.job_history import histories, saved_allocs
 from tests.history.conftest import batch, world_of
-from tests.history.test_history import LONG, OUTPUT, cli, maintain, stored
+from tests.history.test_history import LONG, OUTPUT, cli, maintain
 from tests.history.test_limits import MODEL, collected, files, is_archived, outage, trim
 from tests.support.wait import wait_until
 
@@ -36,23 +36,19 @@ def attention(world):
     return printed.getvalue()
 
 
-@pytest.mark.parametrize("limit", ["max_pending_mb", "max_stored_bytes", "disk"])
-def test_past_every_limit_the_node_keeps_what_the_archive_lacks(tmp_path, monkeypatch, limit):
+@pytest.mark.parametrize("limit", ["max_stored_bytes", "disk"])
+def test_what_the_archive_lacks_outlasts_the_limits_of_history(tmp_path, monkeypatch, limit):
     if limit == "disk":
-        monkeypatch.setattr("orch.actors.history.overflow.LOW_DISK", 1 << 60)
+        monkeypatch.setattr("orch.rundata.server.upkeep.LOW_BYTES", 1 << 60)
     archive = tmp_path / "archive"
-    options = {"archive.url": str(archive), "history.log_kb": "4"}
-    options |= {"archive.max_pending_mb": "1"} if limit == "max_pending_mb" else {}
+    options = {"archive.url": str(archive), "history.log_kb": "4", "history.max_mb": "1", "history.max_jobs": "1"}
     with world_of(tmp_path, options, node={"gc_max_allocs": "0"}, servers=3) as world:
         with outage(archive):
             allocs = {name: collected(world, name, f"seq 5000; {MODEL}", task=OUTPUT) for name in ("one", "two")}
             if limit == "max_stored_bytes":
                 world.client.put("/v1/namespace/default", {"Name": "default", "Policy": {"MaxStoredBytes": 1}})
-                wait_until(lambda: not any(piece.size for name in allocs for piece in world.row(name).pieces))
-            wait_until(lambda: not any(world.row(name).output_bytes for name in allocs))
             trim(world, later=10 * DAY)
             maintain(world, later=7200)
-            assert max(stored(world, "default")) < 1 << 20
             assert not world.parts.nodes["n1"].client.runners()
             assert not world.do(world.parts.nodes["n1"]._spool.may_park())
             for name, alloc in allocs.items():
@@ -80,7 +76,6 @@ def test_a_new_job_with_the_same_id_does_not_cost_the_waiting_outputs(tmp_path):
     with world_of(tmp_path, {"archive.url": str(archive)}) as world:
         with outage(archive):
             collected(world, "nightly", MODEL, task=OUTPUT)
-            wait_until(lambda: world.row("nightly").outputs_kept_on)
             world.finish(batch("nightly", "echo small > local/model", task=OUTPUT))
             # Maintenance two hours ahead would delete a piece that is written but not yet in the index.
             wait_until(lambda: world.cluster.read(indexed_jobs) == 2)
@@ -112,17 +107,14 @@ def test_a_full_disk_costs_the_oldest_logs_and_says_so(tmp_path, monkeypatch):
         assert world.log(new) == LONG
 
 
-def test_without_a_node_the_servers_limit_costs_history_and_says_so(tmp_path):
+def test_a_limit_on_what_waits_costs_history_and_says_so(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive), "archive.max_pending_mb": "1"}) as world, outage(archive):
         world.finish(batch("spot", MODEL, task=OUTPUT))
         wait_until(lambda: (row := world.row("spot")) and row.record and saved_allocs(row))
-        node = world.parts.nodes.pop("n1")
-        world.do(node.close())
-        world.client.put(f"/v1/node/{node.client.node_id}/purge")
         world.collect("spot")
         [loss] = wait_until(lambda: health(world)["Losses"])
-        assert "no node of the job had space" in loss["Reason"]
+        assert "archive.max_pending_mb" in loss["Reason"]
         assert world.client.get("/v1/outcome/job/spot").data["Status"] == "complete"
 
 
@@ -130,7 +122,7 @@ def test_a_purge_empties_the_spool(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive), "history.log_kb": "4"}) as world, outage(archive):
         collected(world, "private", f"seq 5000; {MODEL}", task=OUTPUT)
-        wait_until(lambda: len(spooled(world)) == 2)
+        wait_until(lambda: spooled(world))
         world.client.delete("/v1/job/private", purge=True)
         wait_until(lambda: not spooled(world))
         assert not files(world.parts.nodes["n1"].client.data_dir / "spool")

@@ -1,14 +1,13 @@
 """History in a bucket of rclone's S3 server, which checks each request's signature."""
 
 import json
-import random
 import socket
 import subprocess
 from contextlib import contextmanager
 
 import pytest
 
-from orch.model.errors import OrchError, SystemFailure, Timeout
+from orch.model.errors import SystemFailure
 from orch.model.values import DAY
 from orch.storage.archive import Archive
 from tests.history.conftest import batch, world_of
@@ -21,7 +20,7 @@ from tests.support.wait import wait_until
 pytestmark = pytest.mark.extended
 
 LINES = 2_000_000
-"""A log that takes several parts of a multipart upload."""
+"""A log that takes several chunks."""
 
 
 class Store:
@@ -75,11 +74,7 @@ def test_a_job_outlasts_an_outage_and_the_servers_budget_until_it_expires(tmp_pa
             assert not files(store.bucket)
 
 
-async def test_a_wrong_key_and_a_broken_upload_leave_no_object(tmp_path):
-    async def broken():
-        yield random.Random(1).randbytes(11 << 20)
-        raise Timeout("the node is gone")
-
+async def test_a_wrong_key_leaves_no_object(tmp_path):
     store = Store(tmp_path)
     archive = Archive(store.options)
     with store.running():
@@ -87,7 +82,5 @@ async def test_a_wrong_key_and_a_broken_upload_leave_no_object(tmp_path):
         with pytest.raises(SystemFailure, match="the archive s3://ml/prod failed: status 403"):
             await archive.put("job/record", b"x")
         store.set_secret("right")
-        with pytest.raises(OrchError, match="the node is gone"):
-            await archive.put("job/log", broken())
         await archive.put("job/record", b"x")
         assert await archive.names("job") == ["record"]

@@ -8,29 +8,40 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import suppress
 from typing import Final, final
 
 from msgspec.structs import replace
 
 from orch.actors.calls import CallRequest
+from orch.actors.history.checkpoints import checkpoint_bytes, drop_checkpoints
 from orch.actors.history.losses import record_losses
-from orch.actors.history.pieces import pieces_of
+from orch.actors.history.pieces import NODE_SECONDS, pieces_of
 from orch.actors.server import Server
 from orch.model.alloc import RUNNING, Allocation
 from orch.model.calls import CALLS_KEY, Outcome, OutcomePage
 from orch.model.codec import pack, unpack
 from orch.model.command import Event
 from orch.model.command_history import HistoryUpdate
-from orch.model.errors import DataLost, OrchError, UserError
+from orch.model.errors import DataLost, DiskFull, OrchError, UserError
 from orch.model.holds import dependencies_of
 from orch.model.job import DEAD, Job
-from orch.model.job_history import HISTORY, OUTPUT_PREFIX, SHORT_ID, HistoryKey, HistoryPiece, JobHistory, LogTail
+from orch.model.job_history import (
+    DIRECTORY,
+    HISTORY,
+    NOTHING_STORED,
+    OUTPUT_PREFIX,
+    SHORT_ID,
+    HistoryKey,
+    HistoryPiece,
+    JobHistory,
+    LogTail,
+)
 from orch.state import job_history as index
 from orch.state import stored
 from orch.state.outcome import job_outcome
-from orch.watch.history import is_pending, trim
+from orch.watch.history import trim
 
 log: Final = logging.getLogger("orch.server")
 
@@ -40,16 +51,17 @@ RUNNING_SECONDS = 60.0
 """How often the logs of running allocations are stored, and history is trimmed."""
 FLUSH_SECONDS: Final = 30.0
 NODE_FLUSH_SECONDS: Final = 2.0
-NODE_SECONDS: Final = 10.0
 BATCH_BYTES: Final = 8 << 20
 """The most output that one call fetches from a node, unless one allocation has more."""
 MAX_NODES: Final = 8
 MAX_RECORDS: Final = 200
-"""Final records in one command."""
+"""Pieces in one command."""
 FAILURE_BYTES: Final = 4 << 20
 """The tracebacks of failed calls in one record."""
-TOO_MANY: Final = "more jobs waited for the archive than history.max_jobs allows"
 SLICE_SECONDS: Final = 0.005
+
+Addition = tuple[JobHistory, bytes]
+"""A row with one new piece, and the blob of that piece."""
 
 
 async def _paced(jobs: Iterable[tuple[str, str]]) -> AsyncIterator[tuple[str, str]]:
@@ -81,6 +93,7 @@ class HistoryKeeper:
         """Of the newest partial piece of each job and node."""
         self._wake = asyncio.Event()
         self._error = ""
+        self._was_low = False
         server.observe(self._observe)
         server.history_calls["history.flush"] = self._serve_flush
 
@@ -175,22 +188,54 @@ class HistoryKeeper:
         """Evict what exceeds the limits."""
         run_data = stored.usage(self._server.state(), with_history=False)
         run_data.update(await self._server.cached_bytes("kept"))  # history also makes way for caches
-        state, policy = self._server.state(), self._pieces.policy
-        if (update := trim(state, policy, run_data, now=now)) == HistoryUpdate():
-            return
-        lost = [(key, TOO_MANY) for key in update.purged if is_pending(index.histories(state)[key], policy)]
-        await record_losses(self._server, lost, update)
+        statuses = await self._server.run_data.upkeep.statuses()
+        is_low = 2 * sum(status.is_low for status in statuses) > len(statuses)
+        stays_low = is_low and self._was_low  # the store first deletes what nothing needs
+        self._was_low = is_low
+        update = trim(self._server.state(), self._pieces.policy, run_data, now=now, is_low=stays_low)
+        if update != HistoryUpdate():
+            await record_losses(self._server, (), update)
+        for key in update.evicted_checkpoints:
+            try:
+                await drop_checkpoints(self._server, key)
+                result = HistoryUpdate(dropped_checkpoints=(key,))
+            except (DataLost, DiskFull, UserError):  # the outputs cannot be kept alone
+                result = HistoryUpdate(evicted_outputs=(key,))
+            await self._server.replica.propose(result)
 
-    async def _add(self, rows: list[JobHistory]) -> None:
+    async def _add(self, additions: Sequence[Addition]) -> bool:
+        """Store the pieces of each namespace together, and then index them. Returns whether all were stored."""
+        blobs: dict[str, dict[str, bytes]] = {}
+        for row, data in additions:
+            if data:
+                blobs.setdefault(row.namespace, {})[row.pieces[0].name] = data
+        failed = set()
+        for namespace, named in blobs.items():
+            try:
+                await self._server.run_data.contents.write((namespace, DIRECTORY, 0), named)
+            except OrchError as error:
+                failed.add(namespace)
+                self._report(error)
+        rows = []
+        for row, _ in additions:
+            if row.namespace not in failed:
+                rows.append(row)
+                continue
+            self._changed.add(row.key[:2])
+            known = index.histories(self._server.state()).get(row.key)
+            if row.output_bytes and not (known and known.output_bytes):  # garbage collection must keep the outputs
+                rows.append(replace(self._row(row.key), output_bytes=row.output_bytes))
         if rows:
             await self._server.replica.propose(HistoryUpdate(added=tuple(rows)))
+        if rows and not failed:
             self._error = ""
+        return not failed
 
     def _row(self, key: HistoryKey) -> JobHistory:
         return JobHistory(namespace=key[0], job_id=key[1], job_index=key[2], updated_at=self._server.clock.now())
 
-    async def _record(self, job_key: tuple[str, str]) -> JobHistory | None:
-        """Store the record of a job that has finished, unless the stored record is current."""
+    async def _record(self, job_key: tuple[str, str]) -> Addition | None:
+        """The record of a job that has finished, unless the stored record is current."""
         state = self._server.state()
         if (job := state.job(*job_key)) is None or job.status != DEAD or not index.has_history(job):
             return None
@@ -200,13 +245,16 @@ class HistoryKeeper:
         row = replace(self._row(key), record_index=changed, outcome=job_outcome(state, job).status)
         record = index.final_record(state, job)
         try:
-            piece = await self._pieces.write(job.namespace, replace(record, calls=await self._calls(job)))
-            size = self._output_bytes(key)
+            piece, data = await self._pieces.encode(replace(record, calls=await self._calls(job)))
+            if index.has_checkpoint(job):
+                with suppress(DataLost, UserError):
+                    row = replace(row, checkpoint_bytes=await checkpoint_bytes(self._server, key))
         except OrchError as error:
             self._changed.add(job_key)
             self._report(error)
             return None
-        return replace(row, record=piece, output_bytes=size, after=dependencies_of(job))
+        size = max(self._output_bytes(key), NOTHING_STORED if index.has_generations(job) else 0)
+        return replace(row, record=piece, output_bytes=size, after=dependencies_of(job)), data
 
     async def _calls(self, job: Job) -> OutcomePage | None:
         """The counts and the first failed calls of a function run. Raises: OrchError."""
@@ -265,6 +313,7 @@ class HistoryKeeper:
     async def _fetch(self, node_id: str, allocs: list[Allocation]) -> None:
         limit = self._pieces.policy.log_kb << 10
         count = max(BATCH_BYTES // (2 * limit * max(len(one.task_states) for one in allocs)), 1)
+        count = min(count, MAX_RECORDS)
         try:
             for start in range(0, len(allocs), count):
                 async with self._slots:
@@ -295,10 +344,10 @@ class HistoryKeeper:
                     continue
             else:
                 self._digests.pop((key, node_id), None)
-            piece = await self._pieces.write(key[0], content) if content else HistoryPiece()
+            piece, data = await self._pieces.encode(content) if content else (HistoryPiece(), b"")
             shorts = " ".join(one[:SHORT_ID] for one in ids)
             is_cut = any(tail.is_cut for tail in content)
             piece = replace(piece, node_id=node_id, allocs=shorts, is_partial=is_partial, is_cut=is_cut)
-            rows.append(replace(self._row(key), logs=(piece,)))
-        await self._add(rows)
-        self._digests |= digests
+            rows.append((replace(self._row(key), logs=(piece,)), data))
+        if await self._add(rows):
+            self._digests |= digests

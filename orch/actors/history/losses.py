@@ -20,6 +20,7 @@ MAX_LOGGED: Final = 10
 async def record_losses(server: Server, reasons: Sequence[tuple[HistoryKey, str]], update: HistoryUpdate) -> None:
     """Propose the update together with these losses, and log them."""
     lost = tuple((key, HistoryLoss(time=server.clock.now(), reason=reason)) for key, reason in reasons)
-    await server.replica.propose(replace(update, lost=(*update.lost, *lost)))
-    for key, reason in reasons[:MAX_LOGGED]:
-        log.error('history of job "%s" in namespace "%s" was lost: %s', key[1], key[0], reason)
+    update = replace(update, lost=(*update.lost, *lost))
+    await server.replica.propose(update)
+    for key, loss in update.lost[:MAX_LOGGED]:
+        log.error('history of job "%s" in namespace "%s" was lost: %s', key[1], key[0], loss.reason)

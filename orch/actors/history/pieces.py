@@ -1,4 +1,4 @@
-"""Writes pieces of history to the blob store, and reads them from there, from a node or from the archive."""
+"""Writes pieces of history to the run data store, and reads them from there, from a node or from the archive."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import time
 import weakref
 import zlib
 from collections import OrderedDict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar, final
 
@@ -16,8 +16,8 @@ from orch.actors.rpc.streams import Parts
 from orch.actors.rpc.transport import NoActor
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
-from orch.model.errors import NotFound, OrchError, SystemFailure
-from orch.model.job_history import DIRECTORY, OUTPUT_PREFIX, FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
+from orch.model.errors import DataLost, NotFound, OrchError, StorageError, SystemFailure
+from orch.model.job_history import DIRECTORY, FinalRecord, HistoryPiece, JobHistory, LogTail, piece_name
 from orch.model.node import DOWN
 from orch.options.server import (
     ARCHIVE_MAX_PENDING_MB,
@@ -26,8 +26,8 @@ from orch.options.server import (
     HISTORY_LOG_KB,
     HISTORY_MAX_JOBS,
     HISTORY_MAX_MB,
+    HISTORY_RETENTION,
 )
-from orch.state.job_history import has_outputs
 from orch.storage.archive import Archive
 from orch.watch.history import HistoryPolicy
 
@@ -35,6 +35,7 @@ T = TypeVar("T")
 
 CACHE_BYTES: Final = 64 << 20
 """The logs of a job are read one stream at a time, and many streams share a piece."""
+NODE_SECONDS: Final = 10.0
 EVICTED: Final = "evicted from the history of jobs: see the server option history.max_mb"
 _SHARED: Final[weakref.WeakKeyDictionary[Server, Pieces]] = weakref.WeakKeyDictionary()
 
@@ -62,11 +63,13 @@ class Pieces:
         self._server: Server = weakref.proxy(server)
         options = server.settings
         self.policy = HistoryPolicy(
-            max_mb=HISTORY_MAX_MB.of(options),
+            max_mb=HISTORY_MAX_MB.given(options),
             log_kb=HISTORY_LOG_KB.of(options),
-            max_jobs=HISTORY_MAX_JOBS.of(options),
-            retention=ARCHIVE_RETENTION.of(options),
-            max_pending_mb=ARCHIVE_MAX_PENDING_MB.of(options),
+            max_jobs=HISTORY_MAX_JOBS.given(options),
+            has_bucket=server.run_data.copies.has_bucket,
+            output_retention=HISTORY_RETENTION.of(options),
+            archive_retention=ARCHIVE_RETENTION.of(options),
+            max_pending_mb=ARCHIVE_MAX_PENDING_MB.given(options),
             archive_url=ARCHIVE_URL.text(options),
         )
         self.archive = Archive(options) if self.policy.archive_url else None
@@ -77,31 +80,34 @@ class Pieces:
         digest = _short_digest(row.job_id)
         return f"{self._server.state().cluster_id}/{row.namespace}/{row.job_index}-{digest}"
 
-    async def write(self, namespace: str, content: object) -> HistoryPiece:
-        """Store a piece on a quorum of servers. Raises: OrchError."""
+    async def encode(self, content: object) -> tuple[HistoryPiece, bytes]:
+        """A new piece, and the blob to store under its name."""
         data = await asyncio.to_thread(lambda: zlib.compress(pack(content), 1))
         name = piece_name(time.time(), self._server.ids())
-        await self._server.run_data.contents.write((namespace, DIRECTORY, 0), {name: data})
-        return HistoryPiece(name=name, size=len(data), awaits_archive=self.archive is not None)
+        return HistoryPiece(name=name, size=len(data), awaits_archive=self.archive is not None), data
 
     async def stored(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
-        """The piece as the servers or a node store it; None if neither does. Raises: SystemFailure."""
+        """The piece as the servers or a node store it; None if neither does. Raises: DataLost, SystemFailure."""
         await self._server.run_data.catch_up()
         data = await self._server.run_data.read((row.namespace, DIRECTORY, 0), piece.name) if piece.size else None
-        return data or await self._ask(piece.kept_on, "host.blob", bytes, key=row.key, name=piece.name)
+        return data or await self.ask_node(piece.kept_on, "host.blob", bytes, {"key": row.key, "name": piece.name})
 
     def check_reachable(self, node_id: str) -> None:
         """Raises: NodeUnreachable if the node is down."""
         if (node := self._server.state().node(node_id)) is not None and node.status == DOWN:
             raise NodeUnreachable(f"node {node.name} is down, and has history that waits for the archive")
 
-    async def _ask(self, node_id: str, method: str, kind: type[T], /, **arguments: object) -> T | None:
-        """None if the node is gone for good, or lacks what is asked for. Raises: NodeUnreachable."""
+    async def ask_node(
+        self, node_id: str, method: str, kind: type[T], arguments: Mapping[str, object], timeout: float = NODE_SECONDS
+    ) -> T | None:
+        """None if the node is gone for good, or lacks what is asked for. Raises: NodeUnreachable, StorageError."""
         if self._server.state().node(node_id) is None:
             return None
         self.check_reachable(node_id)
         try:
-            return unpack(await self._server.ask_node(node_id, method, pack(arguments)), kind)
+            return unpack(await self._server.ask_node(node_id, method, pack(arguments), timeout=timeout), kind)
+        except StorageError:
+            raise
         except OrchError as error:
             if isinstance(error, NotFound) and not isinstance(error, NoActor):
                 return None
@@ -113,7 +119,8 @@ class Pieces:
     ) -> AsyncIterator[AsyncIterator[bytes] | None]:
         """A log from its node, in parts; None if the node no longer has the log. Raises: SystemFailure."""
         wanted = {"alloc_id": tail.alloc_id, "task": tail.task, "kind": tail.kind, "offset": offset, "origin": origin}
-        flow = await self._ask(node_id, "host.logs", str, **wanted, follow=False, plain=True, with_spool=True)
+        wanted |= {"follow": False, "plain": True, "with_spool": True}
+        flow = await self.ask_node(node_id, "host.logs", str, wanted)
 
         async def content() -> AsyncIterator[bytes]:
             while True:
@@ -131,12 +138,9 @@ class Pieces:
                     await self._server.ask_node(node_id, "host.close", pack({"flow": flow}))
 
     async def read(self, row: JobHistory, piece: HistoryPiece, kind: type[T]) -> T | None:
-        """The content of a piece; None if it is gone. Raises: SystemFailure."""
+        """The content of a piece; None if it was evicted. Raises: DataLost, SystemFailure."""
         if (data := self._cache.get(piece.name)) is None:
-            packed = await self.stored(row, piece)
-            if packed is None and piece.is_archived and self.archive is not None:
-                packed = await self.archive.get(f"{self.prefix(row)}/{piece.name}")
-            if packed is None:
+            if (packed := await self._any_copy(row, piece)) is None:
                 return None
             try:
                 data = self._cache[piece.name] = await asyncio.to_thread(zlib.decompress, packed)
@@ -146,41 +150,23 @@ class Pieces:
                 self._cache.popitem(last=False)
         return unpack(data, kind) if len(data) < 1 << 18 else await asyncio.to_thread(unpack, data, kind)
 
+    async def _any_copy(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
+        try:
+            return await self.stored(row, piece) or await self._archived(row, piece)
+        except DataLost:
+            if (packed := await self._archived(row, piece)) is None:
+                raise
+            return packed
+
+    async def _archived(self, row: JobHistory, piece: HistoryPiece) -> bytes | None:
+        if not piece.is_archived or self.archive is None:
+            return None
+        return await self.archive.get(f"{self.prefix(row)}/{piece.name}")
+
     async def record(self, row: JobHistory) -> FinalRecord | None:
         """The job's final record; None if there is none. Raises: SystemFailure."""
         return None if row.record is None else await self.read(row, row.record, FinalRecord)
 
-    async def stored_outputs(self, row: JobHistory) -> list[str]:
-        """The blobs of the job's outputs on the servers, or else on a node. Raises: SystemFailure."""
-        await self._server.run_data.catch_up()
-        names: list[str] = await self._server.run_data.names(row.key) if row.output_bytes else []
-        if not any(name.startswith(OUTPUT_PREFIX) for name in names) and row.outputs_await_archive:
-            names = await self._ask(row.outputs_kept_on, "host.blob_names", list[str], key=row.key) or []
-        return [name for name in names if name.startswith(OUTPUT_PREFIX)]
-
-    async def stored_output(self, row: JobHistory, name: str) -> bytes | None:
-        """One of those blobs. Raises: SystemFailure."""
-        data: bytes | None = await self._server.run_data.read(row.key, name) if row.output_bytes else None
-        if data is None and row.outputs_await_archive:
-            return await self._ask(row.outputs_kept_on, "host.blob", bytes, key=row.key, name=name)
-        return data
-
-    async def output_names(self, row: JobHistory) -> list[str]:
-        """The blobs of a collected job's outputs. Raises: NotFound if they were evicted, SystemFailure."""
-        if names := await self.stored_outputs(row):
-            return names
-        if row.record is not None and row.record.is_archived and self.archive is not None:
-            return await self.archive.names(f"{self.prefix(row)}/outputs")
-        if not row.output_bytes and (record := await self.record(row)) is not None and has_outputs(record.versions[0]):
-            raise NotFound(f"the outputs were {EVICTED}")
-        return []
-
-    async def output(self, row: JobHistory, name: str) -> bytes | None:
-        """One of those blobs. Raises: SystemFailure."""
-        if (data := await self.stored_output(row, name)) is None and self.archive is not None:
-            return await self.archive.get(f"{self.prefix(row)}/outputs/{name}")
-        return data
-
-    def log_path(self, row: JobHistory, alloc_id: str, task: str, kind: str) -> str:
+    def log_path(self, row: JobHistory, tail: LogTail) -> str:
         """Where the archive has a log that is longer than its tail."""
-        return f"{self.prefix(row)}/logs/{alloc_id}/{_short_digest(task)}.{kind}"
+        return f"{self.prefix(row)}/logs/{tail.alloc_id}/{_short_digest(tail.task)}.{tail.kind}"

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from dataclasses import dataclass, field
 from typing import Final, final
 
+from orch.actors.history.archived import ArchivedJob, Recalls
 from orch.actors.history.losses import record_losses
-from orch.actors.history.overflow import overflow
 from orch.actors.history.pieces import NodeUnreachable, pieces_of
 from orch.actors.server import Server
 from orch.model.codec import pack, unpack
 from orch.model.command_history import HistoryUpdate
-from orch.model.errors import NoLeader, OrchError
+from orch.model.errors import DataLost, NoLeader, OrchError
 from orch.model.job_history import (
     HISTORY,
+    NOTHING_STORED,
     ArchiveFailure,
     HistoryKey,
     HistoryPiece,
@@ -33,8 +33,6 @@ log: Final = logging.getLogger("orch.server")
 ROUND_SECONDS = 2.0
 LONGEST_PAUSE: Final = 15
 """In rounds. The pause grows while every upload fails."""
-OVERFLOW_ROUNDS: Final = 5
-"""What waits for the archive is checked against the limits at most once in this many `ROUND_SECONDS`."""
 MAX_JOBS: Final = 8
 """Jobs that are uploaded at the same time."""
 FAILING: Final = "nomad.orch.archive.failing"
@@ -71,7 +69,7 @@ class Uploader:
         self._has_failed = False
         """Whether the archive has failed in this round."""
         self._failed_rounds = 0
-        self._next_overflow = 0.0
+        server.run_data.recall = Recalls(server).recall
         server.history_calls |= {"history.archive": self._serve_failure, "history.spool": self._serve_spool}
 
     async def _serve_failure(self, _: bytes) -> bytes:
@@ -133,9 +131,6 @@ class Uploader:
             if update != HistoryUpdate():
                 await record_losses(self._server, [(one.key, one.loss) for one in results if one.loss], update)
             left -= sum(one.is_complete for one in results)
-            if archive is not None and time.monotonic() >= self._next_overflow:
-                await overflow(self._server)
-                self._next_overflow = time.monotonic() + OVERFLOW_ROUNDS * ROUND_SECONDS
         self._failed_rounds = self._failed_rounds + 1 if 0 < left == len(work) and self._has_failed else 0
         if not self._has_failed:
             self._set_failure("")
@@ -166,25 +161,29 @@ class Uploader:
 
     async def _upload(self, archive: Archive, row: JobHistory, piece: HistoryPiece) -> str:
         """Returns what can no longer be uploaded; empty if the archive now has everything."""
-        prefix, pieces, loss = self._pieces.prefix(row), self._pieces, ""
-        if piece is not row.record and not piece.is_partial and piece.is_cut:
-            pieces.check_reachable(piece.node_id)
-        if (data := await pieces.stored(row, piece)) is not None:
-            await archive.put(f"{prefix}/{piece.name}", data)
-        else:
-            loss = "the node that kept it for the archive no longer has it"
-        if piece is not row.record and not piece.is_partial:
-            for tail in (one for one in await pieces.read(row, piece, list[LogTail]) or () if one.is_cut):
-                async with pieces.whole_log(piece.node_id, tail) as content:
-                    if content is None:
-                        loss = "the start of a log was only on a node that no longer has it"
-                    else:
-                        await archive.put(pieces.log_path(row, tail.alloc_id, tail.task, tail.kind), content)
+        job = ArchivedJob(self._server, archive, row)
+        has_whole_logs = piece is not row.record and not piece.is_partial and piece.is_cut
+        if has_whole_logs:
+            self._pieces.check_reachable(piece.node_id)
+        loss = await self._put_piece(archive, row, piece)
+        if has_whole_logs and not loss:
+            for tail in await self._pieces.read(row, piece, list[LogTail]) or ():
+                if tail.is_cut and not await job.put_log(piece.node_id, tail):
+                    loss = "the start of a log was only on a node that no longer has it"
         if piece is row.record and (row.output_bytes or row.outputs_kept_on):
-            known, names = set(await archive.names(f"{prefix}/outputs")), await pieces.stored_outputs(row)
-            if not names and not known and row.output_bytes != 1:  # 1: the tasks may have written no outputs
-                loss = "neither the servers nor a node still have the outputs"
-            for name in (one for one in names if one not in known):
-                if (data := await pieces.stored_output(row, name)) is not None:
-                    await archive.put(f"{prefix}/outputs/{name}", data)
+            try:
+                if not await job.put_generations() and row.output_bytes != NOTHING_STORED:
+                    loss = "neither the servers nor a node still have the outputs"
+            except DataLost:
+                loss = "the run data store has lost a part of the checkpoint or the outputs"
         return loss
+
+    async def _put_piece(self, archive: Archive, row: JobHistory, piece: HistoryPiece) -> str:
+        try:
+            data = await self._pieces.stored(row, piece)
+        except DataLost:
+            return "the run data store has lost logs or the final record"
+        if data is None:
+            return "neither the servers nor a node still have it"
+        await archive.put(f"{self._pieces.prefix(row)}/{piece.name}", data)
+        return ""

@@ -13,7 +13,7 @@ from typing import Any, Final, final
 
 from orch.actors.host import streams
 from orch.actors.host.forwards import Forwards
-from orch.actors.host.tails import log_tails
+from orch.actors.host.tails import log_tails, send_log
 from orch.actors.recent_log import ReadLog, read_log
 from orch.actors.rpc.streams import Flow, Streams
 from orch.interfaces import ExecSession
@@ -48,7 +48,7 @@ CALLS: Final[Mapping[str, Callable[[Operations, Client, Arguments], Any]]] = {
         a["alloc_id"], a["namespace"], a["volume_id"], a["least"]
     ),
     "host.tails": lambda does, client, a: log_tails(client, a["alloc_ids"], a["limit"]),
-    "host.put_blob": lambda does, client, a: Spool(client.data_dir).put_blob(a["key"], a["name"], a["data"]),
+    "host.send_log": lambda does, client, a: send_log(client, a["space"], a["alloc_id"], a["task"], a["kind"]),
     "host.blob_names": lambda does, client, a: Spool(client.data_dir).blob_names(a["key"]),
     "host.blob": lambda does, client, a: Spool(client.data_dir).blob(a["key"], a["name"]),
     "host.measure": lambda does, client, a: does.metrics(),

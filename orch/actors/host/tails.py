@@ -1,16 +1,27 @@
-"""The end of each log of some allocations, which the leader stores as history."""
+"""A node's logs for history: the end of each log for the servers, and whole logs for the archive."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from typing import Final
 
-from orch.model.errors import NotFound
-from orch.model.job_history import LogTail
+from orch.model.errors import NotFound, OrchError
+from orch.model.job_history import CUT, LogTail
+from orch.model.stored import Content
+from orch.rundata.core.chunks import CHUNK_BYTES
+from orch.rundata.remote import Remote
+from orch.rundata.transfer import Sender
 from orch.runtime.client import Client
 from orch.runtime.fs.files import AllocFiles
-from orch.runtime.fs.follow import follow_logs, written_logs
+from orch.runtime.fs.follow import LOGS, follow_logs, written_logs
 from orch.runtime.fs.spool import Spool
+
+UNREADABLE: Final = b"[orch: this log was not kept, because the node could not read it as a regular file]\n"
+SPARSE_BYTES = 128 << 20
+COMPRESSION: Final = 32
+"""The archive takes `SPARSE_BYTES` of a log, plus this multiple of its disk space: a file system may compress."""
 
 
 def spooled_tasks(client: Client, alloc_id: str) -> tuple[str, ...]:
@@ -37,17 +48,78 @@ def log_tails(client: Client, alloc_ids: Iterable[str], limit: int) -> dict[str,
 
 
 def _tails(files: AllocFiles, alloc_id: str, tasks: Iterable[str], limit: int) -> Iterator[LogTail]:
-    written = written_logs(files)
+    """A task can replace its log files with anything, and that must cost no other log."""
+    written = None
+    with suppress(OrchError, OSError):
+        written = written_logs(files)
     for task in tasks:
         for kind in ("stdout", "stderr"):
-            if (name := f"{task}.{kind}") not in written:
-                continue
-            data = bytearray()
-            for piece in follow_logs(files, name, offset=limit + 1, origin="end", follow=False):
-                data += piece.data
-                if len(data) > 2 * limit:  # the task writes as fast as this reads
-                    break
-            if data:
-                yield LogTail(
-                    alloc_id=alloc_id, task=task, kind=kind, data=bytes(data[-limit:]), is_cut=len(data) > limit
-                )
+            name = f"{task}.{kind}"
+            if (written is None or name in written) and (data := _end_of(files, name, limit)):
+                yield LogTail(alloc_id=alloc_id, task=task, kind=kind, data=data[-limit:], is_cut=len(data) > limit)
+
+
+def _end_of(files: AllocFiles, name: str, limit: int) -> bytes:
+    data = bytearray()
+    try:
+        for piece in follow_logs(files, name, offset=limit + 1, origin="end", follow=False):
+            data += piece.data
+            if len(data) > 2 * limit:  # the task writes as fast as this reads
+                break
+    except (OrchError, OSError):
+        return UNREADABLE
+    return bytes(data)
+
+
+def send_log(client: Client, space: str, alloc_id: str, task: str, kind: str) -> Content:
+    """Send a stopped task's log to the run data store. Raises: NotFound if the log is gone, SystemFailure."""
+    was_spooled = bool(spooled_tasks(client, alloc_id))
+    digests = []
+    size = 0
+    try:
+        files = Spool(client.data_dir).files(alloc_id) if was_spooled else client.files(alloc_id)
+        with Remote(client.servers.ask_store, ("", ""), is_node=True, space=space) as remote, Sender(remote) as sender:
+            for block in _blocks(files, f"{task}.{kind}"):
+                digests.append(sender.add(block))
+                size += len(block)
+            sender.flush()
+    except NotFound:
+        if not was_spooled and spooled_tasks(client, alloc_id):  # the logs have moved during the read
+            return send_log(client, space, alloc_id, task, kind)
+        raise
+    return Content(size=size, chunks=b"".join(digests))
+
+
+def _blocks(files: AllocFiles, name: str) -> Iterator[bytes]:
+    """Raises: NotFound unless the whole log was read."""
+    try:
+        size, allocated = _measure(files, name)
+        left = min(size, SPARSE_BYTES + COMPRESSION * allocated)
+        block = bytearray(CUT if left < size else b"")
+        for piece in follow_logs(files, name, offset=size - left, follow=False):
+            block += piece.data[:left]
+            left -= len(piece.data)
+            if len(block) > CHUNK_BYTES:
+                yield bytes(block[:CHUNK_BYTES])
+                del block[:CHUNK_BYTES]
+            if left <= 0:
+                break
+    except (OrchError, OSError) as error:
+        raise NotFound(f"the node cannot read the log {name}: {error}") from None
+    if left > 0 or not size:
+        raise NotFound(f"the node has removed the log {name}")
+    yield bytes(block)
+
+
+def _measure(files: AllocFiles, name: str) -> tuple[int, int]:
+    """A log's size and its disk space. Hard links take their space once."""
+    size = 0
+    allocated: dict[int, int] = {}
+    for file in files.list(LOGS):
+        stream, _, number = file.name.rpartition(".")
+        if stream == name and number.isdecimal() and file.file_mode.startswith("-"):
+            with files.reading(f"{LOGS}/{file.name}") as descriptor:
+                status = os.fstat(descriptor)
+            size += status.st_size
+            allocated[status.st_ino] = 512 * getattr(status, "st_blocks", status.st_size // 512)
+    return size, sum(allocated.values())

@@ -17,6 +17,7 @@ from orch.api.server.permissions import OPERATOR_READ
 from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.client import objects
+from orch.options.server import OPTIONS
 
 
 @call("/v1/operator/hardening", methods=("GET",), needs=OPERATOR_READ, gives=list[objects.HardeningCheck])
@@ -39,7 +40,7 @@ def _ray_requires_token() -> bool | None:
 
 
 def _exposed_paths(settings: Mapping[str, Any]) -> Iterator[str]:
-    for name in ("data_dir", "keyring_file", "tls.key_file", "audit.path"):
+    for name in ("data_dir", *(option.name for option in OPTIONS.values() if option.is_private)):
         with suppress(OSError):
             if settings.get(name) and Path(settings[name]).stat().st_mode & 0o007:
                 yield str(settings[name])

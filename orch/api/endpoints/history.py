@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from orch.actors.history.archived import ArchivedJob
 from orch.actors.history.pieces import EVICTED, pieces_of
 from orch.actors.history.uploads import archive_failure
 from orch.actors.messages import LogsRequest
@@ -20,8 +21,8 @@ from orch.api.server.query import Query
 from orch.api.server.routes import call
 from orch.client.logs import ARCHIVE_UNREADABLE
 from orch.model.calls import OutcomePage
-from orch.model.errors import NotFound, OrchError, SystemFailure
-from orch.model.job_history import OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail
+from orch.model.errors import DataLost, NotFound, OrchError, SystemFailure
+from orch.model.job_history import CUT, OUTPUT_PREFIX, HistoryPiece, JobHistory, LogTail
 from orch.model.record import Record
 from orch.rundata.core.blobs import check_name
 from orch.runtime.fs.frames import FRAME_SIZE, Frame
@@ -30,7 +31,6 @@ from orch.state.prefixes import ID_LENGTH
 
 MAX_LISTED: Final = 1000
 MAX_LOSSES: Final = 20
-CUT: Final = b"[orch: earlier output was not kept]\n"
 NOT_UPLOADED: Final = b"[orch: earlier output is not in the archive yet]\n"
 PARTIAL: Final = b"\n[orch: the node was lost, and later output with it]\n"
 
@@ -113,14 +113,26 @@ async def collected_calls(server: Server, query: Query) -> OutcomePage | None:
 async def collected_blobs(server: Server, query: Query) -> list[str] | None:
     """The blobs of the outputs of the request's job; None unless that job is collected."""
     row = collected_job(server.state(), query.namespace, query.text("job"))
-    return None if row is None else await pieces_of(server).output_names(row)
+    if row is None:
+        return None
+    await _recall(server, row)
+    return [name for name in await server.run_data.names(row.key) if name.startswith(OUTPUT_PREFIX)]
 
 
 async def collected_blob(server: Server, query: Query) -> bytes | None:
     """The request's blob, if it belongs to the outputs of a collected job."""
     check_name(name := query.path["name"])
     row = collected_job(server.state(), query.namespace, query.text("job")) if name.startswith(OUTPUT_PREFIX) else None
-    return None if row is None else await pieces_of(server).output(row, name)
+    if row is None:
+        return None
+    await _recall(server, row)
+    return await server.run_data.read(row.key, name)
+
+
+async def _recall(server: Server, row: JobHistory) -> None:
+    await server.run_data.catch_up()
+    if server.run_data.recall is not None:
+        await server.run_data.recall(row)
 
 
 async def stored_logs(
@@ -167,7 +179,9 @@ async def _send(
 
 async def _check_task(server: Server, row: JobHistory, alloc_id: str, task: str) -> None:
     """History stores nothing for an empty log, so only the record tells that from a wrong name. Raises: NotFound."""
-    past = await last_state(server, row)
+    past = None
+    with suppress(DataLost):
+        past = await last_state(server, row)
     alloc = None if past is None else past.snapshot().alloc(alloc_id)
     if alloc is not None and task not in alloc.task_states:
         raise NotFound(f'the allocation has no task "{task}"; its tasks: {", ".join(sorted(alloc.task_states))}')
@@ -183,9 +197,10 @@ async def _content(
         return max(size - offset, 0) if wanted["origin"] == "end" and offset else offset
 
     pieces = pieces_of(server)
-    path, archive = pieces.log_path(row, tail.alloc_id, tail.task, tail.kind), pieces.archive
+    archive = pieces.archive
     is_in_tail = wanted["origin"] == "end" and 0 < wanted["offset"] <= len(tail.data)
-    size, marker = None, NOT_UPLOADED if archive and piece.awaits_archive and not piece.is_partial else CUT
+    whole = None
+    marker = NOT_UPLOADED if archive and piece.awaits_archive and not piece.is_partial else CUT
     if tail.is_cut and not is_in_tail and marker == NOT_UPLOADED:
         async with AsyncExitStack() as stack:
             content, at = None, wanted["offset"] * (wanted["origin"] != "end")
@@ -201,12 +216,13 @@ async def _content(
                 return
     if tail.is_cut and not is_in_tail and archive is not None and piece.is_archived:
         try:
-            size = await archive.size(path)
-        except SystemFailure:
+            whole = await ArchivedJob(server, archive, row).open_log(tail)
+        except (DataLost, SystemFailure):
             marker = ARCHIVE_UNREADABLE
-    if size is not None and archive is not None:
+    if whole is not None:
+        size, read = whole
         if (at := start_in(size)) < size:
-            async for part in archive.read(path, at):
+            async for part in read(at):
                 yield at, part
                 at += len(part)
         return

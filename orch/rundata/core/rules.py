@@ -21,6 +21,8 @@ UPLOAD_SECONDS: Final = 3600
 """How long an upload waits for its job, and on a full disk for its commit."""
 UNLISTED_SECONDS: Final = 120
 """How long a piece of history stays without an entry in the index, which is written after the piece."""
+RECALLED_SECONDS: Final = 3600
+"""How long a generation stays that was copied back from the archive."""
 MAX_DELETIONS: Final = 5000
 """Rows of each kind in one command."""
 
@@ -109,7 +111,7 @@ def expiry(chunk: Chunk, delay: int, *, is_full: bool) -> int:
 def plan_sweep(
     records: Iterable[DataRecord],
     chunks: Iterable[Chunk],
-    histories: Iterable[JobHistory],
+    histories: Collection[JobHistory],
     overflowing: Collection[JobKey],
     *,
     clock: int,
@@ -118,11 +120,14 @@ def plan_sweep(
 ) -> DataSweep | None:
     """What has expired at this clock. None if nothing waits for its deletion, so that the clock need not advance."""
     listed = {piece.name for row in histories for piece in row.pieces if piece.size}
+    evicted = {row.key for row in histories if not row.output_bytes}
     waiting = []
     for record in records:
         if record.job_id == DIRECTORY:
             if record.name not in listed:
                 waiting.append((record.key, record.clock + UNLISTED_SECONDS))
+        elif record.is_history and record.owner in evicted:
+            waiting.append((record.key, record.clock + RECALLED_SECONDS))
         elif not record.job_index and (record.namespace, record.job_id) not in overflowing:
             waiting.append((record.key, record.clock + UPLOAD_SECONDS))
     unused = [chunk for chunk in chunks if not chunk.references]

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, DataLost, NotFound, Unavailable
+from orch.model.job_history import OUTPUTS_EVICTED, JobHistory
 from orch.model.run_data import ARCHIVE_PREFIXES
 from orch.model.stored import INPUT_NAME, DataRecord, JobKey, Owner, is_restorable
 from orch.options.server import RUN_DATA_PORT
@@ -52,6 +53,9 @@ class RunDataStore:
         self.restores = Restores(host, self.copies, self._commits)
         self._cuts = Coordinator()
         self._migration = Migration(host, workers, self.contents, settings.get("data_dir", ""))
+        self.spawn = workers.spawn
+        self.recall: Callable[[JobHistory], Awaitable[None]] | None = None
+        """Set by job history: copies a collected job's evicted generations back, or says that they are gone."""
         self._handlers: dict[str, tuple[Method[Any, Any], Callable[[Any], Awaitable[Any]]]] = {}
         self._on(protocol.DESCRIBE, self._describe)
         self._on(protocol.RESERVE, self._commits.reserve)
@@ -140,6 +144,8 @@ class RunDataStore:
             if request.successor:
                 raise NotFound(f"job {request.job[1]!r} was garbage-collected")
             owner = row.key
+            if self.recall is not None:
+                await self.recall(row)
         names = [record.name for record in self._host.state().data_records(owner)]
         await self.archives.convert(owner, names, partial(self.read, owner))
         state = self._host.state()
@@ -163,6 +169,8 @@ class RunDataStore:
             raise Conflict(f"job {job[1]!r} is registered already, so its starting point is fixed")
         if stored.generations(self._host.state(), (*job, 0), "resume"):
             return
+        if (row := collected_job(self._host.state(), job[0], source)) is not None and row.is_checkpoint_evicted:
+            raise NotFound(f"the checkpoint of job {source!r} was {OUTPUTS_EVICTED}")
         if len(set(map(stored.slot_of, data.generations))) > 1:
             raise BadRequest(f"job {source!r} has a checkpoint for each of several tasks, so no run can resume from it")
         if not (generation := next(filter(is_restorable, data.generations), data.resume)):

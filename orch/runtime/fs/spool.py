@@ -1,7 +1,7 @@
 """The part of job history that a node keeps until the servers or the archive have it.
 
     <data>/spool/<allocation ID>/alloc/logs/    the logs of a batch allocation whose directory was removed
-    <data>/spool/job-<digest>/blobs/            blobs of one job that wait for the archive
+    <data>/spool/job-<digest>/blobs/            blobs of one job that release 0.3.0 moved here for the archive
 
 Each entry has a file `entry` that describes it. The file is renamed to `dropped` when a full disk costs the content.
 """
@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import hashlib
 import logging
-import shutil
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -23,10 +22,9 @@ from msgspec.structs import replace
 
 from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
-from orch.model.errors import DiskFull, NotFound, OrchError, StorageError
+from orch.model.errors import NotFound, OrchError
 from orch.model.job_history import HistoryKey, SpoolEntry
 from orch.model.values import SECOND
-from orch.platform import disk
 from orch.runtime.fs.confined import Confined
 from orch.runtime.fs.files import AllocFiles
 from orch.runtime.fs.follow import LOGS, Piece, check_log_request, follow_logs
@@ -139,23 +137,6 @@ class Spool:
         return follow_logs(files, name, offset=offset, origin="end" if origin == "end" else "start", follow=False)
 
     # --- blobs -------------------------------------------------------------------------------------------------------
-
-    def put_blob(self, key: HistoryKey, name: str, data: bytes) -> None:
-        """Store a blob of a job durably. Raises: DiskFull, StorageError."""
-        try:
-            with _LOCK:
-                space, known = shutil.disk_usage(self._root.parent), self._entry(_name_of(key))
-                is_full = 100 * (space.used + len(data)) > NEARLY_FULL * (space.used + space.free)
-                if is_full or (known is not None and known.is_dropped):
-                    raise DiskFull("the node's disk is nearly full")
-                directory = self._add(SpoolEntry(key=key, time=time.time_ns()), BLOBS)
-            with (directory / f"{name}.new").open("wb") as file:
-                file.write(data)
-                file.flush()
-                disk.sync(file.fileno())
-            (directory / f"{name}.new").replace(directory / BLOBS / name)
-        except OSError as error:
-            raise StorageError(f"the node cannot store blob {name}: {error}") from error
 
     def blob_names(self, key: HistoryKey) -> list[str]:
         """The job's blobs."""

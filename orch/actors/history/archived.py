@@ -1,0 +1,210 @@
+"""Generations and whole logs in the archive. Below a job's prefix:
+
+    chunks/DIGEST                the stored form of each chunk
+    generations                  the records of the newest generations
+    logs/ALLOC/TASK.KIND.blob    the chunks of a whole log
+
+Release 0.3.0 wrote tar archives in `outputs/`, and plain logs without `.blob`. Both are still read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from functools import partial
+from typing import Final, TypeVar, final
+
+from orch.actors.history.pieces import pieces_of
+from orch.actors.server import Server
+from orch.model.codec import pack, unpack
+from orch.model.errors import DataLost, NotFound, Unavailable
+from orch.model.job_history import DIRECTORY, OUTPUTS_EVICTED, HistoryKey, JobHistory, LogTail
+from orch.model.record import Record
+from orch.model.stored import DIGEST_BYTES, Content, DataRecord, split_digests
+from orch.rundata.core import chunks, protocol
+from orch.rundata.server.archives import WAIT_SECONDS
+from orch.state import stored
+from orch.state.job_history import has_generations
+from orch.storage.archive import Archive
+
+T = TypeVar("T")
+
+TRANSFERS: Final = 2
+"""Chunks in flight for one job."""
+SEND_SECONDS: Final = 120.0
+"""A node that needs longer for a log is asked again, and then sends only the rest."""
+
+
+class _Generations(Record):
+    records: tuple[DataRecord, ...]
+    sizes: tuple[tuple[bytes, int], ...]
+
+
+@final
+class ArchivedJob:
+    """One job's objects. Chunks are read, verified and written on threads. Methods raise OrchError."""
+
+    def __init__(self, server: Server, archive: Archive, row: JobHistory) -> None:
+        self._server = server
+        self._store = server.run_data
+        self._pieces = pieces_of(server)
+        self._archive = archive
+        self._row = row
+        self._prefix = self._pieces.prefix(row)
+        self._space = stored.space_of(server.state(), row.namespace)
+
+    async def put_generations(self) -> bool:
+        """Returns whether the servers had any generation."""
+        key = self._row.key
+        names = [record.name for record in self._server.state().data_records(key)]
+        await self._store.archives.convert(key, names, partial(self._store.read, key))
+        await _recall_from_node(self._server, self._row)
+        state = self._server.state()
+        records = tuple(record for generation in stored.newest_generations(state, key) for record in generation)
+        rows = stored.chunks(state)
+        sizes = {digest: rows[self._space, digest].size for record in records for digest in record.digests}
+        if records:
+            await self._put_chunks(sizes)
+            listing = _Generations(records=records, sizes=tuple(sizes.items()))
+            await self._put_listing(f"{self._prefix}/generations", listing)
+        return bool(records)
+
+    async def recall(self) -> None:
+        """Copy the generations back into the store."""
+        key = self._row.key
+        listing = await self._listing(f"{self._prefix}/generations", _Generations)
+        if listing is None:
+            directory = f"{self._prefix}/outputs"
+            names = await self._archive.names(directory)
+            await self._store.archives.convert(key, names, lambda name: self._archive.get(f"{directory}/{name}"))
+            return
+
+        async def copy(digest: bytes) -> None:
+            data, _ = await self._chunk(digest)
+            await self._store.copies.put((self._space, digest), data)
+
+        for start in range(0, len(listing.sizes), protocol.MAX_BATCH):
+            batch = listing.sizes[start : start + protocol.MAX_BATCH]
+            request = protocol.Reserve(scope=protocol.Scope(space=self._space), chunks=batch)
+            await _for_each(copy, (await self._store.ask(protocol.RESERVE, request)).missing)
+        commit = protocol.Commit(job=key[:2], records=listing.records, is_import=True, job_index=key[2])
+        await self._store.ask(protocol.COMMIT, commit)
+
+    async def put_log(self, node_id: str, tail: LogTail) -> bool:
+        """Have the node send a whole log to the store, and copy the log from there. False if the node lacks the log."""
+        wanted = {"space": self._space, "alloc_id": tail.alloc_id, "task": tail.task, "kind": tail.kind}
+        content = await self._pieces.ask_node(node_id, "host.send_log", Content, wanted, SEND_SECONDS)
+        if content is None:
+            return False
+        record = DataRecord(name=f"log-{self._server.ids()}", content=content)  # not in the index, so soon deleted
+        await self._store.ask(protocol.COMMIT, protocol.Commit(job=(self._row.namespace, DIRECTORY), records=(record,)))
+        await self._put_chunks(record.digests)
+        await self._put_listing(f"{self._pieces.log_path(self._row, tail)}.blob", content)
+        return True
+
+    async def open_log(self, tail: LogTail) -> tuple[int, Callable[[int], AsyncIterator[bytes]]] | None:
+        """The size of a whole log, and a function that reads from an offset; None if the archive lacks the log."""
+        path = self._pieces.log_path(self._row, tail)
+        if (content := await self._listing(f"{path}.blob", Content)) is not None:
+            return content.size, partial(self._read, content)
+        size = await self._archive.size(path)
+        return None if size is None else (size, partial(self._archive.read, path))
+
+    async def _read(self, content: Content, start: int) -> AsyncIterator[bytes]:
+        first, offset = divmod(start, chunks.CHUNK_BYTES)
+        for digest in split_digests(content.chunks)[first:]:
+            _, block = await self._chunk(digest)
+            yield block[offset:]
+            offset = 0
+
+    async def _put_chunks(self, digests: Iterable[bytes]) -> None:
+        async def copy(digest: bytes) -> None:
+            data = await self._store.copies.get((self._space, digest))
+            await self._archive.put(f"{self._prefix}/chunks/{digest.hex()}", data)
+
+        known = set(await self._archive.names(f"{self._prefix}/chunks"))
+        await _for_each(copy, [digest for digest in digests if digest.hex() not in known])
+
+    async def _chunk(self, digest: bytes) -> tuple[bytes, bytes]:
+        """A chunk's stored form and its content."""
+        path = f"{self._prefix}/chunks/{digest.hex()}"
+        data = await self._archive.get(path) or b""
+        if (content := await asyncio.to_thread(chunks.decode, digest, data)) is None:
+            raise _lost(path)
+        return data, content
+
+    async def _put_listing(self, path: str, listing: Record) -> None:
+        data = pack(listing)
+        await self._archive.put(path, chunks.digest_of(data) + data)
+
+    async def _listing(self, path: str, kind: type[T]) -> T | None:
+        if (data := await self._archive.get(path)) is None:
+            return None
+        if chunks.digest_of(data[DIGEST_BYTES:]) != data[:DIGEST_BYTES]:
+            raise _lost(path)
+        return unpack(data[DIGEST_BYTES:], kind)
+
+
+@final
+class Recalls:
+    """Brings evicted generations back for a download or a resume. One for each server."""
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+        self._running: dict[HistoryKey, asyncio.Task[None]] = {}
+
+    async def recall(self, row: JobHistory) -> None:
+        """Raises: NotFound if no copy is left, Unavailable while the copying continues, OrchError."""
+        if self._server.state().data_records(row.key):
+            return
+        if row.key not in self._running:
+            self._running[row.key] = self._server.run_data.spawn(self._recall(row))
+        task = self._running[row.key]
+        await asyncio.wait([task], timeout=WAIT_SECONDS)
+        if not task.done():
+            raise Unavailable(f"the data of job {row.job_id!r} is being copied from the archive: try again later")
+        task.result()
+
+    async def _recall(self, row: JobHistory) -> None:
+        pieces = pieces_of(self._server)
+        is_archived = pieces.archive is not None and row.record is not None and row.record.is_archived
+        try:
+            await _recall_from_node(self._server, row)
+            if pieces.archive is not None and is_archived:
+                await ArchivedJob(self._server, pieces.archive, row).recall()
+            await self._server.run_data.catch_up()
+            if row.output_bytes or self._server.state().data_records(row.key) or (is_archived and not row.loss):
+                return
+            if (record := await pieces.record(row)) is not None and has_generations(record.versions[0]):
+                raise NotFound(f"the outputs were {OUTPUTS_EVICTED}")
+        finally:
+            del self._running[row.key]
+
+
+async def _recall_from_node(server: Server, row: JobHistory) -> None:
+    """Release 0.3.0 moved outputs that waited for the archive to a node's spool."""
+    if not row.outputs_await_archive or server.state().data_records(row.key):
+        return
+    pieces = pieces_of(server)
+
+    async def read(name: str) -> bytes | None:
+        return await pieces.ask_node(row.outputs_kept_on, "host.blob", bytes, {"key": row.key, "name": name})
+
+    names = await pieces.ask_node(row.outputs_kept_on, "host.blob_names", list[str], {"key": row.key})
+    await server.run_data.archives.convert(row.key, names or (), read)
+
+
+async def _for_each(copy: Callable[[bytes], Awaitable[None]], digests: Iterable[bytes]) -> None:
+    queue = iter(digests)
+
+    async def work() -> None:
+        for digest in queue:
+            await copy(digest)
+
+    for result in await asyncio.gather(*(work() for _ in range(TRANSFERS)), return_exceptions=True):
+        if result is not None:
+            raise result
+
+
+def _lost(path: str) -> DataLost:
+    return DataLost(f"stored run data is lost: {path} is missing or damaged in the archive")

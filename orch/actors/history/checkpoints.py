@@ -1,0 +1,56 @@
+"""A generation holds a checkpoint and outputs. History can evict the checkpoint alone, so small outputs stay."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec.structs import replace
+
+from orch.actors.server import Server
+from orch.model.job_history import HistoryKey
+from orch.model.stored import DataRecord, DataSweep, Generation, Part, split_digests
+from orch.rundata.core import protocol
+from orch.rundata.core.manifest import Manifest, chunks_of
+from orch.rundata.server.contents import BlockingChunks
+from orch.rundata.transfer import Sender, read_generation
+from orch.state import stored
+
+
+async def checkpoint_bytes(server: Server, key: HistoryKey) -> int:
+    """The size of the chunks of the job's newest generations that the outputs do not need. Raises: OrchError."""
+    generations = stored.newest_generations(server.state(), key)
+    space = stored.space_of(server.state(), key[0])
+    store = server.run_data.contents.blocking(space)
+
+    def unneeded() -> set[bytes]:
+        digests = {digest for ranks in generations for record in ranks for digest in split_digests(record.needs)}
+        return digests.difference(*(chunks_of(_outputs(store, generation).entries) for generation in generations))
+
+    digests = await asyncio.to_thread(unneeded)
+    rows = stored.chunks(server.state())
+    return sum(rows[space, digest].size for digest in digests if (space, digest) in rows)
+
+
+async def drop_checkpoints(server: Server, key: HistoryKey) -> None:
+    """Replace a collected job's generations with generations that have only the outputs. Raises: OrchError."""
+    state = server.state()
+    generations = stored.newest_generations(state, key)
+    replaced = tuple(record.key for record in state.data_records(key) if record.kind == "generation")
+    store = server.run_data.contents.blocking(stored.space_of(state, key[0]))
+
+    def send(generation: Generation) -> DataRecord:
+        earlier = generation[0].part or Part()
+        part = replace(earlier, number=earlier.number + 1, ranks=1)
+        with Sender(store) as sender:
+            record = sender.finish(_outputs(store, generation), "generation", part.name, part)
+        return replace(record, time=generation[0].time + 1000)  # the tar view's name has the time in microseconds
+
+    if records := await asyncio.to_thread(lambda: tuple(map(send, generations))):
+        commit = protocol.Commit(job=key[:2], records=records, is_import=True, job_index=key[2])
+        await server.run_data.ask(protocol.COMMIT, commit)
+        await server.replica.propose(DataSweep(decided_index=server.state().index, records=replaced))
+
+
+def _outputs(store: BlockingChunks, generation: Generation) -> Manifest:
+    manifest = read_generation(store, generation)
+    return replace(manifest, entries=tuple(manifest.below(manifest.outputs)), checkpoint=b"")
