@@ -13,7 +13,7 @@ from orch.reconcile.admission import Admission
 from orch.reconcile.alloc_status import ClassifiedAllocs
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Changes, Placement
-from orch.reconcile.facts import doubles_last, in_order, is_substituted
+from orch.reconcile.facts import doubles_last, in_order, is_older, is_substituted
 from orch.reconcile.group import GroupView
 from orch.reconcile.names import NameIndex
 from orch.reconcile.rollout import is_held
@@ -117,6 +117,11 @@ def migrate(migrating: AllocSet, view: GroupView, admission: Admission, *, into:
         alloc
         for alloc in ordered
         if not view.is_of_batch_job(alloc)
-        or not (alloc.desired_transition.reschedule or alloc.desired_transition.migrate_disable_placement)
+        or not (alloc.desired_transition.reschedule or ends_with_drain(alloc, admission))
     ]
     into.migrate(ordered, [replacement_of(alloc, admission) for alloc in replaced], because=descriptions.MIGRATING)
+
+
+def ends_with_drain(alloc: Allocation, admission: Admission) -> bool:
+    """Whether a drain ends the slot's batch work. The slot of an outdated allocation has yet to run the new version."""
+    return bool(alloc.desired_transition.migrate_disable_placement) and not is_older(alloc, admission.job)

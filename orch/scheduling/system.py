@@ -135,7 +135,7 @@ class _Run:
         self.known = versions_by_key((*bundle.versions, job))
         self.kept = result.ignores
         self.progress = {
-            name: GroupProgress(has_stable=admission.stable is not None)
+            name: GroupProgress(has_stable=bool(admission.stable and admission.holders))
             for name, admission in result.admissions.items()
         }
         counts = {name: Counter(asdict(update)) for name, update in result.desired_updates.items()}

@@ -32,7 +32,7 @@ class GroupProgress:
     """What one attempt found out about a group's rollout."""
 
     has_stable: bool = False
-    """The version must be healthy somewhere before it takes the place of the stable version."""
+    """The group has run, so the version must be healthy somewhere before it takes the stable version's place."""
     unfinished: int = 0
     """The slots that the attempt changes, or that still wait for their update."""
     desired_canaries: int = 0

@@ -115,6 +115,9 @@ def _check_successor(alloc: Allocation, job: Job, state: Snapshot, *, is_concurr
         return
     if any(other.desired_status == RUN for other in _others_in_slot(alloc, job, state)):
         return
+    old = state.job_of(alloc)
+    if job.type == SYSTEM and old and (old.constraints, old.datacenters) != (job.constraints, job.datacenters):
+        return  # the version may have removed the slot
     count = group.count
     if is_concurrent:  # the plan may be that of an earlier version
         for version in state.job_versions(job.namespace, job.id):

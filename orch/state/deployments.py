@@ -173,7 +173,8 @@ def _deadline(group: GroupDeployment, alloc: Allocation, placed: int, healthy: i
     """The group's progress deadline, counted from its first placement and then from each healthy allocation."""
     if group.progress_deadline == 0:
         return group.require_progress_by
-    if placed and group.require_progress_by == 0:
+    is_late_start = not group.placed_allocs and group.require_progress_by <= alloc.modify_time  # it waited for nodes
+    if placed and (group.require_progress_by == 0 or is_late_start):
         return alloc.modify_time + group.progress_deadline
     if healthy and alloc.deployment_status is not None:
         return max(group.require_progress_by, alloc.deployment_status.timestamp + group.progress_deadline)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from orch.model import deployment as deployments
 from orch.model import evaluation as words
 from orch.model.alloc import COMPLETE, FAILED, NETWORK_FAILURE, UNKNOWN, Allocation, AllocDeploymentStatus
 from orch.model.command import AllocClientUpdate
@@ -122,6 +123,8 @@ def _evaluation(
         if stored.client_status in (COMPLETE, FAILED):  # a repeated report; an evaluation would revive a dead job
             return
         trigger = words.ALLOC_FAILURE if update.client_status == FAILED else words.QUEUED_ALLOCS
+    elif update.client_status == FAILED and job.type == SYSTEM and _is_of_failed_rollout(snapshot, stored, job):
+        trigger = words.NODE_UPDATE
     elif update.client_status == FAILED and not stored.followup_eval_id:
         group = (snapshot.job_of(stored) or job).group(stored.task_group)
         if group is not None and has_attempt_left(
@@ -136,6 +139,14 @@ def _evaluation(
         trigger = words.NODE_UPDATE
     if trigger:
         yield _make(stored, job, trigger, now, ids)
+
+
+def _is_of_failed_rollout(snapshot: Snapshot, stored: Allocation, job: Job) -> bool:
+    """Whether the stable version is due in the allocation's slot. The successor has no deployment, so cannot loop."""
+    deployment = snapshot.deployment(stored.deployment_id)
+    if deployment is None or stored.is_terminal or job.stop:
+        return False
+    return deployment.status == deployments.FAILED
 
 
 def _leaves_slot_empty(snapshot: Snapshot, stored: Allocation, job: Job) -> bool:

@@ -43,6 +43,8 @@ from orch.sim.cluster.options import ClusterOptions
 from orch.sim.loop import Process, VirtualLoop
 from orch.sim.story import Story
 
+EAGER_COLLECTION: Final = {"job_gc_interval": "15s", "eval_gc_threshold": "10s", "deployment_gc_threshold": "10s"}
+"""Server options under which records are collected in the middle of rollouts."""
 BEGIN: Final = 1_800_000_000 * SECOND
 """Wall-clock time at which every run begins."""
 
@@ -220,6 +222,7 @@ class Cluster:
             id=number,
             voters=tuple(range(1, self.options.servers + 1)),
             data_dir=str(Path(self._directory.name) / name),
+            options=EAGER_COLLECTION if self.options.seed % 2 else {},
         )
         clock = VirtualClock(self.loop, self._skew())
         rng = Random(self._rng.random())

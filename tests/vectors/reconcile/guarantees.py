@@ -125,7 +125,10 @@ def client_stop_is_awaited_once(patch: pytest.MonkeyPatch) -> None:
 
 
 def second_evaluation_continues(patch: pytest.MonkeyPatch) -> None:
-    """Guarantee 6: the next evaluation stops more of the surplus, or completes a deployment early."""
+    """Guarantee 6: the next evaluation stops more of the surplus, fills a drained slot, or completes a deployment."""
+    patch.setattr(
+        repair, "ends_with_drain", lambda alloc, admission: alloc.desired_transition.migrate_disable_placement
+    )
     patch.setattr(surplus, "first_stopped", lambda candidates, number: AllocSet(candidates[:number]))
     patch.setattr(cluster, "awaits_health", lambda admission, kept: False)
 
