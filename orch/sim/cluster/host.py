@@ -297,6 +297,10 @@ class Host:
     def watch_host(self, changed: Callable[[], None]) -> None:
         """The fingerprint never changes."""
 
+    def poll_wait_ms(self, wanted_ms: int) -> int:
+        """No simulated job has `stop_on_client_after`, so no poll is shortened."""
+        return wanted_ms
+
     def heard_from_servers(self) -> None:
         """No fake job uses `stop_on_client_after`."""
 
