@@ -48,6 +48,7 @@ class Remote:
         job: JobKey,
         *,
         is_node: bool = False,
+        only_adds: bool = False,
         addresses: Sequence[Address] = (),
         retry: Retry = _once,
         space: str = "",
@@ -56,6 +57,7 @@ class Remote:
         self._job = job
         self._scope = Scope(namespace=job[0], space=space)
         self._is_node = is_node
+        self._replaces = is_node and not only_adds
         self._retry = retry
         wanted = protocol.AskAccess(scope=self._scope, is_node=is_node)
         self._link = Link(lambda: control(protocol.ACCESS, wanted), addresses)
@@ -84,7 +86,7 @@ class Remote:
     def reserve(self, chunks: Sequence[tuple[bytes, int]], sent_bytes: int) -> Collection[bytes]:
         """See `Sink`."""
         request = protocol.Reserve(
-            scope=self._scope, chunks=tuple(chunks), sent_bytes=sent_bytes, replaces=self._is_node
+            scope=self._scope, chunks=tuple(chunks), sent_bytes=sent_bytes, replaces=self._replaces
         )
         reserved = self.call(protocol.RESERVE, request)
         self._objects.update(reserved.objects)

@@ -32,6 +32,7 @@ from orch.runtime.task_hooks.directory import DirectoryHook
 from orch.runtime.task_hooks.dispatch import DispatchHook
 from orch.runtime.task_hooks.identity import IdentityHook
 from orch.runtime.task_hooks.own_services import OwnServicesHook
+from orch.runtime.task_hooks.results import ResultsHook
 from orch.runtime.task_hooks.run_data import RunDataHook
 from orch.runtime.task_hooks.secrets import SecretsHook
 from orch.runtime.task_hooks.templates import TemplatesHook
@@ -42,6 +43,7 @@ from orch.spec.env_ports import ports_of
 TASK_HOOKS: Final[tuple[type[TaskHook], ...]] = (
     DirectoryHook,
     ApiSocketHook,
+    ResultsHook,
     CsiPluginHook,
     DeviceHook,
     DispatchHook,

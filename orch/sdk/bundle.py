@@ -14,7 +14,7 @@ import linecache
 import logging
 import random
 import types
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -23,23 +23,23 @@ import cloudpickle
 
 from orch.model.errors import BadRequest
 from orch.sdk import modules, upload
+from orch.sdk.arguments import Arguments, Call
 from orch.sdk.module_state import ModuleState, TaskEnvironment
 from orch.sdk.task import pickling, program
 from orch.sdk.task.calls import STANDIN
-from orch.sdk.task.runner import MAX_BYTES, PACKAGE
+from orch.sdk.task.entry import PACKAGE
 from orch.sdk.task.standin import by_name, is_named
 
 log: Final = logging.getLogger("orch.sdk")
 
-Call = tuple[tuple[Any, ...], Mapping[str, object]]
 GENERATORS: Final = (("numpy.random", "Generator"), ("numpy.random", "RandomState"), ("torch", "Generator"))
 STANDIN_SOURCE: Final = f"import sys, {PACKAGE}.standin\nsys.modules[__name__] = {PACKAGE}.standin\n"
 
 
 class Bundle(NamedTuple):
-    """Archive entries, and the directories among them that calls import from."""
+    """Files of a run's input, and the directories among them that calls import from."""
 
-    entries: dict[str, bytes]
+    entries: upload.Files
     paths: list[str]
 
 
@@ -137,31 +137,20 @@ def _dump(pickler: _Pickler, value: object, what: str) -> None:
         raise BadRequest(f"{what} cannot be pickled: {error}. Create such objects inside the function") from error
 
 
-def _pickled(value: object, what: str, uses: _Uses) -> bytes:
-    buffer = io.BytesIO()
-    _dump(_Pickler(buffer, uses, defines=False), value, what)
-    return buffer.getvalue()
-
-
-def _pickled_calls(calls: Sequence[Call], uses: _Uses) -> Iterator[bytes]:
-    size = 0
+def _pickled_calls(calls: Sequence[Call], uses: _Uses) -> dict[str, bytes]:
+    arguments = Arguments(calls, lambda file: _Pickler(file, uses, defines=False))
     for number, call in enumerate(calls):
         try:
-            data = _pickled(call, f"the arguments of call {number}", uses)
-        except BadRequest:
+            arguments.add(call)
+        except Exception as error:  # any class may raise anything while it is pickled
             for name, value in (*enumerate(call[0], 1), *call[1].items()):
-                _pickled(value, f"argument {name} of call {number} ({type(value).__name__})", uses)
-            raise
-        _check_size(size := size + len(data))
-        yield data
+                pickler = _Pickler(io.BytesIO(), uses, defines=False)
+                _dump(pickler, value, f"argument {name} of call {number} ({type(value).__name__})")
+            raise BadRequest(f"the arguments of call {number} cannot be pickled: {error}") from error
+    return arguments.files()
 
 
-def _check_size(size: int) -> None:
-    if size > MAX_BYTES:
-        raise BadRequest(f"the function and its arguments exceed {MAX_BYTES >> 20} MiB; pass a path or URL instead")
-
-
-def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnvironment, free_bytes: int) -> bytes:
+def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnvironment) -> bytes:
     """The arguments of the task's `Restorer`. Also notes the generators that own modules create at import."""
 
     def pickled(value: object, limit: int) -> bytes:
@@ -177,7 +166,7 @@ def _module_state(own: modules.OwnModules, uses: _Uses, environment: TaskEnviron
     for name, module in loaded.items():
         uses.generators.update(f"{name}.{key}" for key, value in vars(module).copy().items() if type(value) in kinds)
     state = ModuleState(loaded, environment, pickled)
-    return pickling.dumps((state.variables(uses.names, free_bytes), state.inputs()))
+    return pickling.dumps((state.variables(uses.names), state.inputs()))
 
 
 def _main_names(base: Path) -> tuple[dict[str, object], str]:
@@ -197,20 +186,18 @@ def pickle_calls(
 ) -> Bundle:
     """The input of a function run, apart from the files of `working_dir`. Raises: BadRequest."""
     uses, own, buffer, base = _Uses(), modules.OwnModules(), io.BytesIO(), (working_dir or Path.cwd()).resolve()
-    arguments = list(_pickled_calls(calls, uses))
+    arguments = _pickled_calls(calls, uses)
     pickler, what = _Pickler(buffer, uses, defines=True), "the function, or a global variable that it uses,"
     _dump(pickler, (function, setup, dict(uses.definitions)), what)
     try:
         own.add(uses.modules)
-        free_bytes = MAX_BYTES - buffer.tell() - sum(map(len, arguments))
-        state = _module_state(own, uses, environment or TaskEnvironment(), free_bytes)
+        state = _module_state(own, uses, environment or TaskEnvironment())
         names, script = _main_names(base)
         _dump(pickler, ({**names, **uses.definitions}, script), what)
         own.add(uses.modules)
-        entries, paths = own.entries(base, frozenset(upload.files_of(base) if working_dir else ()))
+        entries, paths = own.entries(base)
     except OSError as error:
         raise BadRequest(f"cannot upload the function's modules: {error}; list the file in .gitignore") from error
-    _check_size(buffer.tell() + sum(map(len, arguments)))
     if uses.generators and len(calls) > 1:
         log.warning(
             "the function uses a random generator (%s) that was created outside it, so its calls draw the same "
@@ -222,8 +209,7 @@ def pickle_calls(
         "function": buffer.getvalue(),
         "variables": state,
         "sources": json.dumps(sources).encode(),
-        "arguments": b"".join(arguments),
-        "offsets": b"".join(map(program.OFFSET.pack, itertools.accumulate(map(len, arguments), initial=0))),
+        **arguments,
     }
     entries |= {f"lib/{program.DIRECTORY}/{name}": content for name, content in data.items()}
     entries |= upload.library(Path(cloudpickle.__file__).parent, "cloudpickle")  # an image may have none

@@ -20,6 +20,7 @@ from orch.model.calls import MAX_CALLS
 from orch.model.errors import BadRequest
 from orch.model.values import SECOND
 from orch.sdk import bundle, cluster
+from orch.sdk.arguments import Call
 from orch.sdk.handle import JobHandle
 from orch.sdk.module_state import TaskEnvironment
 from orch.sdk.run_inputs import secret_values
@@ -93,14 +94,14 @@ class Function(LocalFunction, Generic[P, R]):
         check_max_parallel(max_parallel)
         if self._settings.get("nodes") is not None or self._settings.get("ray"):
             raise BadRequest("a function with nodes or ray makes one call for each run: use submit() for each item")
-        calls: list[bundle.Call] = []
+        calls: list[Call] = []
         for args in zip(*iterables, strict=True):
             if len(calls) == MAX_CALLS:
                 raise BadRequest(f"map takes at most {MAX_CALLS} items; let each call handle a batch")
             calls.append((args, {}))
         return self._start("map()", calls, min(max_parallel, len(calls)))
 
-    def _start(self, method: str, calls: Sequence[bundle.Call], workers: int) -> JobHandle:
+    def _start(self, method: str, calls: Sequence[Call], workers: int) -> JobHandle:
         if IN_CALL in os.environ and self._settings.get("cluster") is None and not cluster.is_named():
             raise BadRequest(nested_run_error(method))
         own, run = _options_of(self._settings)
@@ -138,6 +139,8 @@ def function(target: Callable[..., Any] | None = None, /, **settings: Any) -> An
     requirements: requirements files. project: a directory with a pyproject.toml, and maybe a uv.lock.
     secrets: names of environment variables, or a mapping. volumes: such as `["data:/data:ro"]`.
     outputs: paths that `download()` fetches. checkpoint: a directory that the next attempt finds.
+    resume: an earlier run, or its ID, whose checkpoint this run starts from.
+    include, exclude: paths or globs to add to the upload, and to omit.
     nodes: make one call on this many nodes at once. ray: give the call a Ray cluster on those nodes.
     retries: further attempts after an exception or a crash. working_dir: a directory to upload.
     requirements, project, secrets, volumes, outputs, checkpoint, nodes, ray: as the flags of `orch run`.

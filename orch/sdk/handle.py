@@ -21,9 +21,9 @@ from orch.client.request import Request
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY, ROUND_KEY
 from orch.model.errors import BadRequest, NoLeader, NotFound, OrchError, SystemFailure, Timeout, Unavailable
-from orch.sdk import outputs, regions, results, threads
+from orch.sdk import regions, results, threads
 from orch.sdk.logs import Source, follow_logs, read_chunks, read_lines, stderr_tail
-from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of
+from orch.sdk.progress import GOALS, Progress, failing_task, last_error, status_of, why_unplaced
 from orch.sdk.sweeps import CallCounts, Sweep
 
 log: Final = logging.getLogger("orch.sdk")
@@ -36,7 +36,8 @@ POLL_SECONDS: Final = 1.0
 QUIET_SECONDS: Final = 5.0
 """How long a job may wait for capacity before `wait` logs the reason."""
 RUN_KEY: Final = "orch_run"
-RUNNER: Final = "orch_runner.py"
+ZIP_RUNNER: Final = "local/orch_runner.py"
+"""The template by which a run of release 0.2.0 or 0.3.0 fetches its upload."""
 
 
 def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
@@ -65,8 +66,10 @@ def register(client: Client, job: Mapping[str, Any]) -> tuple[JobHandle, bool]:
 
 def _has_upload(job: objects.Job) -> bool:
     """Whether the job is a run, whose code is stored on the servers."""
+    from orch.model.run_data import INPUT_KEY  # imports the whole job model
+
     templates = (one for group in job["TaskGroups"] for task in group["Tasks"] for one in task.get("Templates") or ())
-    return any(one["DestPath"] == f"local/{RUNNER}" for one in templates)
+    return INPUT_KEY in (job["Meta"] or {}) or any(one["DestPath"] == ZIP_RUNNER for one in templates)
 
 
 def _work_of(job: objects.Job) -> object:
@@ -304,7 +307,7 @@ class JobHandle:
                 return f"{text}; the namespace's quota is exhausted: {', '.join(sorted(limits))}"
             with suppress(OrchError):
                 report = api.get_evaluation_explain(unplaced["ID"], namespace=self.namespace or None).send(self.client)
-                text += "".join(_why_unplaced(group) for group in report["Groups"] or () if group["Missing"])
+                text += "".join(why_unplaced(group) for group in report["Groups"] or () if group["Missing"])
         return text + self._evidence(progress, text)
 
     def _evidence(self, progress: Progress, said: str) -> str:
@@ -345,19 +348,30 @@ class JobHandle:
 
         return forward_job(self, str(label), local_port, timeout, lambda text: log.warning("port %s: %s", label, text))
 
-    def download(self, directory: str | Path = ".", *, wait: bool = True, timeout: float | None = None) -> list[Path]:
-        """Write the job's outputs below a directory, replacing files of the same names. Returns the files.
+    def download(
+        self, directory: str | Path = ".", *, wait: bool = True, timeout: float | None = None, checkpoint: bool = False
+    ) -> list[Path]:
+        """Write the job's outputs, or else its `checkpoint`, below a directory. Returns the files.
 
+        A local file that the run never saw is moved to `.orch-kept` before it is replaced.
         Waits until the job has ended, with or without success; without `wait`, takes what was stored last.
-        Raises: NotFound if the job has stored no outputs; Timeout.
+        Raises: NotFound if the job has stored no such files; Timeout.
         """
+        from orch.sdk import outputs
+
         seconds = math.inf if timeout is None else timeout
         begun = self._arrive("complete", seconds)
         if wait:
             next(one for one in self._watch("complete", seconds, begun) if one.is_over and one.job["Status"] == "dead")
-        if not (files := outputs.download(self.client, (self.namespace, self.id), Path(directory))):
-            raise NotFound(f"job {self.id!r} has stored no outputs: name them with outputs=[...] or -output")
-        return files
+        root = Path(directory)
+        download = outputs.download(self.client, (self.namespace, self.id), root, checkpoint=checkpoint)
+        if note := download.stored.left_note:
+            log.warning("%s", note)
+        if download.has_changes:
+            return [root / name for name in download.names]
+        if checkpoint:
+            raise NotFound(f"job {self.id!r} has stored no checkpoint")
+        raise NotFound(f"job {self.id!r} has stored no outputs: name them with outputs=[...] or -output")
 
     def logs(self, task: str = "", *, follow: bool = False, stderr: bool = False) -> Iterator[str]:
         """The lines that the tasks print, without those of versions before this submission.
@@ -436,10 +450,10 @@ class JobHandle:
         return await threads.run(lambda: self.retry_failed(timeout))
 
     async def download_async(
-        self, directory: str | Path = ".", *, wait: bool = True, timeout: float | None = None
+        self, directory: str | Path = ".", *, wait: bool = True, timeout: float | None = None, checkpoint: bool = False
     ) -> list[Path]:
         """As `download`."""
-        return await threads.run(lambda: self.download(directory, wait=wait, timeout=timeout))
+        return await threads.run(lambda: self.download(directory, wait=wait, timeout=timeout, checkpoint=checkpoint))
 
     async def stop_async(self, *, purge: bool = False) -> None:
         """The async version of `stop`."""
@@ -478,16 +492,3 @@ class JobHandle:
             for row in rows
         )
         return f"<b>{html.escape(self.id)}</b>: {html.escape(status)}<table><tr>{head}</tr>{body}</table>"
-
-
-def _why_unplaced(group: objects.Explanation) -> str:
-    """One group of a placement report: what keeps it off the nodes, and what would help."""
-    filtered = (group["Obstacles"] or ())[:5]
-    reasons = [f"{line['Count']} node(s): {'; '.join(line['Obstacles'] or ())}" for line in filtered]
-    fixes = [f"To fix: {one['Text']}" for one in (group["Remedies"] or ())[:3]]
-    if not reasons and not group["Fits"]:
-        reasons = ["no node has capacity left" if group["Nodes"] else "no node is ready"]
-    lines = reasons + fixes
-    return f"\ngroup {group['Group']!r} has {group['Missing']} unplaced allocation(s):" + "".join(
-        f"\n  {one}" for one in lines
-    )

@@ -78,7 +78,7 @@ class ModuleState:
         self._pickled = pickled
         self._assigned = set(_assigned_by_program(modules))
 
-    def variables(self, names: set[str], free_bytes: int) -> list[Variable]:
+    def variables(self, names: set[str]) -> list[Variable]:
         """`names` are those that the run's pickles mention. Pickling a value adds to them."""
         variables: list[Variable] = []
         done: set[Key] = set()
@@ -90,9 +90,8 @@ class ModuleState:
                 if _is_stateless(value) or is_same(_literal(slot.code), value):
                     continue
                 try:
-                    if variable := self._variable(slot, value, free_bytes):
+                    if variable := self._variable(slot, value):
                         variables.append(variable)
-                        free_bytes -= len(variable.data)
                 except BadRequest as error:
                     _warn_unsent(slot.module, slot.path, str(error))
                     if self._is_lazy((slot.module, slot.path[0])):
@@ -153,7 +152,7 @@ class ModuleState:
     def _is_input(self, reads: Reads) -> bool:
         return any(map(INPUTS.fullmatch, reads.words)) or bool(_environment_keys(reads) - self._node_keys(reads))
 
-    def _variable(self, slot: _Slot, value: object, free_bytes: int) -> Variable | None:
+    def _variable(self, slot: _Slot, value: object) -> Variable | None:
         """None if the value is the node's for certain. Raises: BadRequest."""
         key = (slot.module, slot.path[0])
         reads = self._graph.reads((slot.module, node) for node in slot.code)
@@ -172,7 +171,7 @@ class ModuleState:
         is_repeatable = reads.libraries <= sys.stdlib_module_names - UNREPEATABLE
         is_callers = not is_of_node and not is_generator
         is_certain = is_callers and (is_input or is_assigned or is_repeatable)
-        data = self._pickled(value, free_bytes if is_certain else min(free_bytes, MAX_UNSURE_BYTES))
+        data = self._pickled(value, sys.maxsize if is_certain else MAX_UNSURE_BYTES)
         if any(secret and secret.encode() in data for secret in self._environment.secrets.values()) and is_of_node:
             raise BadRequest("contains a secret of the run")
         keys = () if is_assigned else tuple(sorted(_environment_keys(reads)))

@@ -14,7 +14,6 @@ import pkgutil
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
@@ -22,8 +21,7 @@ from typing import Final
 
 from pathspec import GitIgnoreSpec
 
-from orch.model.errors import BadRequest
-from orch.sdk import upload
+from orch.sdk.project_files import files_of
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -106,7 +104,7 @@ def _locations(name: str) -> list[Path]:
 
 def _files_of(package: Path) -> list[Path]:
     """Where git does not decide, the `.gitignore` files from the current directory down to the package apply too."""
-    files = upload.files_of(package)
+    files = files_of(package)
     if any((one / ".git").exists() for one in package.parents):
         return files
     for directory in package.parents:
@@ -117,7 +115,6 @@ def _files_of(package: Path) -> list[Path]:
 
 
 def _package(name: str) -> Package | None:
-    """Raises: BadRequest past the size limit."""
     files: dict[Path, tuple[Path, ...]] = {}
     for location in _locations(name):
         root = location.resolve()
@@ -145,7 +142,7 @@ class OwnModules:
         self._seen: set[str] = set()
 
     def add(self, names: Iterable[str]) -> None:
-        """Raises: BadRequest past the size limit."""
+        """Raises: OSError."""
         named, guessed = {one.partition(".")[0] for one in names}, set[str]()
         while named or guessed:
             is_named = bool(named)
@@ -163,9 +160,9 @@ class OwnModules:
         """The modules of the packages that the caller has imported."""
         return {name: sys.modules[name] for package in self.packages for name in _loaded(package.name)}
 
-    def entries(self, base: Path, uploaded: frozenset[Path]) -> tuple[dict[str, bytes], list[str]]:
-        """The archive entries, and the directories to import from. A module below `base` keeps its place there."""
-        entries, paths = dict[str, bytes](), dict[str, None]()
+    def entries(self, base: Path) -> tuple[dict[str, bytes | Path], list[str]]:
+        """The input's files, and the directories to import from. A module below `base` keeps its place there."""
+        entries, paths = dict[str, bytes | Path](), dict[str, None]()
         for package in sorted(self.packages, key=lambda one: one.name):
             _warn_if_large(package)
             entries.update(_metadata(package.name))
@@ -175,15 +172,13 @@ class OwnModules:
                 parent = Path("code", location.parent.relative_to(base)).as_posix() if is_inside else ELSEWHERE
                 paths[parent] = None
                 for path in files:
-                    if not (is_inside and path in uploaded):
-                        entries[Path(parent, name, path.relative_to(location)).as_posix()] = path.read_bytes()
+                    entries[Path(parent, name, path.relative_to(location)).as_posix()] = path
         return entries, sorted({*paths, *([ELSEWHERE] if entries else [])}, key=lambda one: (one == "code", one))
 
 
 def _small_package(name: str) -> Package | None:
-    with suppress(BadRequest):
-        if (package := _package(name)) is None or package.sizes().total() <= LARGE_BYTES:
-            return package
+    if (package := _package(name)) is None or package.sizes().total() <= LARGE_BYTES:
+        return package
     log.warning("package %s is large, so it is not uploaded; if calls need it, name it in an import statement", name)
     return None
 

@@ -1,112 +1,187 @@
-"""Downloads the outputs that a job's tasks have stored."""
+"""The outputs and the checkpoint that a job's tasks have stored: which generations count, and their download."""
 
 from __future__ import annotations
 
 import logging
+import os
 import posixpath
-import tarfile
-import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import Final, NamedTuple, TypeVar
 
-import msgspec
-
-from orch.client import api
+from orch.client import api, objects
 from orch.client.sync_client import Client
-from orch.model.errors import NotFound, OrchError, SystemFailure
-from orch.model.run_data import Archive, Head, layers, read_archive
+from orch.model.errors import DataLost, Forbidden, NotFound, OrchError
+from orch.model.stored import Generation, JobKey, Part, is_restorable
+from orch.model.values import SECOND
+from orch.rundata.core.manifest import Entry, Kind, Manifest
+from orch.rundata.remote import Remote
+from orch.rundata.transfer import read_generation
+from orch.sdk.checkout import Checkout, decoded
+from orch.sdk.results import patiently
+from orch.sdk.transfers import OUTAGE_SECONDS, listed, open_store, shown
 
 log: Final = logging.getLogger("orch.sdk")
 
-OUTAGE_SECONDS: Final = 120.0
-TOPS: Final = ("local/code/", "local/")
-"""A run's outputs are named from its working directory, and those of a job file from `local/`."""
+T = TypeVar("T")
 
-Progress = Callable[[int, int], None]
-"""Receives the bytes so far, and the total."""
+TRIES: Final = 3
 
 
-def download(client: Client, job: tuple[str, str], directory: Path, progress: Progress | None = None) -> list[Path]:
-    """Write the outputs below the directory, replacing files of the same names. Returns the files."""
-    written: dict[Path, None] = {}
-    with _archives(client, job, progress) as archives:
-        for archive in archives:
-            for member in archive:
-                renamed = member.replace(name=_name(member.name), deep=False)
-                if member.islnk():
-                    renamed.linkname = _name(member.linkname)
-                if _extract(archive, renamed, directory) and not member.isdir():
-                    written[directory / renamed.name] = None
-    return list(written)
+class Stored(NamedTuple):
+    """The newest generation of each task or gang, oldest first."""
+
+    generations: Sequence[Generation] = ()
+    manifests: Sequence[Manifest] = ()
+
+    def changes(self, *, checkpoint: bool) -> tuple[dict[str, Entry], dict[str, Entry]]:
+        """What the run wrote, and what the run deleted, by local name."""
+        written: dict[str, Entry] = {}
+        removed: dict[str, Entry] = {}
+        for manifest in self.manifests:
+            paths = (manifest.checkpoint,) if checkpoint else manifest.outputs
+            written.update((local_name(entry.path), entry) for entry in manifest.below(paths))
+            removed.update((local_name(entry.path), entry) for entry in Manifest(entries=manifest.removed).below(paths))
+        return written, removed
+
+    def sizes(self, *, checkpoint: bool = False) -> dict[str, int]:
+        """The size of each file, by local name."""
+        written, _ = self.changes(checkpoint=checkpoint)
+        return {name: entry.size for name, entry in written.items() if entry.kind is not Kind.DIRECTORY}
+
+    @property
+    def left_note(self) -> str:
+        """Names the new files that are neither outputs nor in the checkpoint; empty if there are none."""
+        names = list(dict.fromkeys(local_name(path) for manifest in self.manifests for path in manifest.left))
+        if not names:
+            return ""
+        count = sum(manifest.left_count for manifest in self.manifests)
+        return f"New files left on the node, because no -output names them: {listed(names, count)}"
 
 
-def listing(client: Client, job: tuple[str, str]) -> dict[str, int]:
-    """The size of each output file, by name."""
-    with _archives(client, job, None) as archives:
-        return {_name(one.name): one.size for archive in archives for one in archive if not one.isdir()}
+class Download(NamedTuple):
+    """`names` are the files, from the download's directory. A run that only deleted files `has_changes` too."""
+
+    names: list[str]
+    has_changes: bool
+    stored: Stored
 
 
-def _name(stored: str) -> str:
-    return next((stored.removeprefix(top) for top in TOPS if stored.startswith(top)), posixpath.basename(stored))
+def local_name(path: bytes) -> str:
+    """A run's files are named from its working directory, and those of a job file from `local/`."""
+    for top in (b"local/code/", b"local/"):
+        if path.startswith(top):
+            return decoded(path[len(top) :])
+    return decoded(path.rpartition(b"/")[2])
 
 
-def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, directory: Path) -> bool:
-    """A task is not trusted to write outside the directory, or through a link that leaves it."""
-    target = directory / member.name
-    try:
-        if member.isreg() and target.is_symlink():
-            target.unlink()
-        archive.extract(member, directory, filter="data")
-    except tarfile.FilterError as error:
-        if not member.issym():
-            raise OrchError(f"cannot write the output {member.name}: {error}; choose another directory") from None
-        log.warning("Not downloaded: %s links to %s, outside the outputs", member.name, member.linkname)
-        return False
-    except OSError as error:
-        raise OrchError(f"cannot write the output {target}: {error.strerror}; the servers still have it") from None
-    return True
+def describe(client: Client, job: JobKey, outage_seconds: float = OUTAGE_SECONDS) -> Stored:
+    """Raises: NotFound if the job is unknown; DataLost."""
+    return _with_stored(client, job, lambda _, stored: stored, outage_seconds)
 
 
-@contextmanager
-def _archives(client: Client, job: tuple[str, str], progress: Progress | None) -> Iterator[list[tarfile.TarFile]]:
-    """The current archives, verified before any is read. A running task may replace one during the download."""
-    deadline, replaced = time.monotonic() + OUTAGE_SECONDS, 0
-    while True:
-        with ExitStack() as stack:
-            try:
-                files = [stack.enter_context(one) for one in _fetch(client, job, progress)]
-            except (NotFound, SystemFailure) as error:
-                replaced += isinstance(error, NotFound)
-                if replaced > 2 or time.monotonic() > deadline:
-                    raise
-                time.sleep(0.25)
-                continue
-            except OSError as error:
-                raise OrchError(f"cannot download the outputs to a temporary file: {error.strerror}") from None
-            yield [stack.enter_context(tarfile.open(fileobj=file, mode="r:")) for file in files]
-            return
+def download(
+    client: Client, job: JobKey, directory: Path, *, checkpoint: bool = False, warn: Callable[[str], None] = log.warning
+) -> Download:
+    """Apply the run's changes to its outputs, or to its checkpoint, below the directory."""
 
-
-def _fetch(client: Client, job: tuple[str, str], progress: Progress | None) -> Iterator[IO[bytes]]:
-    def get(name: str) -> bytes:
-        return b"".join(client.read(f"/v1/blob/{name}", namespace=job[0] or None, job=job[1]))
-
-    names = api.get_blobs(namespace=job[0] or None, job=job[1]).send(client)
-    current: list[Archive] = [one for one in layers(names) if one.kind == "output"]
-    heads = {one: msgspec.json.decode(get(one.name), type=Head) for one in current}
-    done, total = 0, sum(head.size for head in heads.values())
-    for archive, head in heads.items():
-        file = tempfile.TemporaryFile()  # noqa: SIM115  (the caller closes it)
+    def write(remote: Remote, stored: Stored) -> Download:
+        written, removed = stored.changes(checkpoint=checkpoint)
+        if not written and not removed:
+            return Download([], False, stored)
+        checkout = Checkout(directory, job[1])
         try:
-            for part in read_archive(archive, head, get):
-                done += file.write(part)
-                if progress is not None:
-                    progress(done, total)
-        except BaseException:
-            file.close()
-            raise
-        file.seek(0)
-        yield file
+            names = checkout.apply(remote, written, removed)
+        except OSError as error:
+            path = shown(os.fsdecode(error.filename2 or error.filename or directory))
+            raise OrchError(f"cannot write the output {path}: {error.strerror}; the servers still have it") from None
+        finally:
+            for note in checkout.notes():
+                warn(note)
+        if note := age_note(client, job, stored):
+            warn(note)
+        return Download(names, bool(names or removed), stored)
+
+    return _with_stored(client, job, write, OUTAGE_SECONDS)
+
+
+def age_note(client: Client, job: JobKey, stored: Stored) -> str:
+    """Says so if the files are not those of the task's end."""
+    replaced = set()
+    with suppress(OrchError):
+        allocs = api.get_job_allocations(job[1], namespace=job[0] or None, history=True).send(client)
+        replaced = {alloc["CreateIndex"] for alloc in allocs if alloc.get("NextAllocation")}
+        replaced -= {alloc["CreateIndex"] for alloc in allocs if not alloc.get("NextAllocation")}
+    for generation in stored.generations:
+        is_final = all(record.part and record.part.is_final for record in generation)
+        if not is_restorable(generation):
+            cause = "the task ended during a save" if is_final else "not every node has stored its last files"
+            return f"Warning: these files may be incomplete, because {cause}"
+        if not is_final or _part(generation).attempt in replaced:
+            when = time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(generation[0].time // SECOND))
+            how = "by an earlier attempt" if is_final else "while the task was still running"
+            return f"Warning: these files are not final: they were stored at {when}, {how}"
+    return ""
+
+
+def _with_stored(client: Client, job: JobKey, use: Callable[[Remote, Stored], T], outage_seconds: float) -> T:
+    """Starts again if a running task has replaced a generation meanwhile."""
+
+    def attempt() -> T:
+        return use(remote, _current(client, job, remote))
+
+    try:
+        with open_store(client, job, outage_seconds) as remote:
+            for _ in range(TRIES - 1):
+                with suppress(NotFound):
+                    return attempt()
+            return attempt()
+    except DataLost as error:
+        raise DataLost(f"job {job[1]!r} stored its files, but the stored data is lost: {error}") from None
+
+
+def _part(generation: Generation) -> Part:
+    return generation[0].part or Part()
+
+
+def _current(client: Client, job: JobKey, remote: Remote) -> Stored:
+    """The newest generation of each slot, unless the job has since been changed to other work."""
+    newest = {_part(generation).slot: generation for generation in reversed(remote.describe().generations)}
+    if not newest:
+        return Stored()
+    versions: dict[int, objects.Job] = {}
+    with suppress(Forbidden, NotFound):
+        request = api.get_job_versions(job[1], namespace=job[0] or None)
+        versions = {version["Version"]: version for version in patiently(lambda: request.send(client))["Versions"]}
+    parts = [_part(generation) for generation in newest.values()]
+    last_version = max(part.job_version for part in parts)
+    last_works = {part.work for part in parts if part.job_version == last_version}
+    generations = []
+    manifests = []
+    for part in sorted(parts, key=lambda part: (part.attempt, part.slot)):
+        version = versions.get(part.job_version)
+        if version is None and part.work not in last_works:
+            continue
+        manifest = read_generation(remote, newest[part.slot])
+        if version is None or _is_same_work(manifest, version, versions[max(versions)]):
+            generations.append(newest[part.slot])
+            manifests.append(manifest)
+    return Stored(generations, manifests)
+
+
+def _is_same_work(manifest: Manifest, earlier: objects.Job, present: objects.Job) -> bool:
+    """Whether the job still runs the task that stored the manifest. Scaling or stopping a job changes no task."""
+
+    def works(job: objects.Job) -> Iterator[object]:
+        for task in (task for group in job["TaskGroups"] for task in group["Tasks"]):
+            options = task.get("Orch") or {}
+            paths = (*(options.get("Outputs") or ()), options.get("Checkpoint") or "")
+            if {os.fsencode(posixpath.normpath(path)) for path in paths} & {*manifest.outputs, manifest.checkpoint}:
+                yield (
+                    job["Meta"],
+                    [task.get(key) for key in ("Name", "Config", "Env", "Meta", "Templates", "Artifacts")],
+                )
+
+    return earlier is present or any(work in works(present) for work in works(earlier))

@@ -195,3 +195,16 @@ class Progress:
         if self.job["Status"] == "dead" and not self.is_scheduling:
             return "it has finished, and not all of its allocations are on record"
         return ""
+
+
+def why_unplaced(group: objects.Explanation) -> str:
+    """One group of a placement report: what keeps it off the nodes, and what would help."""
+    filtered = (group["Obstacles"] or ())[:5]
+    reasons = [f"{line['Count']} node(s): {'; '.join(line['Obstacles'] or ())}" for line in filtered]
+    fixes = [f"To fix: {one['Text']}" for one in (group["Remedies"] or ())[:3]]
+    if not reasons and not group["Fits"]:
+        reasons = ["no node has capacity left" if group["Nodes"] else "no node is ready"]
+    lines = reasons + fixes
+    return f"\ngroup {group['Group']!r} has {group['Missing']} unplaced allocation(s):" + "".join(
+        f"\n  {one}" for one in lines
+    )

@@ -1,158 +1,262 @@
-"""Which files of a working directory are uploaded: those that git would show."""
+"""Which files of a working directory are uploaded: those that git would show, adjusted by `include` and `exclude`.
+
+A name is a path from the working directory, with `/`. Names are strings, because a `Path` costs more than a `stat`.
+"""
 
 from __future__ import annotations
 
+import glob
 import os
+import re
+import stat
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from pathspec import GitIgnoreSpec
 
 from orch.model.errors import BadRequest
-from orch.sdk.task.runner import MAX_BYTES
+from orch.sdk.run_inputs import inside
+from orch.sdk.transfers import KEPT, PARTIAL, listed, parents
 
-_NEVER: Final = (".git", "__pycache__")
-MAX_NAMED: Final = 8
+_NEVER: Final = frozenset({".git", "__pycache__", KEPT})
+_IGNORED: Final = "ignored by git"
+_LEAVING: Final = "links that leave the directory"
+_CREDENTIALS: Final = re.compile(
+    r"\.env(\.(?!example|sample|template|dist).+)?|id_(rsa|dsa|ecdsa|ed25519)|[._]netrc|\.pypirc|\.pgpass"
+    r"|\.git-credentials|credentials(\.json)?|kaggle\.json|kubeconfig|service[-_]account.*\.json"
+)
+_KEY_SUFFIXES: Final = (".pem", ".key")
+_CREDENTIAL_SUFFIXES: Final = (".env", ".p12", ".pfx", *_KEY_SUFFIXES)
+_KEY_BYTES: Final = 64 << 10
 
-Rules = list[tuple[Path, GitIgnoreSpec]]
+Rules: TypeAlias = list[tuple[str, GitIgnoreSpec]]
+Stamp: TypeAlias = tuple[int, int, int, int]
+"""A file's size, modification time, change time and inode."""
+
+
+def stamp_of(status: os.stat_result) -> Stamp:
+    return status.st_size, status.st_mtime_ns, status.st_ctime_ns, status.st_ino % 2**64
 
 
 @dataclass
 class Tree:
-    """The content of a directory. All paths are absolute, and below `root`."""
+    """The content of a directory, by name."""
 
     root: Path
-    files: dict[Path, int] = field(default_factory=dict)
-    """Regular files, with their sizes."""
-    directories: list[Path] = field(default_factory=list)
-    links: dict[Path, Path] = field(default_factory=dict)
+    files: dict[str, Stamp] = field(default_factory=dict)
+    directories: set[str] = field(default_factory=set)
+    links: dict[str, Path] = field(default_factory=dict)
     """Symlinks, with their final targets."""
-    skipped: dict[str, list[Path]] = field(default_factory=dict)
-    """By reason."""
-    size: int = 0
+    skipped: dict[str, str] = field(default_factory=dict)
+    """With the reasons."""
+    excluded: set[str] = field(default_factory=set)
+    unused_excludes: list[str] = field(default_factory=list)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self.files or name in self.directories or name in self.links
+
+    def excludes(self, name: str) -> bool:
+        return not self.excluded.isdisjoint((name, *parents(name)))
 
     def notes(self) -> list[str]:
-        """A line for each reason why something is not uploaded."""
+        """A line for each reason why something is not uploaded, and warnings about what is uploaded."""
+        by_reason: dict[str, list[str]] = {}
+        for name, reason in self.skipped.items():
+            path = f"{self.root}/{name}"
+            is_directory = os.path.isdir(path) and not os.path.islink(path)
+            by_reason.setdefault(reason, []).append(name + "/" * is_directory)
         lines = []
-        for reason, paths in self.skipped.items():
-            names = [one.relative_to(self.root).as_posix() + "/" * _is_directory(one) for one in paths]
-            more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
-            lines.append(f"Not uploaded ({reason}): {', '.join(names[:MAX_NAMED])}{more}")
+        for reason, names in by_reason.items():
+            advice = "; to upload a path, use -include PATH or include=[PATH]" * (reason in (_IGNORED, _LEAVING))
+            lines.append(f"Not uploaded ({reason}): {listed(names)}{advice}")
+        if self.unused_excludes:
+            lines.append(f"Warning: nothing to exclude matches {listed(self.unused_excludes)}; **/ matches any depth")
+        if credentials := self._credentials():
+            lines.append(
+                f"Warning: the upload has untracked files that look like credentials: {listed(credentials)}. Other "
+                "users of the namespace may read uploads: omit the files with -exclude, and pass values with -secret"
+            )
         return lines
 
+    def _credentials(self) -> list[str]:
+        names = [
+            name
+            for name in self.files
+            if name.endswith(_CREDENTIAL_SUFFIXES) or _CREDENTIALS.fullmatch(name, name.rfind("/") + 1)
+        ]
+        names = [name for name in names if not name.endswith(_KEY_SUFFIXES) or _has_private_key(self.root / name)]
+        if not names:
+            return []
+        tracked = set(_git(self.root, "ls-files", "-z", "--recurse-submodules") or ())
+        return [name for name in names if os.fsencode(name) not in tracked]
 
-def survey(root: Path, needed: tuple[Path, ...] = (), *, whole: bool = True) -> Tree:
-    """The content to upload. `needed` are files and directories to include even if they are ignored, or if
-    the `whole` directory is not wanted.
 
-    Raises: BadRequest past the size limit, before anything is read; OSError.
+def _has_private_key(path: Path) -> bool:
+    with path.open("rb") as file:
+        return b"PRIVATE KEY" in file.read(_KEY_BYTES)
+
+
+def files_of(root: Path) -> list[Path]:
+    """The files of a directory that are uploaded, links to such files included. Raises: BadRequest, OSError."""
+    tree = survey(root)
+    links = [name for name, target in tree.links.items() if target.is_file()]
+    return [tree.root / name for name in (*tree.files, *links)]
+
+
+def survey(
+    root: Path,
+    needed: tuple[Path, ...] = (),
+    *,
+    whole: bool = True,
+    include: Sequence[str | Path] = (),
+    exclude: Sequence[str | Path] = (),
+) -> Tree:
+    """The content to upload. `needed` are files and directories to upload even if they are ignored or excluded, or if
+    the `whole` directory is not wanted. Of `include` and `exclude` the longer path decides, and `exclude` wins a tie.
+
+    Raises: BadRequest, OSError.
     """
     if not root.is_dir():
         raise BadRequest(f"the working directory {root} does not exist")
     tree = Tree(root.resolve())
+    for pattern in exclude:
+        names = _matches(tree.root, pattern, "the excluded path")
+        tree.excluded.update(os.listdir(root) if "." in names else names)
+        if not names:
+            tree.unused_excludes.append(str(pattern))
     if whole or tree.root in needed:
-        _add(tree.root, _Ignored(tree.root), into=tree)
+        _add_directory("", _Ignored(tree.root, ""), into=tree)
+    for pattern in include:
+        _include(pattern, into=tree)
     for path in needed:
-        if path.is_file() and path not in tree.links:
-            _add_file(path, into=tree)
-        elif path.is_dir() and path != tree.root and path not in (*tree.directories, *tree.links):
-            _add(path, _Ignored(path), into=tree)
-    present = {tree.root, *tree.files, *tree.directories}
-    for link in [link for link, target in tree.links.items() if target not in present]:
-        is_inside = tree.links.pop(link).is_relative_to(tree.root)
-        reason = "links to what is not uploaded" if is_inside else "links that leave the directory"
-        tree.skipped.setdefault(reason, []).append(link)
-    tree.skipped = {
-        reason: rest for reason, paths in tree.skipped.items() if (rest := [one for one in paths if one not in needed])
-    }
+        name = path.relative_to(tree.root).as_posix()
+        if name != "." and name not in tree and path.exists():
+            _add_named(name, _Ignored(tree.root, f"{name}/") if path.is_dir() else None, into=tree)
+    for name, target in list(tree.links.items()):
+        is_inside = target.is_relative_to(tree.root)
+        target_name = target.relative_to(tree.root).as_posix() if is_inside else ""
+        if target_name != "." and target_name not in tree.files and target_name not in tree.directories:
+            del tree.links[name]
+            tree.skipped[name] = "links to what is not uploaded" if is_inside else _LEAVING
+    tree.skipped = {name: reason for name, reason in tree.skipped.items() if name not in tree}
     return tree
 
 
-def _add(directory: Path, ignored: _Ignored, *, into: Tree) -> None:
-    for path in sorted(directory.iterdir()):
-        reason = ""
-        if path.name in _NEVER:
-            continue
-        if _is_directory(path) and (path / "pyvenv.cfg").exists():
-            reason = "virtual environments"
-        elif path in ignored:
-            reason = "ignored by git"
-        elif path.is_symlink():
-            into.links[path] = Path(os.path.realpath(path))
-        elif path.is_dir():
-            into.directories.append(path)
-            _add(path, _Ignored(path) if (path / ".git").exists() else ignored, into=into)
-        elif path.is_file():
-            _add_file(path, into=into)
-        else:
-            reason = "special files"
-        if reason:
-            into.skipped.setdefault(reason, []).append(path)
+def _matches(root: Path, pattern: str | Path, what: str) -> list[str]:
+    if not str(pattern) or "\0" in str(pattern):
+        raise BadRequest(f"{what} {str(pattern)!r} is not a path")
+    name = inside(root, pattern, what)
+    if os.path.lexists(root / name):
+        return [name]
+    names = glob.iglob(name, root_dir=root, recursive=True, include_hidden=True)
+    return sorted(match.replace(os.sep, "/").rstrip("/") for match in names)
 
 
-def _add_file(path: Path, *, into: Tree) -> None:
-    size = path.stat().st_size
-    into.size += size - into.files.get(path, 0)
-    into.files[path] = size
-    if into.size > MAX_BYTES:
-        largest = sorted(into.files, key=lambda one: -into.files[one])[:3]
+def _include(pattern: str | Path, *, into: Tree) -> None:
+    names = [name for name in _matches(into.root, pattern, "the included path") if _NEVER.isdisjoint(name.split("/"))]
+    if not names:
         raise BadRequest(
-            f"{into.root} has more than the {MAX_BYTES >> 20} MiB that can be uploaded (largest so far: "
-            f"{', '.join(str(one.relative_to(into.root)) for one in largest)}); "
-            "list data files in .gitignore, and give them to the task as a volume or an artifact"
+            f"nothing that can be uploaded from {into.root} matches the included path {pattern}; **/ matches any depth"
         )
+    is_glob = not os.path.lexists(into.root / pattern)
+    for name in names:
+        if name == ".":
+            _add_directory("", None, into=into)
+        elif name not in into.excluded and not (is_glob and into.excludes(name)):
+            _add_named(name, None, into=into)
 
 
-def _is_directory(path: Path) -> bool:
-    return path.is_dir() and not path.is_symlink()
+def _add_named(name: str, ignored: _Ignored | None, *, into: Tree) -> None:
+    """Add a path that the user has named. A link on that path is uploaded as the content of its target."""
+    status = os.stat(f"{into.root}/{name}")
+    into.directories.update(parents(name))
+    for followed in (name, *parents(name)):
+        into.links.pop(followed, None)
+    if stat.S_ISDIR(status.st_mode):
+        into.directories.add(name)
+        _add_directory(f"{name}/", ignored, into=into)
+    elif stat.S_ISREG(status.st_mode):
+        into.files[name] = stamp_of(status)
+    else:
+        into.skipped[name] = "special files"
+
+
+def _add_directory(prefix: str, ignored: _Ignored | None, *, into: Tree) -> None:
+    directory = f"{into.root}/{prefix}"
+    for child in sorted(os.listdir(directory)):
+        name = prefix + child
+        if child in _NEVER or child.startswith(PARTIAL) or name in into.excluded:
+            continue
+        path = directory + child
+        try:
+            status = os.lstat(path)
+        except FileNotFoundError:  # such as an editor's temporary file
+            continue
+        is_directory = stat.S_ISDIR(status.st_mode)
+        if is_directory and os.path.exists(f"{path}/pyvenv.cfg"):
+            into.skipped[name] = "virtual environments"
+        elif ignored is not None and ignored.has(prefix, child, is_directory):
+            into.skipped[name] = _IGNORED
+        elif stat.S_ISREG(status.st_mode):
+            into.files[name] = stamp_of(status)
+        elif is_directory:
+            into.directories.add(name)
+            has_own_rules = ignored is not None and os.path.exists(f"{path}/.git")
+            _add_directory(f"{name}/", _Ignored(into.root, f"{name}/") if has_own_rules else ignored, into=into)
+        elif not stat.S_ISLNK(status.st_mode):
+            into.skipped[name] = "special files"
+        elif name not in into:
+            into.links[name] = Path(os.path.realpath(path))
 
 
 class _Ignored:
-    """The ignored paths below a directory. Git decides in a repository, and `.gitignore` files elsewhere."""
+    """The ignored paths below the prefix `top`. Git decides in a repository, and `.gitignore` files elsewhere."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, top: str) -> None:
         self._root = root
-        self._by_git = _ignored_by_git(root)
-        self._rules: dict[Path, Rules] = {}
+        self._top = top
+        self._by_git = _ignored_by_git(root / top)
+        self._rules: dict[str, Rules] = {}
 
-    def __contains__(self, path: Path) -> bool:
+    def has(self, prefix: str, child: str, is_directory: bool) -> bool:
         if self._by_git is not None:
-            return path in self._by_git
-        name = "/" * _is_directory(path)
-        results = (
-            spec.check_file(path.relative_to(base).as_posix() + name).include
-            for base, spec in self._rules_for(path.parent)
-        )
-        return next((one for one in results if one is not None), False)
+            return prefix[len(self._top) :] + child in self._by_git
+        for base, spec in self._rules_for(prefix):
+            is_ignored = spec.check_file(prefix[len(base) :] + child + "/" * is_directory).include
+            if is_ignored is not None:
+                return is_ignored
+        return False
 
-    def _rules_for(self, directory: Path) -> Rules:
+    def _rules_for(self, prefix: str) -> Rules:
         """Innermost first."""
-        if directory not in self._rules:
-            path = directory / ".gitignore"
+        if prefix not in self._rules:
+            path = self._root / prefix / ".gitignore"
             lines = path.read_text("utf-8-sig", errors="replace").splitlines() if path.is_file() else ()
-            outer = [] if directory == self._root else self._rules_for(directory.parent)
-            self._rules[directory] = [(directory, GitIgnoreSpec.from_lines(lines)), *outer] if lines else outer
-        return self._rules[directory]
+            outer = [] if prefix == self._top else self._rules_for(prefix[: prefix.rfind("/", 0, -1) + 1])
+            self._rules[prefix] = [(prefix, GitIgnoreSpec.from_lines(lines)), *outer] if lines else outer
+        return self._rules[prefix]
 
 
-def _ignored_by_git(root: Path) -> set[Path] | None:
-    """None without git, outside a repository, and for a directory that is itself ignored."""
-    if not any((one / ".git").exists() for one in (root, *root.parents)):
+def _git(directory: Path, *words: str, given: bytes = b"") -> list[bytes] | None:
+    """The names that a command prints; None without git, and outside a repository."""
+    if not any((above / ".git").exists() for above in (directory, *directory.parents)):
         return None
+    try:
+        done = subprocess.run(["git", *words], cwd=directory, input=given, capture_output=True, check=False)
+    except OSError:
+        return None
+    return done.stdout.split(b"\0")[:-1] if done.returncode <= 1 else None
 
-    def git(*words: str, given: bytes = b"") -> list[bytes] | None:
-        try:
-            done = subprocess.run(["git", *words], cwd=root, input=given, capture_output=True, check=False)
-        except OSError:
-            return None
-        return done.stdout.split(b"\0")[:-1] if done.returncode <= 1 else None
 
-    listed = git("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
-    if listed is None or b"./" in listed:
+def _ignored_by_git(directory: Path) -> set[str] | None:
+    """None without git, outside a repository, and for a directory that is itself ignored."""
+    names = _git(directory, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+    if names is None or b"./" in names:
         return None
     # The list also has each directory whose content is all ignored; such a directory is uploaded empty.
-    directories = b"".join(name[:-1] + b"\0" for name in listed if name.endswith(b"/"))
-    whole = git("check-ignore", "-z", "--stdin", given=directories) if directories else []
-    return {root / os.fsdecode(name) for name in (*(one for one in listed if not one.endswith(b"/")), *(whole or ()))}
+    directories = b"".join(name[:-1] + b"\0" for name in names if name.endswith(b"/"))
+    whole = _git(directory, "check-ignore", "-z", "--stdin", given=directories) if directories else []
+    return {os.fsdecode(name) for name in (*names, *(whole or ())) if not name.endswith(b"/")}

@@ -1,12 +1,13 @@
-"""The blobs and the call log of a Python run, as its caller writes and reads them."""
+"""The blobs and the call log of a Python run, as its caller reads them."""
 
 from __future__ import annotations
 
+import io
 import logging
 import re
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -14,9 +15,9 @@ import msgspec
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY as CALLS_KEY
 from orch.model.calls import Outcome, OutcomePage
-from orch.model.errors import NotFound, OrchError, SystemFailure
+from orch.model.errors import DataLost, NotFound, OrchError, SystemFailure
 from orch.sdk import threads
-from orch.sdk.task import runner
+from orch.sdk.task import heads
 
 log: Final = logging.getLogger("orch.sdk")
 
@@ -52,11 +53,6 @@ def patiently(request: Callable[[], T], deadline: float | None = None) -> T:
             time.sleep(0.25)
 
 
-def put_blob(client: Client, job: tuple[str, str], name: str, data: bytes) -> None:
-    """Store one blob of a job."""
-    patiently(lambda: client.put(f"/v1/blob/{name}", data, namespace=job[0], job=job[1]))
-
-
 @dataclass
 class OutcomeReader:
     """Follows the outcomes of one run. Its methods raise SystemFailure, and can then be called again."""
@@ -64,7 +60,11 @@ class OutcomeReader:
     client: Client
     namespace: str
     job_id: str
+    deadline: float
+    """Of the caller's wait, by `time.monotonic`."""
     page: OutcomePage = OutcomePage()  # noqa: RUF009
+    _shared_blob: dict[str, bytes] = field(default_factory=dict, repr=False)
+    """The last blob with the values of several calls, whose outcomes arrive together."""
 
     def _get(self, path: str, **params: Any) -> Any:
         try:
@@ -94,15 +94,37 @@ class OutcomeReader:
         found = (match for name in sorted(self._get("/v1/blobs"), reverse=True) if (match := OWN_BLOB.fullmatch(name)))
         return tuple(Outcome(call=int(one[2]), is_error=one[1] == "error") for one in found)
 
-    def _blob(self, name: str) -> bytes:
-        return b"".join(self.client.read(f"/v1/blob/{name}", namespace=self.namespace, job=self.job_id))
+    def _blob(self, reference: str) -> bytes:
+        name, *span = reference.split(".")
+        if not span:
+            return self._whole_blob(name)
+        if name not in self._shared_blob:
+            self._shared_blob = {name: self._whole_blob(name)}
+        start, end = map(int, span)
+        return self._shared_blob[name][start:end]
+
+    def _whole_blob(self, name: str) -> bytes:
+        from orch.client.run_data import blob_content  # a program that only runs jobs need not import the store
+        from orch.rundata.transfer import read_content
+        from orch.sdk.transfers import Meter, open_store
+
+        job = (self.namespace, self.job_id)
+        content = blob_content(self.client, job, name)
+        buffer = io.BytesIO()
+        outage_seconds = min(RETRY_SECONDS, self.deadline - time.monotonic())
+        with open_store(self.client, job, outage_seconds) as remote, Meter("Downloading", content.size) as meter:
+            for part in read_content(remote, content):
+                meter.advance(buffer.write(part))
+        return buffer.getvalue()
 
     def _data(self, outcome: Outcome) -> bytes:
         name = f"{'error' if outcome.is_error else 'result'}-{outcome.call}"
         try:
-            return runner.join(outcome.head or self._blob(name), self._blob)
+            return heads.join(outcome.head or self._blob(name), self._blob)
         except ValueError as error:
             raise OrchError(f"{name} of job {self.job_id!r} is damaged: {error}") from None
+        except DataLost as error:
+            raise DataLost(f"{name} of job {self.job_id!r} was stored, but is lost: {error}") from None
 
     def value(self, outcome: Outcome) -> Any:
         """The return value of a call."""

@@ -12,18 +12,18 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Any, Final
 
-from orch.client import api
+from orch.client import api, run_data
 from orch.client.sync_client import Client
 from orch.model.calls import CALLS_KEY
-from orch.model.errors import BadRequest, Forbidden, OrchError, SystemFailure, UserError
-from orch.model.run_data import OWN_VARIABLE_KEY, variable_path
+from orch.model.errors import BadRequest, Conflict, Forbidden, OrchError, SystemFailure
+from orch.model.run_data import INPUT_KEY, OWN_VARIABLE_KEY, variable_path
 from orch.sdk import run_inputs, upload
 from orch.sdk.cluster import Cluster, current
-from orch.sdk.handle import RUNNER, JobHandle, register
+from orch.sdk.handle import JobHandle, register
 from orch.sdk.project_files import Tree, survey
-from orch.sdk.results import put_blob
+from orch.sdk.results import patiently
 from orch.sdk.run_inputs import SECRET_BLOCK, Volume, inside
-from orch.sdk.task import runner
+from orch.sdk.task.entry import PACKAGE
 from orch.sdk.task.plan import Plan
 from orch.spec import builders
 
@@ -74,6 +74,9 @@ class RunOptions:
     volumes: Sequence[str] = ()
     outputs: Sequence[str | Path] = ()
     checkpoint: str | Path | None = None
+    resume: str | JobHandle | None = None
+    include: Sequence[str | Path] = ()
+    exclude: Sequence[str | Path] = ()
     nodes: int | None = None
     ray: bool = False
     ports: Sequence[int | str] = ()
@@ -85,11 +88,13 @@ class RunOptions:
     def __post_init__(self) -> None:
         if isinstance(self.pip, str):
             raise TypeError(f"pip is a list of requirements: write pip=[{self.pip!r}]")
-        for name in ("secrets", "volumes", "outputs"):
+        for name in ("secrets", "volumes", "outputs", "include", "exclude"):
             given = getattr(self, name)
             if isinstance(given, str | Path) or (name != "secrets" and isinstance(given, Mapping)):
-                example = {"secrets": "HF_TOKEN", "volumes": "data:/data", "outputs": "out/"}[name]
+                example = {"secrets": "HF_TOKEN", "volumes": "data:/data", "outputs": "out/"}.get(name, "data/")
                 raise TypeError(f'{name} is a list: write {name}=["{example}"]')
+        if self.resume == "" or not isinstance(self.resume, str | JobHandle | None):
+            raise TypeError(f"resume is an earlier run or its job ID, not {self.resume!r}")
         if isinstance(self.ports, int | str) or not all(map(_is_port, self.ports)):
             raise TypeError(f'ports are numbers up to 65535 or labels, such as [8888, "web"], not {self.ports!r}')
         if self.network not in ("", "host", "bridge") or (self.network == "bridge" and self.gang_size):
@@ -102,7 +107,7 @@ class RunOptions:
             raise TypeError(f'a run has no setting "{wrong}": {_ADVICE[wrong]}')
         for text in self.volumes:
             Volume.parse(text)
-        self._job("check", "", 1, {})  # a wrong setting is reported where it is written
+        self._job("check", 1, {})  # a wrong setting is reported where it is written
 
     def changed(self, settings: Mapping[str, Any]) -> RunOptions:
         """A copy with keyword arguments of `orch.function` applied."""
@@ -136,7 +141,6 @@ class RunOptions:
     def _job(
         self,
         job_id: str,
-        input_name: str,
         workers: int,
         meta: Mapping[str, str],
         volumes: Sequence[Mapping[str, object]] = (),
@@ -145,7 +149,7 @@ class RunOptions:
         """`volumes` has a block for each of the run's volumes; `kept` has the task's outputs and checkpoint."""
         group = builders.Group(
             "main",
-            self._task(job_id, input_name, len(volumes), kept or {}),
+            self._task(job_id, len(volumes), kept or {}),
             count=self.gang_size or workers,
             ports=self._ports(),
             network_mode=self._network_mode or None,
@@ -158,16 +162,12 @@ class RunOptions:
         settings = {**self.job, "meta": meta or None, "nodes": self.gang_size or None}
         return builders.Job(job_id, group, type="batch", **settings)
 
-    def _task(self, job_id: str, input_name: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
-        arguments = [f"${{NOMAD_TASK_DIR}}/{RUNNER}", input_name]
+    def _task(self, job_id: str, volumes: int, kept: Mapping[str, object]) -> builders.Task:
+        arguments = [f"${{NOMAD_TASK_DIR}}/lib/{PACKAGE}/entry.py", "run"]
         run = builders.Driver("python", args=arguments)
         if self.image:
             network = {"network_mode": "host"} if self.gang_size or self.network == "host" else {}
             run = builders.docker(self.image, entrypoint=["python3"], args=arguments, **network)
-        source = Path(runner.__file__).read_text("utf-8")
-        program = builders.Template(
-            source, f"local/{RUNNER}", change_mode="noop", left_delimiter="<<%", right_delimiter="%>>"
-        )
         settings: dict[str, Any] = {
             "memory": RAY_MEMORY_MIB if self.ray else MEMORY_MIB,
             "cpu": None if {"cpus", "cores"} & self.task.keys() else 500,
@@ -181,7 +181,6 @@ class RunOptions:
             for at, volume in enumerate(map(Volume.parse, self.volumes[:volumes]))
         ]
         for name, blocks in (
-            ("template", [program]),
             ("secret", [secret] * bool(secret_env)),
             ("volume_mount", mounts),
         ):
@@ -191,9 +190,9 @@ class RunOptions:
         settings = {name: value for name, value in settings.items() if value is not None}
         return builders.Task("main", run, identity={"env": True}, **settings)
 
-    def _kept(self, *, is_single: bool) -> dict[str, object]:
+    def _kept(self, *, is_single: bool) -> dict[str, Any]:
         """The task's outputs and checkpoint directory."""
-        if not is_single and (self.outputs or self.checkpoint is not None):
+        if not is_single and (self.outputs or self.resume or self.checkpoint is not None):
             raise BadRequest("a map has no outputs and no checkpoint: return each call's value, or write to a volume")
         names = [inside(self.root, one, "the output") for one in self.outputs]
         own = None if self.checkpoint is None else inside(self.root, self.checkpoint, "the checkpoint directory")
@@ -206,16 +205,33 @@ class RunOptions:
         return {name: value for name, value in kept.items() if value}
 
     def _tree(self, needed: tuple[Path, ...]) -> Tree:
-        """Without a working directory or a project, only what the installation reads is uploaded."""
+        """Without a working directory or a project, only `include` and what the installation reads are uploaded."""
+        whole = self.working_dir is not None or self.project is not None
         try:
-            tree = survey(self.root, needed, whole=self.working_dir is not None or self.project is not None)
+            tree = survey(self.root, needed, whole=whole, include=self.include, exclude=self.exclude)
+            notes = tree.notes()
         except OSError as error:
-            raise BadRequest(f"cannot upload {self.root}: {error}; list the file in .gitignore") from error
-        for note in tree.notes():
+            raise BadRequest(f"cannot upload {self.root}: {error}; omit the file with -exclude or exclude=") from error
+        for note in notes:
             log.warning("%s", note)
         return tree
 
-    def start(self, name: str, plan: Plan, entries: Mapping[str, bytes], needed: tuple[Path, ...] = ()) -> JobHandle:
+    @property
+    def _earlier_id(self) -> str:
+        return self.resume.id if isinstance(self.resume, JobHandle) else self.resume or ""
+
+    def _resuming(self, client: Client, namespace: str, kept: Mapping[str, Any]) -> dict[str, Any]:
+        """`kept`, with the earlier run's checkpoint directory unless this run names a directory."""
+        from orch.sdk.resuming import checkpoint_of
+
+        if self.job.get("regions"):
+            raise BadRequest("a checkpoint is stored in one region, so resume cannot be combined with regions")
+        inherited = checkpoint_of(client, (namespace, self._earlier_id), kept.get("outputs", ()))
+        if self.checkpoint is None and inherited.startswith(f"{CODE}/"):
+            return {**kept, "checkpoint": inherited}
+        return dict(kept)
+
+    def start(self, name: str, plan: Plan, entries: upload.Files, needed: tuple[Path, ...] = ()) -> JobHandle:
         """Upload the input, and register the job that runs it. `needed`: files to upload even if they are ignored."""
         env = {key: str(value) for key, value in (self.task.get("env") or {}).items()}
         files = [self.requirements] if isinstance(self.requirements, str | Path) else self.requirements
@@ -225,6 +241,8 @@ class RunOptions:
             raise BadRequest("a run's secrets are stored in one region, so they cannot be combined with regions")
         client = (self.cluster or current()).client
         namespace = self.job.get("namespace") or client.namespace or "default"
+        if self.resume:
+            kept = self._resuming(client, namespace, kept)
         volumes = [run_inputs.volume_block(client, namespace, Volume.parse(one)) for one in self.volumes]
         plan = {
             **plan, "pip": packages.pip, "requirements": packages.requirements, "project": packages.project,
@@ -233,29 +251,29 @@ class RunOptions:
         }  # fmt: skip
         if self.gang_size:
             plan["nodes"] = self.gang_size
-        data = upload.archive(plan, entries, self._tree((*needed, *packages.paths)))
+        files_to_send = upload.Upload(plan, entries, self._tree((*needed, *packages.paths)))
         job_id = f"{re.sub(r'[^A-Za-z0-9_-]', '', name)[:40] or 'run'}-{token_hex(6)}"
-        parts: dict[str, bytes] = {}
-        head = runner.split(data, parts.__setitem__)
         meta = {CALLS_KEY: str(plan["calls"])} if "calls" in plan else {}
-        job = self._job(job_id, runner.part_name(head), plan.get("workers", 1), meta, volumes, kept)
+        job = self._job(job_id, plan.get("workers", 1), {**meta, INPUT_KEY: "manifest"}, volumes, kept)
         job.checked()
         document = {**job.to_json()["Job"], "Namespace": namespace}
-        return _submit(client, (namespace, job_id), document, {**parts, runner.part_name(head): head}, secrets)
+        return _submit(client, (namespace, job_id), document, files_to_send, secrets, self._earlier_id)
 
 
 def _submit(
     client: Client,
     job: tuple[str, str],
     document: dict[str, object],
-    blobs: Mapping[str, bytes],
+    files: upload.Upload,
     secrets: Mapping[str, str],
+    earlier_id: str,
 ) -> JobHandle:
     """Store a run's input and secrets, and register its job. A run that does not start leaves neither behind."""
     path, is_sent = variable_path(job[1]), False
     try:
-        for name, content in blobs.items():
-            put_blob(client, job, name, content)
+        files.store(client, job)
+        if earlier_id:
+            patiently(lambda: run_data.resume(client, job, earlier_id))
         try:
             if secrets:
                 api.put_var(path, {"Items": secrets}, namespace=job[0]).send(client)
@@ -266,14 +284,21 @@ def _submit(
         is_sent = True
         return register(client, document)[0]
     except (OrchError, KeyboardInterrupt) as error:
-        is_unknown = isinstance(error, SystemFailure) or (is_sent and isinstance(error, KeyboardInterrupt))
-        if not is_unknown:  # or else the job may yet be registered, or no server responds
-            with suppress(OrchError):
-                api.delete_blobs(namespace=job[0], job=job[1]).send(client)
-            if secrets and isinstance(error, UserError | KeyboardInterrupt):
-                with suppress(OrchError):
-                    api.delete_var(path, namespace=job[0]).send(client)
+        if not is_sent or not isinstance(error, SystemFailure | KeyboardInterrupt):  # or the job may yet be registered
+            _discard(client, job, has_secrets=bool(secrets))
         raise
+
+
+def _discard(client: Client, job: tuple[str, str], *, has_secrets: bool) -> None:
+    try:
+        api.delete_blobs(namespace=job[0], job=job[1]).send(client)
+    except Conflict:  # the job was registered despite the error, and needs its secrets
+        return
+    except OrchError:
+        pass  # the servers let such an upload expire
+    if has_secrets:
+        with suppress(OrchError):
+            api.delete_var(variable_path(job[1]), namespace=job[0]).send(client)
 
 
 def _is_port(port: object) -> bool:

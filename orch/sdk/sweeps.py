@@ -75,7 +75,7 @@ class Sweep:
                 f"job {handle.id!r} does not run an @orch.function, so it has no result; use wait() and logs()"
             )
         self.total = int(calls)
-        self._reader = OutcomeReader(handle.client, self.job["Namespace"], handle.id)
+        self._reader = OutcomeReader(handle.client, self.job["Namespace"], handle.id, self._begun + self._timeout)
         self._seen: set[int] = set()
         self._provisional: list[Outcome] = []
 

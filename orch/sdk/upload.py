@@ -1,36 +1,50 @@
-"""The input of a Python run: a ZIP archive of its plan, its files and the code that starts it."""
+"""The input of a Python run: a manifest of its plan, its files and the code that starts it."""
 
 from __future__ import annotations
 
 import functools
+import heapq
 import io
 import json
 import marshal
 import os
-import stat
 import sys
-import zipfile
-from collections.abc import Collection, Mapping
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from importlib.util import MAGIC_NUMBER, source_hash
 from pathlib import Path
+from typing import Final, TypeAlias, final
 
-from orch.model.errors import BadRequest
-from orch.sdk.project_files import Tree, survey
-from orch.sdk.task import runner
-from orch.sdk.task.runner import MAX_BYTES
+from orch.client.sync_client import Client
+from orch.model.errors import BadRequest, ChunksMissing, DiskFull
+from orch.model.stored import INPUT_NAME, DataRecord, JobKey, split_digests
+from orch.platform import WINDOWS
+from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.manifest import Entry, Kind, Manifest, chunks_of
+from orch.rundata.packing import MIN_PACK_BYTES, FileShrank, Packer
+from orch.rundata.transfer import BATCH_BYTES, Sender, Sink
+from orch.sdk import upload_index
+from orch.sdk.project_files import Stamp, Tree, stamp_of
+from orch.sdk.results import RETRY_SECONDS
+from orch.sdk.task import entry as task_entry
+from orch.sdk.transfers import BINARY, OUTAGE_SECONDS, Meter, listed, open_store, parents, shown
 
+TRIES: Final = 3
+MODE_BITS: Final = 0o755 if WINDOWS else 0o777
+_CODE: Final = b"local/code/"
+_LIBRARIES: Final = (f"lib/{task_entry.PACKAGE}/", "lib/cloudpickle/")
+"""Each has a pack of its own, which is the same in every run, and so is stored once."""
 
-def files_of(root: Path) -> list[Path]:
-    """The files of a directory that are uploaded, links to such files included. Raises: BadRequest."""
-    tree = survey(root)
-    return [*tree.files, *(link for link, target in tree.links.items() if target in tree.files)]
+Files: TypeAlias = Mapping[str, bytes | Path]
+"""Contents or local files, by their paths below the task's `local`."""
 
 
 @functools.cache
 def library(directory: Path, package: str) -> Mapping[str, bytes]:
-    """A package of this program as archive entries. Its bytecode (PEP 552) saves each task the compilation."""
+    """A package of this program as files of an input. Its bytecode (PEP 552) saves each task the compilation."""
     entries = {}
-    for path in directory.glob("*.py"):
+    for path in sorted(directory.glob("*.py")):
         name, source = f"lib/{package}/{path.name}", path.read_bytes()
         header = MAGIC_NUMBER + (0b11).to_bytes(4, "little") + source_hash(source)
         code = marshal.dumps(compile(source, name, "exec", dont_inherit=True, optimize=0))
@@ -39,31 +53,146 @@ def library(directory: Path, package: str) -> Mapping[str, bytes]:
     return entries
 
 
-def archive(plan: Mapping[str, object], entries: Mapping[str, bytes], tree: Tree | None) -> bytes:
-    """Raises: BadRequest."""
-    buffer = io.BytesIO()
-    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED, compresslevel=1, strict_timestamps=False) as bundle:
-        own = library(Path(runner.__file__).parent, runner.PACKAGE)
-        for name, data in {"plan.json": json.dumps(plan).encode(), **own, **entries}.items():
-            bundle.writestr(name, data)
-        if tree is not None:
-            try:
-                _write_tree(bundle, tree, entries.keys())
-            except (OSError, UnicodeError) as error:
-                raise BadRequest(f"cannot upload {tree.root}: {error}; list the file in .gitignore") from error
-    if buffer.tell() > MAX_BYTES:
-        raise BadRequest(f"code and arguments have {buffer.tell() >> 20} MiB, and the limit is {MAX_BYTES >> 20} MiB")
-    return buffer.getvalue()
+@final
+class Upload:
+    """A working directory's tree, and further files. The tree decides about the paths that it has or excludes."""
+
+    def __init__(self, plan: Mapping[str, object], files: Files, tree: Tree) -> None:
+        self._tree = tree
+        self._files: dict[str, bytes | Path] = {
+            **library(Path(task_entry.__file__).parent, task_entry.PACKAGE),
+            task_entry.PLAN: json.dumps(plan).encode(),
+        }
+        for path, content in files.items():
+            top, _, name = path.partition("/")
+            if top != "code" or not (name in tree or tree.excludes(name)):
+                self._files[path] = content
+        self._tree_bytes = sum(stamp[0] for stamp in tree.files.values())
+        self._bytes = self._tree_bytes + sum(map(_size_of, self._files.values()))
+
+    def store(self, client: Client, job: JobKey) -> None:
+        """Send what the store lacks, and commit the job's input. Raises: OrchError."""
+        is_large = self._bytes > BATCH_BYTES
+        try:
+            with open_store(client, job, OUTAGE_SECONDS if is_large else RETRY_SECONDS) as remote:
+                if is_large:
+                    self._check_room(remote)
+                for _ in range(TRIES - 1):
+                    with suppress(ChunksMissing, FileShrank):
+                        return remote.commit(self.send(remote))
+                remote.commit(self.send(remote))
+        except OSError as error:
+            path = shown(os.fsdecode(error.filename or self._tree.root))
+            reason = error.strerror or error.args[0]
+            raise BadRequest(f"cannot upload {path}: {reason}; omit the file with -exclude or exclude=") from None
+        except (BadRequest, DiskFull) as error:
+            if self._tree_bytes < MIN_PACK_BYTES:
+                raise
+            largest = listed(heapq.nlargest(3, self._tree.files, key=self._tree.files.__getitem__))
+            raise type(error)(
+                f"{error}. The upload has {self._bytes / 2**20:.1f} MiB (largest: {largest}); -exclude omits files"
+            ) from None
+
+    def _check_room(self, sink: Sink) -> None:
+        """Reject an upload that cannot fit before any of it is sent. Only content that the store lacks counts."""
+        try:
+            sink.reserve((), self._bytes)
+        except (BadRequest, DiskFull):
+            self.send(_DryRun(sink), "Checking the upload's size")
+
+    def send(self, sink: Sink, action: str = "Uploading") -> DataRecord:
+        """Send the chunks, and return the record to commit. Raises: OSError, OrchError."""
+        with Meter(action, self._bytes) as meter, Sender(sink, meter.advance) as sender:
+            entries = (*self._directories_and_links(), *self._pack_files(sender), *self._pack_tree(sender, meter))
+            manifest = Manifest(entries=tuple(sorted(entries, key=lambda entry: entry.path)))
+            return sender.finish(manifest, "input", INPUT_NAME)
+
+    def _directories_and_links(self) -> Collection[Entry]:
+        root = self._tree.root
+        implied = {"code", *(parent for name in self._files for parent in parents(name))}
+        entries = [Entry(os.fsencode(f"local/{name}"), Kind.DIRECTORY, 0o755, time.time_ns()) for name in implied]
+        for name in self._tree.directories:
+            status = os.stat(f"{root}/{name}")
+            mode = status.st_mode & MODE_BITS
+            entries.append(Entry(_CODE + os.fsencode(name), Kind.DIRECTORY, mode, status.st_mtime_ns))
+        for name, final_target in self._tree.links.items():
+            link = root / name
+            target = os.fsencode(os.path.relpath(final_target, link.parent).replace(os.sep, "/"))
+            digest = digest_of(os.fsencode(os.readlink(link)))  # by which a download knows that the link is unchanged
+            modified = link.lstat().st_mtime_ns
+            entries.append(Entry(_CODE + os.fsencode(name), Kind.SYMLINK, 0o777, modified, 0, digest, target=target))
+        return {entry.path: entry for entry in entries}.values()
+
+    def _pack_files(self, sender: Sender) -> Sequence[Entry]:
+        packer = Packer(sender)
+        remaining = dict(self._files)
+        now = time.time_ns()
+        for prefix in (*_LIBRARIES, ""):
+            for name in sorted(name for name in remaining if name.startswith(prefix)):
+                path = os.fsencode(f"local/{name}")
+                content = remaining.pop(name)
+                if isinstance(content, Path):
+                    _pack_file(packer, path, os.fsencode(content))
+                else:
+                    packer.add_file(Entry(path, mtime_ns=now, size=len(content)), io.BytesIO(content).read)
+            packer.end_pack()
+        return packer.entries()
+
+    def _pack_tree(self, sender: Sender, meter: Meter) -> Sequence[Entry]:
+        root = self._tree.root
+        unread = {_CODE + os.fsencode(name): stamp for name, stamp in self._tree.files.items()}
+        groups = upload_index.load(root) if self._tree_bytes >= MIN_PACK_BYTES else []
+        groups = [group for group in groups if all(unread.get(entry.path) == stamp for entry, stamp in group)]
+        missing = sender.keep(chunks_of(group[0][0] for group in groups))
+        groups = [group for group in groups if missing.isdisjoint(split_digests(group[0][0].chunks))]
+        unchanged = [entry for group in groups for entry, _ in group]
+        for entry in unchanged:
+            del unread[entry.path]
+        meter.advance(sum(entry.size for entry in unchanged))
+        packer = Packer(sender)
+        directory = os.fsencode(f"{root}/")
+        settled = {}
+        for path in unread:
+            now = time.time_ns()
+            stamp = _pack_file(packer, path, directory + path[len(_CODE) :])
+            if upload_index.is_settled(stamp, now):
+                settled[path] = stamp
+        entries = packer.entries()
+        if new_groups := upload_index.groups_of(entries, settled):
+            upload_index.save(root, groups + new_groups)
+        return [*unchanged, *entries]
 
 
-def _write_tree(bundle: zipfile.ZipFile, tree: Tree, written: Collection[str]) -> None:
-    for path in (*tree.directories, *tree.files, *tree.links):
-        name = f"code/{path.relative_to(tree.root).as_posix()}"
-        if name in written:
-            continue
-        if path in tree.links:
-            link = zipfile.ZipInfo(name)
-            link.external_attr = stat.S_IFLNK << 16
-            bundle.writestr(link, Path(os.path.relpath(tree.links[path], path.parent)).as_posix())
-        else:
-            bundle.write(path, name)
+def _size_of(content: bytes | Path) -> int:
+    return content.stat().st_size if isinstance(content, Path) else len(content)
+
+
+def _pack_file(packer: Packer, path: bytes, source: bytes) -> Stamp:
+    """Returns the stamp from before the file was read."""
+    descriptor = os.open(source, os.O_RDONLY | BINARY)
+    try:
+        status = os.fstat(descriptor)
+        entry = Entry(path, Kind.FILE, status.st_mode & MODE_BITS, status.st_mtime_ns, status.st_size)
+        packer.add_file(entry, functools.partial(os.read, descriptor))
+    except OSError as error:
+        error.filename = source
+        raise
+    finally:
+        os.close(descriptor)
+    return stamp_of(status)
+
+
+@final
+class _DryRun:
+    """A `Sink` that stores nothing, and asks whether the missing chunks would fit."""
+
+    def __init__(self, sink: Sink) -> None:
+        self._sink = sink
+
+    def reserve(self, chunks: Sequence[tuple[bytes, int]], sent_bytes: int) -> Collection[bytes]:
+        missing = set(self._sink.reserve([(digest, 0) for digest, _ in chunks], 0))
+        self._sink.reserve((), sent_bytes + sum(size for digest, size in chunks if digest in missing))
+        return missing
+
+    def put(self, digest: bytes, content: bytes) -> None:
+        """The chunk is only counted."""

@@ -87,6 +87,11 @@ NAMED: Final = {
     "policy/test_live.py::test_the_forecast_and_who_may_ask_for_it": "queue -forecast -add-nodes -quota",
     "policy/test_live.py::test_a_policy_is_tried_applied_kept_and_removed": "namespace apply -dry-run",
     "quota/test_cluster.py::test_quota_commands": "namespace apply -quota -weight, usage -since",
+    "sdk/test_round_trip.py::test_included_unseen_and_left_files": "run -include -exclude",
+    "sdk/test_round_trip.py::test_a_run_resumes_as_the_hint_says_and_its_checkpoint_is_downloaded": (
+        "run -resume, job outputs -checkpoint"
+    ),
+    "sdk/test_round_trip.py::test_a_shell_takes_the_same_flags": "shell -resume -include -exclude",
     "sdk/test_runs.py::test_a_command_runs_in_a_locked_project_with_the_src_layout": "run -project",
     "sdk/test_runs.py::test_a_requeued_script_continues_from_its_checkpoint_without_a_retry": (
         "run -requeue-on-exit-code"

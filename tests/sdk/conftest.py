@@ -52,3 +52,11 @@ def running(tmp_path_factory):
     made = Running(tmp_path_factory.mktemp("sdk"))
     yield made
     made.close()
+
+
+@pytest.fixture
+def cache(tmp_path_factory, monkeypatch):
+    """The directory of the upload indexes, apart from the user's."""
+    path = tmp_path_factory.mktemp("cache")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(path))
+    return path / "orch/uploads"

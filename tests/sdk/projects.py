@@ -7,6 +7,10 @@ import textwrap
 import zipfile
 from pathlib import Path
 
+from orch.rundata.transfer import read_manifest
+from orch.sdk.checkout import Checkout
+from orch.sdk.upload import Upload
+
 BACKEND = """
 import pathlib, tomllib, zipfile
 
@@ -56,9 +60,44 @@ def wheel(directory, code):
         made.writestr("tiny-1.0.dist-info/RECORD", "")
 
 
-def cli(running, directory, *words, env=None, timeout=300):
+def cli(running, directory, *words, env=None, timeout=300, stdin=None):
     variables = {"ORCH_ADDR": running.address, "NOMAD_TOKEN": running.cluster.client.token, **(env or {})}
     return subprocess.run(
         [Path(sys.executable).with_name("orch"), *words],
-        cwd=directory, env={**os.environ, **variables}, capture_output=True, text=True, timeout=timeout,
+        cwd=directory, env={**os.environ, **variables}, capture_output=True, text=True, timeout=timeout, input=stdin,
     )  # fmt: skip
+
+
+class Chunks:
+    """A store in memory, which counts the bytes that pass."""
+
+    def __init__(self):
+        self.contents = {}
+        self.put_bytes = 0
+        self.fetched = []
+
+    def reserve(self, chunks, sent_bytes):
+        return [digest for digest, _ in chunks if digest not in self.contents]
+
+    def put(self, digest, content):
+        self.put_bytes += len(content)
+        self.contents[digest] = content
+
+    def prepare(self, digests):
+        pass
+
+    def get(self, digest):
+        self.fetched.append(digest)
+        return self.contents[digest]
+
+
+def uploaded(tree, store, files=None, top=b"local/code/"):
+    """The entries of an upload below `top`, by name."""
+    entries = read_manifest(store, Upload({}, files or {}, tree).send(store)).entries
+    return {os.fsdecode(entry.path.removeprefix(top)): entry for entry in entries if entry.path.startswith(top)}
+
+
+def write_upload(tree, directory, files=None):
+    """Write an upload as a task's `local`."""
+    store = Chunks()
+    Checkout(directory, "job").apply(store, uploaded(tree, store, files, b"local/"), {})

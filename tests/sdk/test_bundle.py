@@ -3,15 +3,15 @@
 import io
 import subprocess
 import sys
-import zipfile
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.model.errors import BadRequest
-from orch.sdk import bundle, upload
-from orch.sdk.task import runner
+from orch.sdk import bundle
+from orch.sdk.project_files import Tree, files_of
+from orch.sdk.task import heads, node_api
+from tests.sdk.projects import write_upload
 
 
 def test_the_files_are_those_that_git_would_add(tmp_path):
@@ -28,42 +28,35 @@ def test_the_files_are_those_that_git_would_add(tmp_path):
         listed = subprocess.check_output(
             ["git", "ls-files", "-z", "-o", "--exclude-per-directory=.gitignore"], cwd=root
         )
-        assert set(upload.files_of(root)) == {root / name for name in listed.decode().split("\0") if name}
-
-
-def test_a_directory_past_the_limit_is_rejected_with_its_largest_file(tmp_path):
-    with (tmp_path / "weights.bin").open("wb") as file:
-        file.truncate(runner.MAX_BYTES + 1)
-    with pytest.raises(BadRequest, match=r"256 MiB.*weights\.bin"):
-        upload.files_of(tmp_path)
+        assert set(files_of(root)) == {root / name for name in listed.decode().split("\0") if name}
 
 
 @given(st.binary())
 def test_split_data_is_joined_completely_or_rejected(data):
-    assert runner.join(runner.split(data, {}.__setitem__), {}.__getitem__) == data
+    assert heads.join(heads.inline(data), {}.__getitem__) == data
     with pytest.raises(ValueError):
-        runner.join(data, lambda name: b"")
+        heads.join(data, lambda name: b"")
 
 
 @given(st.binary(max_size=40), st.integers(200, 599), st.data())
 def test_a_response_is_read_whole_or_rejected(body, status, data):
     response = b"HTTP/1.0 %d Reason\r\nServer: x\r\ncontent-LENGTH: %d\r\n\r\n%s" % (status, len(body), body)
-    assert runner.read_response(io.BytesIO(response)) == (status, body)
+    assert node_api.read_response(io.BytesIO(response)) == (status, body)
     with pytest.raises(ValueError):
-        runner.read_response(io.BytesIO(response[: data.draw(st.integers(0, len(response) - 1))]))
+        node_api.read_response(io.BytesIO(response[: data.draw(st.integers(0, len(response) - 1))]))
 
 
 @given(st.lists(st.sampled_from([b"HTTP/1.0 200 OK", b"\r\n", b"Content-Length:", b"-", b"9" * 20]) | st.binary()))
 def test_a_malformed_response_raises_only_value_error(pieces):
     try:
-        status, body = runner.read_response(io.BytesIO(b"".join(pieces)))
+        status, body = node_api.read_response(io.BytesIO(b"".join(pieces)))
     except ValueError:
         return
     assert status < 1000 and body in b"".join(pieces)
 
 
 def test_a_task_imports_cloudpickle_from_the_bytecode_in_its_input(tmp_path):
-    zipfile.ZipFile(io.BytesIO(upload.archive({}, bundle.pickle_calls(abs, []).entries, None))).extractall(tmp_path)
+    write_upload(Tree(tmp_path), tmp_path, bundle.pickle_calls(abs, []).entries)
     command = [sys.executable, "-S", "-v", "-c", "import cloudpickle"]
     trace = subprocess.run(command, cwd=tmp_path / "lib", capture_output=True, text=True, check=True).stderr
     assert f"code object from '{tmp_path}/lib/cloudpickle/__pycache__/cloudpickle." in trace

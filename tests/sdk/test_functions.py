@@ -11,7 +11,7 @@ import pytest
 
 import orch
 from orch.model.errors import Forbidden
-from orch.sdk import bundle, runs
+from orch.sdk import runs
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -61,13 +61,10 @@ def test_a_crash_and_an_unpicklable_value_are_errors(remote):
     assert "return value cannot be pickled" in str(value)
 
 
-def test_bad_input_is_rejected_before_a_job_exists(running, remote, monkeypatch):
+def test_bad_input_is_rejected_before_a_job_exists(running, remote):
     before = len(running.cluster.jobs())
     with pytest.raises(orch.OrchError, match=r"argument guard of call 0 \(lock\) cannot be pickled"):
         remote(dict).submit(guard=threading.Lock())
-    monkeypatch.setattr(bundle, "MAX_BYTES", 1 << 20)
-    with pytest.raises(orch.OrchError, match="exceed 1 MiB"):
-        remote(len).submit(bytes(2 << 20))
     with pytest.raises(TypeError, match='no setting "gpu"'):
         orch.function(gpu=1)
     assert len(running.cluster.jobs()) == before
@@ -122,9 +119,9 @@ def test_only_a_jobs_own_tasks_write_its_results(running, remote):
     @remote
     def read_other(job_id):
         os.environ["NOMAD_JOB_ID"] = job_id
-        runner = sys.modules["orch_task.runner"]
-        runner.RETRY_SECONDS = 0
-        return runner.get("result-0")
+        node_api = sys.modules["orch_task.node_api"]
+        node_api.RETRY_SECONDS = 0
+        return node_api.get("result-0")
 
     with pytest.raises(orch.RemoteError, match="Permission denied"):
         read_other.submit(victim.id).result(TIMEOUT)

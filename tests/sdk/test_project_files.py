@@ -1,18 +1,14 @@
 """What a run uploads, and what its requirements refer to."""
 
-import io
 import subprocess
-import zipfile
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orch.sdk import upload
 from orch.sdk.project_files import survey
-from orch.sdk.task import runner
 from orch.sdk.task.requirements import Sources
-from tests.sdk.projects import write
+from tests.sdk.projects import write, write_upload
 
 
 def test_the_task_gets_what_git_shows_with_empty_directories_and_inner_links(tmp_path):
@@ -30,18 +26,19 @@ def test_the_task_gets_what_git_shows_with_empty_directories_and_inner_links(tmp
         (root / name).symlink_to(target)
     tree = survey(root)
     task.mkdir()
-    runner.unpack(zipfile.ZipFile(io.BytesIO(upload.archive({}, {}, tree))), task, 10**18)
+    write_upload(tree, task)
     assert {path.relative_to(task / "code").as_posix() for path in (task / "code").rglob("*")} == {
         ".gitignore", "utils", "utils/logging_setup.py", "conf", "conf/base", "conf/base/a.yaml", "conf/current",
         "checkpoints", "saved", "whole",
     }  # fmt: skip
     assert (task / "code/conf/current/a.yaml").read_text() == "a"
     assert (task / "code/whole").resolve() == task / "code/conf/base/a.yaml"
+    advice = "; to upload a path, use -include PATH or include=[PATH]"
     assert tree.notes() == [
-        "Not uploaded (ignored by git): .env, data/, notes.txt, saved/old.pt",
+        "Not uploaded (ignored by git): .env, data/, notes.txt, saved/old.pt" + advice,
         "Not uploaded (virtual environments): env/",
         "Not uploaded (links to what is not uploaded): git, key",
-        "Not uploaded (links that leave the directory): out",
+        "Not uploaded (links that leave the directory): out" + advice,
     ]
 
 

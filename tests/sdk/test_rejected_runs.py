@@ -8,9 +8,10 @@ import orch
 from orch.cli.main import main
 from orch.model.errors import BadRequest, Conflict
 from orch.sdk.runs import run_script
+from orch.state.stored import usage
 from tests.support.wait import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("cache")]
 
 
 def test_a_rejected_run_leaves_no_upload_and_a_limit_below_the_usage_gives_a_warning(running, tmp_path, capfd):
@@ -24,11 +25,11 @@ def test_a_rejected_run_leaves_no_upload_and_a_limit_below_the_usage_gives_a_war
         return run_script(script, working_dir=tmp_path, cluster=orch.Cluster(client), priority=priority, memory="1TiB")
 
     def stored():
-        return [one.blobs.store.usage()["small"] for one in running.local.servers.values()]
+        return [usage(server.state(), with_history=True)["small"] for server in running.local.servers.values()]
 
     with pytest.raises(BadRequest, match="max_priority"):
         start(70)
-    assert stored() == [0, 0, 0]
+    wait_until(lambda: stored() == [0, 0, 0], "the deletion on all servers")
     corrected = start(60)
     with pytest.raises(Conflict, match="is registered"):
         client.delete("/v1/blobs", job=corrected.id)

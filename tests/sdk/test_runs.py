@@ -350,9 +350,9 @@ def test_only_a_jobs_own_tasks_read_its_private_blobs_and_only_nodes_write_its_a
     job = start("""
         import sys
         sys.path[:0] = ["../lib"]
-        from orch_task import runner
-        runner.put("private-x", b"1")
-        runner.put("checkpoint-00000000-1-0-1", b"{}")
+        from orch_task import node_api
+        node_api.put("private-x", b"1")
+        node_api.put("checkpoint-00000000-1-0-1", b"{}")
     """)
     with pytest.raises(orch.OrchError, match="reserved for the nodes"):
         lines(job)

@@ -11,8 +11,9 @@ import pytest
 
 import orch
 from orch.model.errors import BadRequest, Timeout
+from orch.rundata.server.copies import Copies
 from orch.sdk import results
-from orch.sdk.task import runner
+from orch.sdk.task import heads
 from tests.support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -177,7 +178,7 @@ def test_results_in_format_version_2_are_read_and_leave_classes_alone(running):
     )
     blobs = {"result-0": pickle.dumps(7), "error-1": b"ValueError: no", "result-2": cloudpickle.dumps(Point())}
     for name, data in blobs.items():
-        running.do(running.follower.blobs.put(("default", "old"), name, runner.split(data, {}.__setitem__)))
+        running.do(running.follower.run_data.write(("default", "old"), name, heads.inline(data)))
     Point.scale = 2
     seven, error, point = run.results(TIMEOUT, return_errors=True)
     assert (seven, error.traceback, point.scale, run.progress()) == (7, "ValueError: no", 2, (3, 2, 1, 0, 0))
@@ -188,16 +189,15 @@ def test_results_in_format_version_2_are_read_and_leave_classes_alone(running):
 def test_a_wait_outlasts_an_outage_of_the_blob_store(running, remote, monkeypatch):
     run = remote(bytes).submit(2 << 20).wait("complete", TIMEOUT)
     monkeypatch.setattr(results, "RETRY_SECONDS", 0)
-    gather, failures = running.follower.blobs._gather, [Timeout("no quorum")] * 3
+    failures = [Timeout("no quorum")] * 3
+    get = Copies.get
 
-    async def failing(*arguments):
+    async def failing(*arguments, **named):
         if failures:
             raise failures.pop()
-        return await gather(*arguments)
+        return await get(*arguments, **named)
 
-    get = running.follower.blobs.store.get
-    monkeypatch.setattr(running.follower.blobs.store, "get", lambda *arguments: None if failures else get(*arguments))
-    monkeypatch.setattr(running.follower.blobs, "_gather", failing)
+    monkeypatch.setattr(Copies, "get", failing)
     with pytest.raises(Timeout, match="no quorum"):
         run.result(0)
     assert run.result(TIMEOUT) == bytes(2 << 20)

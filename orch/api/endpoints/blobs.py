@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 
 import msgspec
@@ -24,9 +25,11 @@ from orch.model.stored import DataRecord, JobKey, Owner, split_digests
 from orch.model.values import SECOND
 from orch.rundata.core import protocol
 from orch.rundata.core.blobs import check_name
+from orch.rundata.core.chunks import CHUNK_BYTES
 from orch.state import stored
 
 JOB: Final = {"job": str}
+VALUE_RANGE: Final = re.compile(r"(values-[0-9a-f]{32})\.([0-9]{1,9})\.([0-9]{1,9})")
 MAX_WAIT_SECONDS: Final = 10.0
 MAX_EXCHANGE_VALUES: Final = 5 * MAX_BATCH
 """An outcome has four values."""
@@ -65,7 +68,12 @@ async def put_blob(server: Server, query: Query) -> None:
 
 @raw("GET", "/v1/blob/{name}", needs=READ_BLOBS, gives=bytes, params=JOB)
 async def get_blob(server: Server, query: Query, request: web.Request) -> web.StreamResponse:
-    """The bytes of a blob. A part of an upload needs `read-fs`."""
+    """The bytes of a blob. A part of an upload needs `read-fs`.
+
+    `NAME.START.END` is a range of a blob that holds the results of several calls.
+    """
+    if span := VALUE_RANGE.fullmatch(query.path["name"]):
+        return await _value(server, query, span[1], int(span[2]), int(span[3]))
     data = await collected_blob(server, query)
     if data is None:
         owner = await existing_job(server, query)
@@ -77,6 +85,16 @@ async def get_blob(server: Server, query: Query, request: web.Request) -> web.St
     if data is None:
         raise NotFound("blob not found")
     return web.Response(body=data, content_type="application/octet-stream")
+
+
+async def _value(server: Server, query: Query, name: str, start: int, end: int) -> web.Response:
+    record = server.run_data.record(await existing_job(server, query), name)
+    if record is None:
+        raise NotFound("blob not found")
+    if not start < end <= record.content.size <= 2 * CHUNK_BYTES:
+        raise BadRequest(f"bytes {start} to {end} of blob {name} are not the result of a call")
+    content = await server.run_data.contents.read(record)
+    return web.Response(body=content[start:end], content_type="application/octet-stream")
 
 
 async def _stream(server: Server, record: DataRecord, request: web.Request) -> web.StreamResponse:

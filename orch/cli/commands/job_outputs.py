@@ -3,54 +3,69 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING
 
 from orch.cli.command import Call, command, option, switch
 from orch.cli.failure import Failure
 from orch.cli.lookup import find_job
 
-QUIET_BYTES: Final = 32 << 20
-MAX_LISTED: Final = 10
+if TYPE_CHECKING:
+    from orch.sdk.outputs import Download
 
 
 @command(
     "[options] <job>",
     option("o", "Directory to write to. Default: the current directory.", value="directory"),
     switch("list", "Print the size and name of each file instead of writing the files."),
+    switch("checkpoint", "Take the checkpoint instead of the outputs."),
     takes=(1, 1),
 )
 def outputs(call: Call) -> None:
     """Download the outputs of a job, also after its nodes are gone.
 
-    Files of the same names are replaced. For a job that still runs, these are the files that were stored last.
+    Only what the job wrote or deleted changes. A local file that the job never saw is moved to .orch-kept before it is
+    replaced. For a job that still runs, these are the files that were stored last.
     """
-    from orch.sdk import outputs as stored
-
     job_id, call.client.namespace = find_job(call, call.args[0])
+    checkpoint = call.on("checkpoint")
     if call.on("list"):
-        files = stored.listing(call.client, (call.client.namespace, job_id))
-        for name, size in files.items():
-            call.say(f"{size:>12}  {name}")
-    if not (files if call.on("list") else download(call, job_id, Path(call.text("o") or "."))):
+        has_files = _list(call, job_id, checkpoint=checkpoint)
+    else:
+        done = download(call, job_id, Path(call.text("o") or "."), checkpoint=checkpoint)
+        has_files = done.has_changes
+        if note := done.stored.left_note:
+            call.warn(note)
+    if checkpoint and not has_files:
+        raise Failure(f'Job "{job_id}" has stored no checkpoint')
+    if not has_files:
         raise Failure(
             f'Job "{job_id}" has stored no outputs. Name them with `orch run -output PATH`, '
-            "or with `outputs` in a task's orch block"
+            "or with `outputs` in a task's orch block; -checkpoint takes the job's checkpoint"
         )
 
 
-def download(call: Call, job_id: str, directory: Path) -> list[Path]:
-    """Write a job's outputs, and name them on stderr."""
+def _list(call: Call, job_id: str, *, checkpoint: bool) -> bool:
+    from orch.sdk.outputs import age_note, describe
+    from orch.sdk.transfers import shown
+
+    job = (call.client.namespace, job_id)
+    stored = describe(call.client, job)
+    sizes = stored.sizes(checkpoint=checkpoint)
+    for name, size in sizes.items():
+        call.say(f"{size:>12}  {shown(name)}")
+    if sizes and (note := age_note(call.client, job, stored)):
+        call.warn(note)
+    return bool(sizes)
+
+
+def download(call: Call, job_id: str, directory: Path, *, checkpoint: bool = False) -> Download:
+    """Write a job's outputs or checkpoint, and name the files on stderr."""
     from orch.sdk import outputs as stored
+    from orch.sdk.transfers import MAX_NAMED, listed
 
-    shown = [0]
-
-    def progress(done: int, total: int) -> None:
-        if done - shown[0] >= QUIET_BYTES:
-            shown[0] = done
-            call.warn(f"Downloading outputs: {done >> 20} of {total >> 20} MiB")
-
-    files = stored.download(call.client, (call.client.namespace, job_id), directory, progress)
-    if files:
-        more = f" and {len(files) - MAX_LISTED} more" if len(files) > MAX_LISTED else ""
-        call.warn(f"Downloaded {', '.join(map(str, files[:MAX_LISTED]))}{more}")
-    return files
+    job = (call.client.namespace, job_id)
+    done = stored.download(call.client, job, directory, checkpoint=checkpoint, warn=call.warn)
+    if done.names:
+        first = [str(directory / name) for name in done.names[:MAX_NAMED]]
+        call.warn(f"Downloaded {listed(first, len(done.names))}")
+    return done

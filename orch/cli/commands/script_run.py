@@ -17,6 +17,7 @@ from orch.cli.commands import job_outputs, job_run
 from orch.cli.commands.port_forward import forward_run
 from orch.cli.failure import Failure
 from orch.cli.flags import Flag, normalize
+from orch.cli.lookup import locate_job
 from orch.cli.terminal import Output
 from orch.client import api, objects
 from orch.client.interruptible import join
@@ -25,6 +26,7 @@ from orch.model.termination import Reason
 
 if TYPE_CHECKING:
     from orch.sdk.handle import JobHandle
+    from orch.sdk.outputs import Stored
 
 _LEADING: Final = (
     option("requirements", "Requirements file to install. Repeatable.", (), "file"),
@@ -38,6 +40,9 @@ _LEADING: Final = (
         "path",
     ),
     option("checkpoint", "Directory that the next attempt finds. Default: $ORCH_CHECKPOINT_DIR.", value="directory"),
+    option("resume", "Earlier run whose checkpoint this run starts from.", value="job"),
+    option("include", "Path or glob to upload even if git ignores it. Repeatable.", (), "path"),
+    option("exclude", "Path or glob to omit from the upload. Repeatable.", (), "path"),
     option("nodes", "Run as a gang on this many nodes. Resources are for each node.", 0, "n"),
     switch("ray", "Start a private Ray cluster on the job's nodes, which ray.init() joins."),
     option(
@@ -168,18 +173,20 @@ def settings_of(call: Call) -> dict[str, Any]:
             raise Failure(f'invalid value "{wrong[0]}" for flag -{name}: expected an exit code')
         if call.has(name):
             settings[f"{name.replace('-', '_')}s"] = [int(code) for code in call.texts(name)]
+    if call.has("resume"):
+        settings["resume"] = call.text("resume") and locate_job(call, call.text("resume")).id
+        call.client.history = False  # the earlier run may be in history, but the new run is not
     if call.on("rdma"):
         settings["devices"] = [Device("rdma")]
     settings |= {f"{name}s": call.texts(name) for name in ("secret", "volume", "output", "port")}
     names = (
         "memory", "image", "time-limit", "node-pool", "priority", "requirements", "project", "checkpoint", "nodes",
-        "ray", "kill-signal", "kill-timeout", "retries", "network", "notify", "min-run-duration",
+        "ray", "kill-signal", "kill-timeout", "retries", "network", "notify", "min-run-duration", "include", "exclude",
     )  # fmt: skip
     return settings | {name.replace("-", "_"): call.parsed.flags[name] for name in names if call.has(name)}
 
 
 def _run_script(call: Call) -> int:
-    from orch.cli.commands.job_logs import until_end
     from orch.sdk.cluster import Cluster
     from orch.sdk.runs import run_command, run_script
 
@@ -203,11 +210,44 @@ def _run_script(call: Call) -> int:
         if call.texts("output"):
             call.warn(f"`{call.program} job outputs {job.id}` downloads the outputs so far")
         return STOPPED
+    stored = _collect(call, job)
+    try:
+        code = _explain_failure(call, job, problem) if problem else 0
+    except Failure as failure:
+        code = failure.code
+        if str(failure):
+            call.warn(str(failure))
+    if problem and _has_checkpoint(job):
+        call.warn(f"The run has a checkpoint. To continue from it, put `-resume {job.id}` after `{call.program} run`")
+    if note := stored.left_note:
+        call.warn(note)
+    return code
+
+
+def _collect(call: Call, job: JobHandle) -> Stored:
+    """Download the outputs, and return what the run has stored."""
+    from orch.sdk.outputs import Stored, describe
+
     if call.texts("output"):
         with call.trying(f"Error: cannot download the outputs; try `{call.program} job outputs {job.id}`"):
-            job_outputs.download(call, job.id, Path())
-    if not problem:
-        return 0
+            return job_outputs.download(call, job.id, Path()).stored
+    with suppress(OrchError):  # only hints depend on the response
+        return describe(job.client, (job.namespace, job.id), outage_seconds=0)
+    return Stored()
+
+
+def _has_checkpoint(job: JobHandle) -> bool:
+    from orch.sdk.resuming import checkpoint_of
+
+    with suppress(OrchError):
+        return bool(checkpoint_of(job.client, (job.namespace, job.id), ()))
+    return False
+
+
+def _explain_failure(call: Call, job: JobHandle, problem: str) -> int:
+    """Returns the exit code."""
+    from orch.cli.commands.job_logs import until_end
+
     ended = job.outcome()
     if ended["Reason"] == Reason.OOM:
         call.warn(f"The run needs more than its {call.text('memory') or 'default'} memory: raise -memory")

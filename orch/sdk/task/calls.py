@@ -25,7 +25,6 @@ def run_calls(plan: Plan, local: Path) -> int:
             f"the function was submitted from Python {plan['python']}, but this task has Python {here}, and pickled "
             f"code needs the same version: submit from Python {here}, or pass image='python:{plan['python']}'"
         )
-    importlib.invalidate_caches()  # a directory of PYTHONPATH may have been unpacked after this interpreter started
     missing = [] if importlib.util.find_spec("orch") else [STANDIN, "lib"]
     own = [str(local / one) for one in (*plan["paths"], *missing)]
     sys.path[1:1] = dict.fromkeys([*own, str(local / "code")])

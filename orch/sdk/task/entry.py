@@ -1,4 +1,8 @@
-"""Starts this package in a new interpreter: `entry.py calls` makes a run's calls, and `entry.py PLAN` starts a plan."""
+"""Starts this package in a new interpreter.
+
+`entry.py run` starts the run whose input the node has written, `entry.py calls` makes that run's calls, and
+`entry.py PLAN` starts a plan.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +11,11 @@ import importlib.util
 import json
 import os
 import sys
-import zipfile
 from pathlib import Path
 
 PACKAGE = "orch_task"
+"""The name of this package in a task."""
+PLAN = "plan.json"
 
 
 def main() -> int:
@@ -19,11 +24,12 @@ def main() -> int:
     spec = importlib.util.spec_from_file_location(PACKAGE, here / "__init__.py")  # the directory may have any name
     assert spec is not None
     sys.modules[PACKAGE] = importlib.util.module_from_spec(spec)
-    if sys.argv[1] != "calls":
-        return int(importlib.import_module(f"{PACKAGE}.launch").start(json.loads(sys.argv[1]), local))
-    with zipfile.ZipFile(local / importlib.import_module(f"{PACKAGE}.runner").INPUT) as bundle:
-        plan = json.loads(bundle.read("plan.json"))
-    return int(importlib.import_module(f"{PACKAGE}.calls").run_calls(plan, local))
+    plan = json.loads((local / PLAN).read_bytes() if sys.argv[1] in ("run", "calls") else sys.argv[1])
+    if sys.argv[1] == "calls":
+        return int(importlib.import_module(f"{PACKAGE}.calls").run_calls(plan, local))
+    if sys.argv[1] == "run":
+        os.chdir(local / "code")
+    return int(importlib.import_module(f"{PACKAGE}.launch").start(plan, local))
 
 
 if __name__ == "__main__":

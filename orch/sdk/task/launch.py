@@ -2,25 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import sys
-import zipfile
 from pathlib import Path
 
 from . import environment
 from .plan import Plan
-from .runner import INPUT
-
-
-def main(local: Path) -> int:
-    """Start the run whose input is unpacked in the task directory."""
-    with zipfile.ZipFile(local / INPUT) as bundle:
-        plan = json.loads(bundle.read("plan.json"))
-    (local / "code").mkdir(exist_ok=True)
-    os.chdir(local / "code")
-    return start(plan, local)
 
 
 def start(plan: Plan, local: Path) -> int:

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from . import environment
 from .children import POLL_SECONDS, run_all
-from .runner import get, put
+from .node_api import get, put
 
 LOOPBACK = "127.0.0.1"
 START_SECONDS = 300.0

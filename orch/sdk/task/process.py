@@ -21,7 +21,6 @@ from typing import NoReturn
 
 from .pickling import dumps_result
 from .program import Program
-from .runner import MAX_BYTES
 
 assert sys.platform != "win32"
 
@@ -30,6 +29,8 @@ HEADER = struct.Struct("<cQ")
 CALL, READY, UNUSABLE, RESULT, ERROR, IMPORTED = b"C", b"K", b"U", b"R", b"E", b"I"
 STOPS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 TICK_SECONDS = 0.25
+COPIED_BYTES = 1 << 16
+"""A longer message is not copied, because the task's memory may not hold another copy."""
 PRELOADED = ("numpy", "scipy", "pandas", "sklearn", "torch")
 """Libraries that are slow to import, work after a fork, and have no random state but what `reseed` renews."""
 DECORATOR = "orch.sdk.functions"
@@ -68,8 +69,6 @@ def attempt(program: Program, number: int) -> tuple[bytes, bytes]:
             data = dumps_result(value)
         except Exception as error:
             raise TypeError(f"the return value cannot be pickled: {error}") from None
-        if len(data) > MAX_BYTES:
-            raise ValueError(f"the return value has {len(data) >> 20} MiB, and the limit is {MAX_BYTES >> 20} MiB")
     except BaseException as error:
         return ERROR, describe(error)
     return RESULT, data
@@ -92,7 +91,9 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
 
     def send(kind: bytes, data: bytes = b"") -> None:
         if os.getpid() == pid:  # not a process that the call forked, and let return
-            connection.sendall(HEADER.pack(kind, len(data)) + data)
+            connection.sendall(HEADER.pack(kind, len(data)) + data[:COPIED_BYTES])
+            if len(data) > COPIED_BYTES:
+                connection.sendall(memoryview(data)[COPIED_BYTES:])
 
     reseed()
     try:
@@ -107,6 +108,7 @@ def serve(connection: socket.socket, reports_imports: bool) -> None:
         before = None
         flush()
         send(*outcome)
+        del outcome
 
 
 def flush() -> None:
@@ -196,7 +198,7 @@ class CallProcess:
         self._buffer.clear()
         return ours
 
-    def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes]:
+    def call(self, number: int, timeout: float | None) -> tuple[bytes, bytes | bytearray]:
         """`RESULT` and the pickled value, or `ERROR` or `UNUSABLE` and the reason. The set-up is not timed."""
         if self._connection is None:
             self._connection = self._start()
@@ -207,7 +209,7 @@ class CallProcess:
             if message[0] == READY:
                 self._is_ready, deadline = True, time.monotonic() + timeout if timeout else None
             elif message[0] == IMPORTED:
-                self._imported = message[1]
+                self._imported = bytes(message[1])
             else:
                 return message
         reason = f"the call exceeded its timeout of {timeout:g} s\n" if self._pid else exit_reason(self._status)
@@ -215,15 +217,16 @@ class CallProcess:
         print(reason, end="", file=sys.stderr)
         return ERROR if self._is_ready else UNUSABLE, reason.encode()
 
-    def _receive(self, connection: socket.socket, deadline: float | None) -> tuple[bytes, bytes] | None:
+    def _receive(self, connection: socket.socket, deadline: float | None) -> tuple[bytes, bytearray] | None:
         """None when the process has exited, or at the deadline. Its children may keep the connection open."""
         sources = [connection, self._wakeup]
         while True:
             if len(self._buffer) >= HEADER.size:
                 kind, size = HEADER.unpack_from(self._buffer)
                 if len(self._buffer) >= (end := HEADER.size + size):
-                    data = bytes(self._buffer[HEADER.size : end])
-                    del self._buffer[:end]
+                    data = self._buffer
+                    self._buffer = data[end:]
+                    del data[end:], data[: HEADER.size]
                     return kind, data
             if connection in self._wait(sources, deadline):
                 received = b""

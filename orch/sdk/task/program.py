@@ -8,10 +8,11 @@ from __future__ import annotations
 import json
 import linecache
 import os
+import pickle
 import struct
 import sys
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -24,8 +25,11 @@ if TYPE_CHECKING:
     import asyncio
 
 DIRECTORY = "orch_calls"
-"""Below `lib`: the files `function`, `variables`, `sources`, `arguments` and `offsets`."""
+"""Below `lib`: the files `function`, `variables`, `sources`, `arguments`, `offsets` and `pieces`."""
 OFFSET = struct.Struct("<Q")
+"""Where a call's record starts in `arguments`. A record is a pickle, or else a count of pickles and their spans."""
+SPAN = struct.Struct("<QQ")
+"""The start and the length of some bytes in `pieces`."""
 LOCAL = Path(__file__).parents[2]
 DATA = LOCAL / "lib" / DIRECTORY
 
@@ -47,6 +51,13 @@ def load(main: types.ModuleType) -> tuple[Callable[..., Any], Callable[[], Any] 
     return function, setup
 
 
+def _pieces(spans: bytes) -> Iterator[bytes]:
+    with (DATA / "pieces").open("rb") as file:
+        for start, size in SPAN.iter_unpack(spans):
+            file.seek(start)
+            yield file.read(size)
+
+
 class Program:
     """Makes calls, after running the set-up once."""
 
@@ -63,7 +74,13 @@ class Program:
         if sys.platform == "win32":
             raise NotImplementedError
         (start,), (end,) = OFFSET.iter_unpack(os.pread(self._offsets, 2 * OFFSET.size, number * OFFSET.size))
-        return loads(os.pread(self._arguments, end - start, start))
+        record = os.pread(self._arguments, end - start, start)
+        if record.startswith(pickle.PROTO):
+            return loads(record)
+        stream = Unpickler(b"".join(_pieces(record[1:])))
+        for _ in range(record[0] - 1):
+            stream.load()  # shared objects, which the call's own pickle finds in the memo
+        return stream.load()
 
     def awaited(self, value: Any) -> Any:
         """One event loop serves the set-up and all calls, so that they can share connections."""

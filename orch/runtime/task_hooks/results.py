@@ -1,0 +1,95 @@
+"""The socket through which a function run's worker hands large results to the node, which stores them as a blob.
+
+A request is a length of 8 bytes, and the content. The response is an HTTP status, a space, and the blob's name or the
+error. The worker keeps the content until the blob is committed, and repeats a request that failed.
+"""
+
+from __future__ import annotations
+
+import socket
+import threading
+from contextlib import suppress
+from typing import Final, final
+
+from orch.model.calls import CALLS_KEY
+from orch.model.errors import BadRequest, OrchError, Unavailable
+from orch.model.stored import Content, DataRecord
+from orch.platform import WINDOWS
+from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
+from orch.rundata.remote import Remote
+from orch.rundata.transfer import Sender
+from orch.rundata.wire import receive_exactly
+from orch.runtime.context import TaskContext
+from orch.runtime.task_hooks.base import TaskHook
+from orch.runtime.workers import containing
+
+IDLE_SECONDS: Final = 60.0
+QUEUED_CHUNKS: Final = 2
+"""Bounds the agent's memory for each worker, of which a node may run many."""
+
+
+@final
+class ResultsHook(TaskHook):
+    """Serves one request at a time, from the task's first start until the allocation has finished."""
+
+    def __init__(self, context: TaskContext) -> None:
+        super().__init__(context)
+        self._listener: socket.socket | None = None
+        self._closed = threading.Event()
+
+    def prestart(self) -> None:
+        """Listen, unless an earlier start did."""
+        if self._listener is None and CALLS_KEY in self.context.alloc.job.meta and not WINDOWS:
+            self._listener = self.context.files.listen("secrets/results.sock")
+            self._listener.settimeout(IDLE_SECONDS)
+            threading.Thread(target=self._serve, args=(self._listener,), name="orch-results", daemon=True).start()
+
+    def restore(self) -> None:
+        """The earlier agent's listener closed with its process."""
+        self.prestart()
+
+    def close(self) -> None:
+        """Stop listening."""
+        self._closed.set()
+        if self._listener is not None:
+            with suppress(OSError):
+                self._listener.shutdown(socket.SHUT_RDWR)  # on Linux, this ends the wait in `accept`
+            self._listener.close()
+
+    def _serve(self, listener: socket.socket) -> None:
+        alloc = self.context.alloc.alloc
+        control = self.context.shared.servers.ask_store
+        with Remote(control, (alloc.namespace, alloc.job_id), is_node=True, only_adds=True) as remote:
+            while not self._closed.is_set():
+                try:
+                    connection, _ = listener.accept()
+                except OSError:
+                    self._closed.wait(0.1)
+                    continue
+                with connection, containing("worker", "storing a result"), suppress(OSError):
+                    connection.settimeout(IDLE_SECONDS)
+                    connection.sendall(self._respond(connection, remote).encode(errors="replace"))
+
+    def _respond(self, connection: socket.socket, remote: Remote) -> str:
+        try:
+            record = _send_content(connection, remote)
+            remote.commit(record, alloc_id=self.context.alloc.alloc.id)
+        except BadRequest as error:
+            return f"{BadRequest.status} {error}"
+        except OrchError as error:
+            return f"{Unavailable.status} {error}"
+        return f"200 {record.name}"
+
+
+def _send_content(connection: socket.socket, remote: Remote) -> DataRecord:
+    """The blob is named by its content, so a repeated request stores nothing twice."""
+    size = int.from_bytes(receive_exactly(connection, 8))
+    digests = []
+    with Sender(remote) as sender:
+        for start in range(0, size, CHUNK_BYTES):
+            digests.append(sender.add(bytes(receive_exactly(connection, min(CHUNK_BYTES, size - start)))))
+            if len(digests) % QUEUED_CHUNKS == 0:
+                sender.flush()
+        sender.flush()
+    chunks = b"".join(digests)
+    return DataRecord(name=f"values-{digest_of(chunks).hex()[:32]}", content=Content(size=size, chunks=chunks))

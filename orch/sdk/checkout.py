@@ -1,0 +1,308 @@
+"""Applies what a run wrote and deleted to a local directory, by comparing the upload, the run and the local files.
+
+The run is not trusted. No path is opened through a link, and no local file is written in place. Nothing changes until
+all content has been fetched.
+"""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import os
+import re
+import shutil
+import stat
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, final
+
+from orch.model.errors import OrchError
+from orch.platform import WINDOWS
+from orch.rundata.core.chunks import digest_of
+from orch.rundata.core.manifest import Entry, Kind
+from orch.rundata.transfer import Source
+from orch.sdk.project_files import Stamp, stamp_of
+from orch.sdk.staging import Staging, local_digest, make_ignored_directory
+from orch.sdk.transfers import KEPT, MAX_NAMED, PARTIAL, listed, parents, shown
+
+_RESERVED: Final = re.compile(rf"/(\.git|git~\d|{re.escape(KEPT)}|{re.escape(PARTIAL)}[^/]*)[. ]*/", re.IGNORECASE)
+_INVISIBLE: Final = re.compile("[\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")
+"""HFS+ ignores these characters in names."""
+_NOT_ON_WINDOWS: Final = re.compile(
+    r'[\x00-\x1f\\:*?"<>|]|[. ]/|/(con|conin\$|conout\$|prn|aux|nul|(com|lpt)[\d¹²³]) *[./]', re.IGNORECASE
+)
+_JUNCTION: Final = 0xA0000003
+
+
+def why_unwritable(name: str, *, is_windows: bool = WINDOWS) -> str:
+    """Why a download leaves this path alone; empty for an ordinary path."""
+    if _RESERVED.search(f"/{name if name.isascii() else _INVISIBLE.sub('', name)}/"):
+        return "paths of git or orch"
+    if is_windows and _NOT_ON_WINDOWS.search(f"/{name}/"):
+        return "names that Windows does not allow"
+    return ""
+
+
+@final
+class Checkout:
+    """One download. Names are paths from `root`, with `/`."""
+
+    def __init__(self, root: Path, job_id: str) -> None:
+        self._given_root = root
+        self._root = Path(os.path.realpath(root))
+        self._prefix = os.path.join(self._root, "")
+        self._job_id = job_id
+        self._directories: dict[str, bool] = {}
+        """Whether a name, and each name above it, is a real directory."""
+        self._replaceable: dict[str, tuple[Stamp, bytes | None]] = {}
+        self._kept_directory = ""
+        self._kept: list[str] = []
+        self._deleted: list[str] = []
+        self._spared: list[str] = []
+        self._skipped: dict[str, str] = {}
+        self._skipped_links: dict[str, str] = {}
+
+    def apply(self, source: Source, written: Mapping[str, Entry], removed: Mapping[str, Entry]) -> list[str]:
+        """Returns the names of the run's files and links that the directory now has. Raises: OSError, OrchError."""
+        written = self._writable(written)
+        removed = self._writable(removed)
+        directories = {name for name, entry in written.items() if entry.kind is Kind.DIRECTORY}
+        for parent in {name.rpartition("/")[0] for name in written} - {""}:
+            directories.update((parent, *parents(parent)))
+        for name in sorted(directories):
+            self._check_directory(name)
+            if name in written and written[name].kind is not Kind.DIRECTORY:
+                self._skipped[name] = "also written as a directory"
+        leaves = {name: entry for name, entry in written.items() if name not in directories}
+        changed = {name: entry for name, entry in leaves.items() if self._differs(name, entry)}
+        files = {name: entry for name, entry in changed.items() if entry.kind is Kind.FILE}
+        with Staging(self._root, self._job_id) as staging:
+            staged = staging.fetch(source, list(files.values()))
+            self._directories.clear()
+            for name in sorted(removed.keys() - leaves.keys(), reverse=True):
+                self._remove(name, removed[name])
+            for name in sorted(directories):
+                self._make_directory(name, written.get(name))
+            for name, entry in files.items():
+                self._make_way(name)
+                _move(staged[entry.path], self._prefix + name)
+            for name in leaves.keys() - changed.keys():
+                self._set_time(name, leaves[name])
+            self._make_links({name: entry for name, entry in changed.items() if entry.kind is Kind.SYMLINK})
+        return [name for name in leaves if name not in self._skipped_links]
+
+    def notes(self) -> list[str]:
+        """What the user must know besides the files, also after an error."""
+        lines = [
+            f"Not downloaded ({reason}): {listed([name for name, why in self._skipped.items() if why == reason])}"
+            for reason in dict.fromkeys(self._skipped.values())
+        ]
+        links = list(self._skipped_links)
+        lines += [f"Not downloaded: {shown(name)} {self._skipped_links[name]}" for name in links[:MAX_NAMED]]
+        for text, names in (
+            ("Not downloaded (further links)", links[MAX_NAMED:]),
+            ("Deleted, as the run did", self._deleted),
+            ("Deleted by the run, but changed here and so not deleted", self._spared),
+            (f"Local versions that the run never saw are in {self._given_root / self._kept_directory}", self._kept),
+        ):
+            if names:
+                lines.append(f"{text}: {listed(sorted(names))}")
+        return lines
+
+    # --- comparing -------------------------------------------------------------------------------------------------
+
+    def _writable(self, entries: Mapping[str, Entry]) -> dict[str, Entry]:
+        self._skipped.update((name, reason) for name in entries if (reason := why_unwritable(name)))
+        return {name: entry for name, entry in entries.items() if name not in self._skipped}
+
+    def _status(self, name: str) -> os.stat_result | None:
+        """None if the path does not exist, or only through a link."""
+        if not self._is_directory(name.rpartition("/")[0]):
+            return None
+        try:
+            return os.lstat(self._prefix + name)
+        except FileNotFoundError:
+            return None
+
+    def _is_directory(self, name: str) -> bool:
+        if not name:
+            return True
+        if name not in self._directories:
+            status = self._status(name)
+            self._directories[name] = status is not None and stat.S_ISDIR(status.st_mode) and not _is_link(status)
+        return self._directories[name]
+
+    def _digest(self, name: str, status: os.stat_result) -> bytes | None:
+        with suppress(OSError):
+            if stat.S_ISREG(status.st_mode):
+                return local_digest(self._prefix + name)
+            return digest_of(os.fsencode(os.readlink(self._prefix + name)))
+        return None
+
+    def _leads_outside(self, name: str) -> bool:
+        path = Path(os.path.realpath(self._prefix + name))
+        if not path.is_relative_to(self._root):
+            return True
+        return bool(why_unwritable(path.relative_to(self._root).as_posix(), is_windows=False))
+
+    def _check_directory(self, name: str) -> None:
+        status = self._status(name)
+        if status is not None and _is_link(status) and self._leads_outside(name):
+            raise OrchError(
+                f"cannot write the output {shown(name)}: the local path is a link that leaves {self._root}; "
+                "choose another directory"
+            )
+
+    def _differs(self, name: str, entry: Entry) -> bool:
+        """Also notes whether the local file may be replaced without a copy."""
+        status = self._status(name)
+        if status is None:
+            return True
+        if self._is_directory(name):
+            if any(".git" in (*inner, *files) for _, inner, files in os.walk(self._prefix + name)):
+                raise OrchError(f"the output {shown(name)} would replace a git repository; choose another directory")
+            return True
+        is_file = entry.kind is Kind.FILE
+        if is_file and not entry.uploaded_digest and status.st_size != entry.size:
+            return True
+        digest = self._digest(name, status)
+        is_equal = stat.S_ISREG(status.st_mode) == is_file and digest == _digest_of_entry(entry)
+        if is_equal or digest == entry.uploaded_digest:
+            self._replaceable[name] = stamp_of(status), digest
+        if not is_equal or not is_file:
+            return not is_equal
+        return not WINDOWS and bool((status.st_mode ^ entry.mode) & stat.S_IXUSR)
+
+    # --- changing --------------------------------------------------------------------------------------------------
+
+    def _remove(self, name: str, entry: Entry) -> None:
+        status = self._status(name)
+        if status is None:
+            return
+        if self._is_directory(name):
+            if entry.kind is Kind.DIRECTORY:
+                with suppress(OSError):  # the directory has files that the run did not delete
+                    os.rmdir(self._prefix + name)
+                    self._directories[name] = False
+        elif self._digest(name, status) in (entry.uploaded_digest, entry.digest, _digest_of_entry(entry)):
+            os.unlink(self._prefix + name)
+            self._deleted.append(name)
+        else:
+            self._spared.append(name)
+
+    def _make_directory(self, name: str, entry: Entry | None) -> None:
+        """The parent is a real directory."""
+        self._directories.pop(name, None)
+        if self._is_directory(name):
+            return
+        status = self._status(name)
+        if status is not None and entry is not None and self._digest(name, status) == entry.uploaded_digest:
+            os.unlink(self._prefix + name)
+        elif status is not None:
+            self._keep(name)
+        os.makedirs(self._prefix + name, exist_ok=True)
+        self._directories[name] = True
+
+    def _make_way(self, name: str) -> None:
+        """Afterwards the name is free, or has a file that may be replaced."""
+        status = self._status(name)
+        if status is None:
+            return
+        if name in self._replaceable:
+            stamp, digest = self._replaceable[name]
+            if stamp == stamp_of(status) or digest == self._digest(name, status):
+                return
+        if self._is_directory(name) and not os.listdir(self._prefix + name):
+            os.rmdir(self._prefix + name)
+        else:
+            self._keep(name)
+        self._directories[name] = False
+
+    def _set_time(self, name: str, entry: Entry) -> None:
+        """For a file that has the run's content already."""
+        status = self._status(name)
+        is_unchanged = status is not None and status.st_nlink == 1 and self._replaceable[name][0] == stamp_of(status)
+        if is_unchanged and entry.kind is Kind.FILE:
+            with suppress(OSError, OverflowError):
+                os.utime(self._prefix + name, ns=(entry.mtime_ns, entry.mtime_ns))
+
+    def _keep(self, name: str) -> None:
+        if not self._kept_directory:
+            make_ignored_directory(self._root / KEPT)
+            stem = re.sub(r"[^A-Za-z0-9_-]", "_", self._job_id)[:100]
+            candidates = (f"{KEPT}/{stem}-{number}" for number in itertools.count(1))
+            self._kept_directory = next(path for path in candidates if not os.path.lexists(self._prefix + path))
+        target = f"{self._prefix}{self._kept_directory}/{name}"
+        parent = os.path.dirname(target)
+        if os.path.lexists(target) or not _is_free_of_links(self._prefix, f"{self._kept_directory}/{name}"):
+            raise OrchError(f"the output {shown(name)} collides with another output on this file system")
+        os.makedirs(parent, exist_ok=True)
+        shutil.move(self._prefix + name, target)
+        self._kept.append(name)
+
+    def _make_links(self, links: Mapping[str, Entry]) -> None:
+        made = {}
+        for name, entry in links.items():
+            target = decoded(entry.target)
+            outside = f"links to {shown(target)}, outside the outputs"
+            parent = name.rpartition("/")[0]
+            self._directories.clear()  # where case does not count, an earlier link may have replaced a directory
+            if not _stays_inside(name, target) or not self._is_directory(parent):
+                self._skipped_links[name] = outside
+                continue
+            draft = f"{parent or '.'}/{PARTIAL}{os.urandom(8).hex()}"
+            try:
+                os.symlink(target.replace("/", os.sep), self._prefix + draft)
+            except OSError as error:  # Windows needs a privilege
+                self._skipped_links[name] = f"is a link, which cannot be created here: {error.strerror}"
+                continue
+            if self._leads_outside(draft):
+                os.unlink(self._prefix + draft)
+                self._skipped_links[name] = outside
+                continue
+            self._make_way(name)
+            os.replace(self._prefix + draft, self._prefix + name)
+            made[name] = outside
+        self._directories.clear()
+        for name in [name for name in made if self._leads_outside(name)]:  # through a link that was made later
+            if self._status(name) is not None:
+                os.unlink(self._prefix + name)
+            self._skipped_links[name] = made[name]
+
+
+def decoded(path: bytes) -> str:
+    """A manifest's path as a local name. `os.fsdecode` would fail on Windows for bytes that are not UTF-8."""
+    return path.decode("utf-8", "surrogateescape") if WINDOWS else os.fsdecode(path)
+
+
+def _digest_of_entry(entry: Entry) -> bytes:
+    return digest_of(entry.target) if entry.kind is Kind.SYMLINK else entry.digest
+
+
+def _is_link(status: os.stat_result) -> bool:
+    return stat.S_ISLNK(status.st_mode) or getattr(status, "st_reparse_tag", 0) == _JUNCTION
+
+
+def _is_free_of_links(prefix: str, name: str) -> bool:
+    return not any(os.path.islink(prefix + parent) for parent in parents(name))
+
+
+def _stays_inside(name: str, target: str) -> bool:
+    """A `..` may only lead the target: after a name, which may become a link, `..` could lead anywhere."""
+    steps = [step for step in target.split("/") if step not in ("", ".")]
+    ups = steps.count("..")
+    is_relative = bool(target) and not target.startswith("/")
+    rest = steps[ups:]
+    return is_relative and ups <= name.count("/") and ".." not in rest and not why_unwritable("/".join(rest))
+
+
+def _move(staged: str, target: str) -> None:
+    try:
+        os.replace(staged, target)
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+        draft = f"{os.path.dirname(target)}/{PARTIAL}{os.path.basename(staged)}"  # the target is on another mount
+        shutil.move(staged, draft)
+        os.replace(draft, target)

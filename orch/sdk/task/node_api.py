@@ -1,0 +1,120 @@
+"""Requests to the node's sockets: the task API, and the socket that stores results."""
+
+from __future__ import annotations
+
+import io
+import os
+import socket
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from urllib.parse import urlencode
+
+RETRY_SECONDS = 600
+"""For errors that may be permanent. After a 403, for example, a follower may just not know this task yet."""
+TEMPORARY = (429, 502, 503, 504, 507)
+"""Busy, unreachable and full: these are waited for without a limit."""
+QUIET_SECONDS = 5
+
+
+class Rejected(SystemExit):
+    """A request has failed for good. Unless it is caught, the task exits with the reason."""
+
+
+def connect(connection: socket.socket, name: str) -> None:
+    """Connect through a short path, because the full path may be too long for a socket."""
+    if sys.platform == "win32":
+        raise NotImplementedError
+    previous = os.open(".", os.O_RDONLY)
+    try:
+        os.chdir(os.environ["NOMAD_SECRETS_DIR"])
+        connection.connect(name)
+    finally:
+        os.fchdir(previous)
+        os.close(previous)
+
+
+def exchange(method: str, target: str, body: bytes) -> tuple[int, bytes]:
+    """One HTTP/1.0 exchange, without the slow import of `http.client`. Raises: OSError, ValueError."""
+    if sys.platform == "win32":
+        raise NotImplementedError
+    headers = f"Host: localhost\r\nX-Nomad-Token: {os.environ['NOMAD_TOKEN']}\r\nContent-Length: {len(body)}\r\n"
+    with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as response:
+        connection.settimeout(60)
+        connect(connection, "api.sock")
+        connection.sendall(f"{method} {target} HTTP/1.0\r\n{headers}\r\n".encode() + body)
+        return read_response(response)
+
+
+def read_response(response: io.BufferedIOBase) -> tuple[int, bytes]:
+    """The status and the body. Raises: ValueError for a response that is cut off or malformed."""
+    lines = []
+    while (line := response.readline()) != b"\r\n":
+        if not line:
+            raise ValueError("the connection was closed before the response")
+        lines.append(line.lower())
+    sizes = [int(one.partition(b":")[2]) for one in lines if one.startswith(b"content-length:")]
+    data = response.read()
+    if sizes and len(data) != sizes[0]:
+        raise ValueError("the connection was closed during the response")
+    return int(b"".join(lines[:1])[9:12]), data
+
+
+def _until_accepted(what: str, attempt: Callable[[], tuple[int, bytes]]) -> bytes:
+    """The body of the response. Raises: Rejected."""
+    begun = time.monotonic()
+    doubts_since = begun
+    has_warned = False
+    while True:
+        try:
+            status, data = attempt()
+        except (OSError, ValueError) as error:
+            status = 503
+            data = str(error).encode()
+        if status < 300:
+            return data
+        reason = data.decode(errors="replace").strip()
+        now = time.monotonic()
+        if status in TEMPORARY or reason == "No cluster leader":
+            doubts_since = now
+        elif (status < 500 and status != 403) or now - doubts_since > RETRY_SECONDS:
+            raise Rejected(f"{what} failed: {reason}")
+        if now - begun > QUIET_SECONDS and not has_warned:
+            print(f"{what} waits for the servers: {reason}", file=sys.stderr, flush=True)
+            has_warned = True
+        time.sleep(min(0.5 + (now - begun) / 20, 5))
+
+
+def request(method: str, path: str, body: bytes = b"") -> bytes:
+    """Call the task API. Raises: Rejected."""
+    query = urlencode({"job": os.environ["NOMAD_JOB_ID"], "namespace": os.environ["NOMAD_NAMESPACE"]})
+    return _until_accepted(f"{method} {path}", lambda: exchange(method, f"{path}?{query}", body))
+
+
+def get(name: str) -> bytes:
+    return request("GET", f"/v1/blob/{name}")
+
+
+def put(name: str, data: bytes) -> None:
+    request("PUT", f"/v1/blob/{name}", data)
+
+
+def store(values: Sequence[bytes | bytearray]) -> str:
+    """Have the node store the values' concatenation; returns the name of the blob. Raises: Rejected."""
+    return _until_accepted("the upload of results", lambda: _send_values(values)).decode()
+
+
+def _send_values(values: Sequence[bytes | bytearray]) -> tuple[int, bytes]:
+    if sys.platform == "win32":
+        raise NotImplementedError
+    with socket.socket(socket.AF_UNIX) as connection:
+        connect(connection, "results.sock")
+        with suppress(ConnectionError):  # the node responds to an error without reading the rest
+            connection.sendall(sum(map(len, values)).to_bytes(8, "big"))
+            for value in values:
+                connection.sendall(value)
+        status, _, text = connection.recv(1 << 16).partition(b" ")
+    if not status:
+        raise ConnectionError("the node closed the connection")
+    return int(status), text

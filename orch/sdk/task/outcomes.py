@@ -1,0 +1,68 @@
+"""The outcomes that a worker has not reported yet. Values that are too large for a report share a blob."""
+
+from __future__ import annotations
+
+import base64
+
+from . import heads
+from .node_api import Rejected, store
+
+INLINE_VALUE_BYTES = 4 << 10
+INLINE_ERROR_BYTES = 1 << 20
+"""The web UI and job history show only the tracebacks that are in a report."""
+REPORT_BYTES = 2 << 20
+BLOB_BYTES = 8 << 20
+
+
+class Outcomes:
+    def __init__(self) -> None:
+        self.count = 0
+        self._ready: list[dict[str, object]] = []
+        self._ready_bytes = 0
+        self._unstored: list[tuple[dict[str, object], bytes | bytearray]] = []
+        self._unstored_bytes = 0
+
+    @property
+    def is_full(self) -> bool:
+        return self._ready_bytes > REPORT_BYTES or self._unstored_bytes >= BLOB_BYTES
+
+    def add(self, call: int, data: bytes | bytearray, *, is_error: bool, attempt: int = 0) -> None:
+        self.count += 1
+        outcome: dict[str, object] = {"Call": call, "IsError": is_error, "Attempt": attempt}
+        if len(data) <= (INLINE_ERROR_BYTES if is_error else INLINE_VALUE_BYTES):
+            self._finish(outcome, heads.inline(data))
+            return
+        if len(data) >= BLOB_BYTES:  # a large value has its own blob, whose rejection fails no other call
+            self._store()
+        self._unstored.append((outcome, data))
+        self._unstored_bytes += len(data)
+
+    def report(self) -> list[dict[str, object]]:
+        """The outcomes for an exchange, once their values are stored."""
+        self._store()
+        return self._ready
+
+    def _store(self) -> None:
+        unstored = self._unstored
+        if not unstored:
+            return
+        self._unstored = []
+        self._unstored_bytes = 0
+        try:
+            blob = store([data for _, data in unstored])
+        except Rejected as rejection:
+            reason = heads.inline(f"the return value cannot be stored: {rejection}\n".encode())
+            for outcome, _ in unstored:
+                self._finish({**outcome, "IsError": True}, reason)
+            return
+        start = 0
+        for outcome, data in unstored:
+            end = start + len(data)
+            self._finish(outcome, heads.stored(data, blob if len(unstored) == 1 else f"{blob}.{start}.{end}"))
+            start = end
+
+    def _finish(self, outcome: dict[str, object], head: bytes) -> None:
+        text = base64.b64encode(head).decode()
+        outcome["Head"] = text
+        self._ready.append(outcome)
+        self._ready_bytes += len(text)

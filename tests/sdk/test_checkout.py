@@ -1,0 +1,142 @@
+"""A download changes only what the run wrote, and nothing outside its directory."""
+
+import io
+import os
+import random
+from contextlib import suppress
+
+import pytest
+
+from orch.model.errors import OrchError
+from orch.rundata.core.chunks import CHUNK_BYTES, digest_of
+from orch.rundata.core.manifest import Entry, Kind
+from orch.rundata.packing import Packer
+from orch.rundata.transfer import Sender
+from orch.sdk.checkout import Checkout, why_unwritable
+from tests.sdk.projects import Chunks, write
+
+
+def entries_of(store, files, uploads=None):
+    """Bytes are the content of a file, and a string is the target of a link."""
+    with Sender(store) as sender:
+        packer = Packer(sender)
+        for name, content in files.items():
+            before = digest_of(uploads[name]) if name in (uploads or {}) else b""
+            if isinstance(content, str):
+                packer.add(Entry(name.encode(), Kind.SYMLINK, target=content.encode()))
+            else:
+                entry = Entry(name.encode(), size=len(content), uploaded_digest=before)
+                packer.add_file(entry, io.BytesIO(content).read)
+        entries = packer.entries()
+        sender.flush()
+    return {entry.path.decode(): entry for entry in entries}
+
+
+def download(root, files, uploads=None, removed=None):
+    store = Chunks()
+    checkout = Checkout(root, "job")
+    checkout.apply(store, entries_of(store, files, uploads), entries_of(store, removed or {}))
+    return "\n".join(checkout.notes())
+
+
+def texts(root):
+    return {path.relative_to(root).as_posix(): path.read_text() for path in root.rglob("[!.]*") if path.is_file()}
+
+
+def test_only_files_that_the_run_saw_are_replaced_or_deleted_without_a_copy(tmp_path):
+    write(tmp_path, {"seen": "old", "edited": "mine", "unseen": "mine", "equal": "new", "gone": "old", "stays": "mine"})
+    written = dict.fromkeys(["seen", "edited", "unseen", "equal"], b"new")
+    notes = download(tmp_path, written, {"seen": b"old", "edited": b"old"}, {"gone": b"old", "stays": b"old"})
+    mine = dict.fromkeys([".orch-kept/job-1/edited", ".orch-kept/job-1/unseen", "stays"], "mine")
+    assert texts(tmp_path) == {**dict.fromkeys(written, "new"), **mine}
+    assert "job-1: edited, unseen" in notes
+    assert "not deleted: stays" in notes
+    assert download(tmp_path, written) == ""
+
+
+def test_a_file_that_is_edited_during_the_download_is_kept(tmp_path):
+    write(tmp_path, {"a": "old"})
+    store = Chunks()
+    store.prepare = lambda _: write(tmp_path, {"a": "edited"})
+    Checkout(tmp_path, "job").apply(store, entries_of(store, {"a": b"new"}, {"a": b"old"}), {})
+    assert texts(tmp_path) == {"a": "new", ".orch-kept/job-1/a": "edited"}
+
+
+def test_hard_links_of_a_replaced_file_keep_their_content(tmp_path):
+    write(tmp_path, {"best": "old"})
+    for name in ("last", "backup"):
+        os.link(tmp_path / "best", tmp_path / name)
+    download(tmp_path, {"best": b"1", "last": b"2"}, {"best": b"old", "last": b"old"})
+    assert texts(tmp_path) == {"best": "1", "last": "2", "backup": "old"}
+
+
+def test_a_link_of_an_earlier_download_is_not_followed(tmp_path):
+    write(tmp_path, {"src/a": "source", "src/b": "source"})
+    download(tmp_path, {"out/code": "../src"})
+    download(tmp_path, {"out/code/a": b"output"}, removed={"out/code/b": b"source"})
+    assert texts(tmp_path / "src") == {"a": "source", "b": "source"}
+    assert texts(tmp_path / "out") == {"code/a": "output"}
+
+
+def test_a_local_link_to_another_disk_is_rejected_before_any_change(tmp_path):
+    write(tmp_path, {"disk/latest": "there", "project/a": "here"})
+    (tmp_path / "project/out").symlink_to(tmp_path / "disk")
+    with pytest.raises(OrchError, match="is a link that leaves"):
+        download(tmp_path / "project", {"a": b"new", "out/latest": b"new"})
+    assert texts(tmp_path) == {"disk/latest": "there", "project/a": "here"}
+
+
+def test_git_and_links_that_leave_are_skipped_and_named_with_escapes(tmp_path):
+    files = {".git/hooks/x": b"x", "out/self": ".", "out/up": "self/self/../..", "out/\x1b[2J": "/x", "g": ".git"}
+    notes = download(tmp_path, files)
+    assert sorted(path.name for path in tmp_path.rglob("*")) == ["out", "self"]
+    assert "(paths of git or orch): .git/hooks/x" in notes
+    assert r"'out/\x1b[2J' links to /x" in notes
+
+
+@pytest.mark.parametrize(
+    "name", ["a/.GIT/x", "git~1/x", ".git./x", ".g\u200cit", "a\\..\\b", "C:x", "a/nul.txt", "a /b"]
+)
+def test_names_with_another_meaning_on_windows_or_macos_are_not_written(name):
+    assert why_unwritable(name, is_windows=True)
+    assert not why_unwritable("out/.gitignore/console.txt", is_windows=True)
+
+
+def test_no_sequence_of_downloads_reaches_outside(tmp_path):
+    generator = random.Random(0)
+
+    def path(*steps):
+        return "/".join(generator.choices(["a", "b", "disk", *steps], k=generator.randint(1, 3)))
+
+    for case in range(100):
+        base = tmp_path / str(case)
+        root = base / "project"
+        write(base, {"a/a": "mine", "project/.git/a": "mine"})
+        (root / "disk").symlink_to(base / "a")
+        for _ in range(3):
+            files = {path(".git"): generator.choice([b"run", path("..", ".", ".git")]) for _ in range(4)}
+            with suppress(OrchError):
+                download(root, files, removed={path(".git"): b"mine"})
+        assert sorted(child.name for child in base.iterdir()) == ["a", "project"]
+        assert texts(base / "a") == texts(root / ".git") == {"a": "mine"}
+
+
+def test_an_interrupted_download_changes_nothing_and_continues_within_a_file(tmp_path):
+    write(tmp_path, {"model": "old"})
+    content = random.Random(0).randbytes(2 * CHUNK_BYTES + 5)
+    store = Chunks()
+    entries = entries_of(store, {"model": content}, {"model": b"old"})
+    last = digest_of(content[-5:])
+    del store.contents[last]
+    with pytest.raises(KeyError):
+        Checkout(tmp_path, "job").apply(store, entries, {})
+    assert (tmp_path / "model").read_text() == "old"
+    (staged,) = tmp_path.glob(".orch-partial-*/[!.]*")
+    with staged.open("r+b") as file:
+        file.seek(CHUNK_BYTES)
+        file.write(b"damage")
+    store.put(last, content[-5:])
+    store.fetched.clear()
+    Checkout(tmp_path, "job").apply(store, entries, {})
+    assert len(store.fetched) == 2
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [content]
