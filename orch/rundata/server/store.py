@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, final
 
@@ -15,7 +15,7 @@ from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, DataLost, NotFound, Unavailable
 from orch.model.job_history import OUTPUTS_EVICTED, JobHistory
 from orch.model.run_data import ARCHIVE_PREFIXES
-from orch.model.stored import INPUT_NAME, DataRecord, JobKey, Owner, is_restorable
+from orch.model.stored import INPUT_NAME, ChunkKey, DataRecord, JobKey, Owner, is_restorable
 from orch.options.server import RUN_DATA_PORT
 from orch.raft.messages import Change
 from orch.rundata.core import blobs, protocol, rules
@@ -211,33 +211,39 @@ class RunDataStore:
 
     # --- chunks ------------------------------------------------------------------------------------------------------
 
-    async def _space(self, scope: Scope) -> str:
-        if not scope.space and self._host.state().namespace(scope.namespace) is None:
-            await self._host.read_barrier()
+    def _space(self, scope: Scope) -> str:
         return scope.space or stored.space_of(self._host.state(), scope.namespace)
+
+    async def _key(self, request: protocol.Transfer) -> ChunkKey:
+        """A stale state may lack the namespace, or have an earlier namesake."""
+        with suppress(NotFound):
+            if (key := (self._space(request.scope), request.digest)) in stored.chunks(self._host.state()):
+                return key
+        await self._host.read_barrier()
+        return self._space(request.scope), request.digest
 
     async def _access(self, request: protocol.AskAccess) -> protocol.Access:
         if request.is_peer:
             return self.gateway.grant(PEERS)
         await self._host.read_barrier()  # a server that is cut off must not attract transfers
-        access = self.gateway.grant(await self._space(request.scope))
+        access = self.gateway.grant(self._space(request.scope))
         if request.is_node and self.copies.has_bucket:
             return replace(access, bucket=(await self._workers.on_thread(self.copies.bucket)).settings)
         return access
 
     async def _locate(self, request: protocol.Locate) -> list[str]:
         await self._host.read_barrier()
-        space = await self._space(request.scope)
+        space = self._space(request.scope)
         rows = stored.chunks(self._host.state())
         located = (rows.get((space, digest)) for digest in request.digests)
         return [chunk.name if chunk is not None and chunk.is_in_bucket else "" for chunk in located]
 
     async def _put(self, request: protocol.Transfer) -> Done:
-        await self.copies.put((await self._space(request.scope), request.digest), request.stored)
+        await self.copies.put(await self._key(request), request.stored)
         return Done()
 
     async def _get(self, request: protocol.Transfer) -> bytes:
-        return await self.copies.get((await self._space(request.scope), request.digest))
+        return await self.copies.get(await self._key(request))
 
     async def _status(self, _: Done) -> protocol.CopyStatus:
         status = await self.upkeep.status()
