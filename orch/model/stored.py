@@ -99,6 +99,8 @@ class DataRecord(Record):
     """Written by the submitter, and not by a task."""
     is_history: bool = False
     """Kept only for job history, so the record makes way at the namespace's limit."""
+    alloc_id: str = ""
+    """Of a generation: the allocation that committed the record."""
 
     @property
     def owner(self) -> Owner:

@@ -30,6 +30,7 @@ from orch.state import stored
 from orch.state.apply_multiregion import overflow_of
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
+from orch.state.undone_exits import undone_exits
 
 KEPT_GENERATIONS: Final = 2
 
@@ -213,7 +214,7 @@ def carry_over(before: Snapshot, view: Snapshot, rewound: Collection[Owner] = ()
             into.data_chunks.put(
                 replace(chunk, references=0, live_references=0, pin_clock=now, modify_index=view.index)
             )
-        elif chunk.references or chunk.hold != "upload" or chunk.pin_clock is not None:  # or else it may be unsent
+        elif before.cluster_id == view.cluster_id or not _may_be_unsent(chunk):
             located = replace(restored, incarnation=chunk.incarnation, is_in_bucket=chunk.is_in_bucket)
             into.data_chunks.put(replace(located, pin_clock=now, modify_index=view.index))
     needed = {chunk.name for chunk in into.data_chunks.rows.values() if chunk.is_in_bucket}
@@ -221,9 +222,23 @@ def carry_over(before: Snapshot, view: Snapshot, rewound: Collection[Owner] = ()
         into.data_garbage.delete(name)
     for name in sorted(before.rows(GARBAGE).keys() - needed):
         into.data_garbage.put(name)
-    for record in carried_records(before, view):
-        if record.owner not in rewound:
+    _carry_records(before, view, rewound, into=into)
+
+
+def _may_be_unsent(chunk: Chunk) -> bool:
+    """Then another cluster's object is the better copy. This cluster has deleted its own earlier object."""
+    return not chunk.references and chunk.hold == "upload" and chunk.pin_clock is None
+
+
+def _carry_records(before: Snapshot, view: Snapshot, rewound: Collection[Owner], *, into: Tables) -> None:
+    exits = undone_exits(before, view, rewound)
+    carried = [record for record in carried_records(before, view) if record.owner not in rewound]
+    for record in (*carried, *exits.added):
+        if record.key not in into.data_records.rows:
             _add(record, view, into=into)
+    for record in exits.dropped:
+        if into.data_records.rows.get(record.key) == record:
+            _drop([record], "collected", view, into=into)
 
 
 def carried_records(before: Snapshot, restored: Snapshot) -> list[DataRecord]:

@@ -167,6 +167,7 @@ class Commits:
                 space=stored.space_of(state, namespace),
                 time=record.time or self._host.now(),
                 is_history=request.is_import,
+                alloc_id=request.alloc_id if record.kind == "generation" else "",
             )
             for record in request.records
         )

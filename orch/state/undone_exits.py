@@ -1,0 +1,75 @@
+"""The last files of a gang's ranks, when a snapshot restore makes those ranks run again.
+
+A record under `FINAL_NUMBER` says that its rank has exited. If the rank ran again beside that record, the gang would
+store nothing more, or would combine new shards with the rank's old shard.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from orch.model.stored import FINAL_NUMBER, DataRecord, Generation, Owner
+from orch.state import stored
+from orch.state.snapshot import Snapshot
+
+
+class UndoneExits(NamedTuple):
+    """The records of either state that the restored state must not have, and the records that take their place."""
+
+    dropped: list[DataRecord]
+    added: list[DataRecord]
+
+
+def undone_exits(before: Snapshot, restored: Snapshot, rewound: Collection[Owner]) -> UndoneExits:
+    """A complete last generation stays, under an ordinary number."""
+    result = UndoneExits([], [])
+    present = _exits(before) if before.cluster_id == restored.cluster_id else {}
+    saved = _exits(restored)
+    for key in sorted(saved.keys() | present.keys()):
+        owner = key[0]
+        if stored.owner_of(restored, owner[:2]) != owner:
+            continue
+        now = present.get(key, ())
+        then = saved.get(key, ())
+        commits = {record.index for record in now}
+        is_same_start = all(record.index in commits for record in then)
+        for generation in (then,) if owner in rewound else (then, now):
+            if is_same_start:
+                undone = [record for record in generation if _runs(record, restored) and _was_stopped(record, before)]
+            else:
+                undone = [record for record in generation if _runs(record, restored) or record not in then]
+            result.dropped.extend(undone)
+            if undone and stored.is_complete(generation):
+                result.added.extend(_renumbered(generation))
+    return result
+
+
+def _exits(state: Snapshot) -> dict[tuple[Owner, str, int], Generation]:
+    attempts = defaultdict(list)
+    for record in stored.records(state).values():
+        if record.kind == "generation" and record.part is not None and record.part.number == FINAL_NUMBER:
+            attempts[record.owner, record.part.slot, record.part.attempt].append(replace(record, is_history=False))
+    return {key: tuple(records) for key, records in attempts.items()}
+
+
+def _runs(record: DataRecord, state: Snapshot) -> bool:
+    alloc = state.alloc(record.alloc_id)
+    return alloc is not None and not alloc.is_terminal
+
+
+def _was_stopped(record: DataRecord, state: Snapshot) -> bool:
+    """A task that has finished by itself keeps its result."""
+    alloc = state.alloc(record.alloc_id)
+    return alloc is None or alloc.is_server_terminal
+
+
+def _renumbered(generation: Generation) -> Iterator[DataRecord]:
+    number = max(record.time for record in generation) // 1000
+    for record in generation:
+        if record.part is not None:
+            part = replace(record.part, number=number, is_final=False)
+            yield replace(record, name=part.name, part=part)
