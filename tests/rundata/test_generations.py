@@ -228,6 +228,33 @@ def test_a_log_and_steady_outputs_block_neither_a_generation_nor_the_store_after
     assert run.files()["c/metrics.csv"] == (first / "local/code/c/metrics.csv").read_bytes()
 
 
+@pytest.mark.parametrize("is_in_place", [False, True])
+def test_saves_that_are_replaced_faster_than_they_upload_are_stored_whole(run, monkeypatch, is_in_place):
+    keep = Sender.keep
+
+    def keep_after_the_next_save(sender, digests):
+        saves = len(run.log())
+        run.release(str(saves))
+        wait_until(lambda: len(run.log()) > saves or not is_slow)
+        return keep(sender, digests)
+
+    is_slow = True
+    monkeypatch.setattr(Sender, "keep", keep_after_the_next_save)
+    code = f"""
+        for step in range(1, 100):
+            for name in ("c/model", "c/optimizer"):
+                write(name if {is_in_place} else "draft", chr(step) * (2 << 20))
+                {is_in_place} or os.rename("draft", name)
+            print(end=".")
+            wait(str(step))
+    """
+    run.start(code)
+    wait_until(run.files)
+    files = run.files()
+    is_slow = False
+    assert (len(files), len(set(b"".join(files.values())))) == (2, 1)
+
+
 def test_half_written_saves_never_displace_the_good_generation(run):
     code = """
         print(os.listdir("c"))

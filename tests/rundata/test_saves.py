@@ -114,5 +114,15 @@ def test_which_exits_interrupt_a_save(name, size, age, ending, was_open, is_torn
     assert bool(program.activity.interrupted_save(ending, [f"local/{name}".encode()] * was_open, 0)) == is_torn
 
 
+def test_a_save_stays_interrupted_after_a_restart_until_the_next_save():
+    program = Program(["c/model"])
+    program.write("c/model", size=5)
+    program.scan(0.1)
+    evidence = program.activity.interrupted_save("killed", (), 0)
+    assert program.scan(30) == program.activity.interrupted_save("failed", (), 0) == evidence != ""
+    program.write("c/model")
+    assert program.scan(30) == ""
+
+
 def test_expensive_scans_are_rare():
     assert [Pacer(Timing()).delay(seconds) for seconds in (0.001, 2)] == [5, 100]

@@ -17,7 +17,10 @@ ABANDONED_SECONDS: Final = 300.0
 """A running program's save that looks unfinished, and has not changed for this long, counts as finished."""
 KILL_SECONDS: Final = 1.0
 
-_LOG_NAME: Final = re.compile(rb"(\.(log|out|err|csv|tsv|jsonl|ndjson|wandb)|[/_.-]logs?(\.txt)?|tfevents[^/]*)\Z")
+_LOG_ENDINGS: Final = (
+    *b".out .err .csv .tsv .jsonl .ndjson .wandb".split(),
+    *(start + name for start in (b"/", b"_", b".", b"-") for name in (b"log", b"logs", b"log.txt", b"logs.txt")),
+)
 _SAVE_NAME: Final = re.compile(rb"checkpoint|ckpt", re.IGNORECASE)
 _NUMBER: Final = re.compile(rb"\d+")
 _TRAINER_STATE: Final = b"trainer_state.json"
@@ -67,13 +70,15 @@ class Activity:
         self._rank = rank
         self._ranks = ranks
         self._wall_ns = 0
+        self._interruption = ""
+        """The evidence from the last exit, which holds after a restart until the program saves again."""
         self._is_log: dict[bytes, bool] = {}
         self._growing: dict[bytes, _Since] = {}
         self._open: dict[bytes, _Since] = {}
 
     def is_log(self, path: bytes) -> bool:
         """Whether every prefix of the file is a valid state of the file. Behavior counts more than the name."""
-        return self._is_log[path] if path in self._is_log else _LOG_NAME.search(path) is not None
+        return self._is_log[path] if path in self._is_log else _has_log_name(path)
 
     def observe(self, seen: Observation, now: float, *, allow_new: bool = False) -> bool:
         """Take in a scan. Returns whether logs and new outputs are all that has changed since the previous scan.
@@ -115,7 +120,7 @@ class Activity:
             return
         is_growing_text = path in self._growing and probe is not None and probe.is_text
         since = self._growing.setdefault(path, _Since(now, status.size))
-        if is_growing_text or since.is_long_and_slow(status.size, now) or _LOG_NAME.search(path):
+        if is_growing_text or since.is_long_and_slow(status.size, now) or _has_log_name(path):
             self._is_log[path] = True
 
     def _is_saved_state(self, path: bytes) -> bool:
@@ -125,6 +130,7 @@ class Activity:
         return max(self._wall_ns - status.ctime_ns, 0) / 1e9
 
     def _note_change(self, path: bytes, time: float) -> None:
+        self._interruption = ""
         if time >= self.changed_at:
             self.changed_at = time
             self.changed_path = path
@@ -143,12 +149,18 @@ class Activity:
         """The evidence that the running program is saving; empty if there is none."""
         if paths := self.being_written(now):
             return f"{shown(paths[0])} is open for writing"
-        return self._unfinished_directory() if now - self.changed_at < ABANDONED_SECONDS else ""
+        if now - self.changed_at >= ABANDONED_SECONDS:
+            return ""
+        return self._interruption or self._unfinished_directory()
 
     def interrupted_save(self, ending: Ending, open_at_stop: Collection[bytes], seconds_since_exit: float) -> str:
         """The evidence, in a scan after the exit, that the program left a save half-written; empty if there is none."""
         if ending == "deliberate":
             return ""
+        self._interruption = self._interruption or self._incomplete_file(ending, open_at_stop, seconds_since_exit)
+        return self._interruption or self._unfinished_directory()
+
+    def _incomplete_file(self, ending: Ending, open_at_stop: Collection[bytes], seconds_since_exit: float) -> str:
         for path, status in self.listing.items():
             before = self.stored.get(path)
             if status.kind is not Kind.FILE or status == before or self.is_log(path):
@@ -159,7 +171,7 @@ class Activity:
                 return f"{shown(path)} may be incomplete"
             if path in open_at_stop and self._is_cut_short(path, ending):
                 return f"{shown(path)} is incomplete"
-        return self._unfinished_directory()
+        return ""
 
     def _is_cut_short(self, path: bytes, ending: Ending) -> bool:
         """A program may finish its save after the stop signal. The file is then as long as in earlier saves."""
@@ -202,6 +214,10 @@ class Activity:
         if not usual:
             return b""
         return min(set.intersection(*usual) - set(map(_pattern, children[newest])), default=b"")
+
+
+def _has_log_name(path: bytes) -> bool:
+    return path.endswith(_LOG_ENDINGS) or b".tfevents." in path
 
 
 def _pattern(name: bytes) -> bytes:

@@ -130,10 +130,12 @@ class Restore:
         stored = Manifest()
         if generation:
             try:
-                stored = tree.mapped(read_generation(self._transfer.remote, generation), self._paths)
+                stored = read_generation(self._transfer.remote, generation)
             except DataLost as error:
                 raise _GenerationLost(str(error)) from None
-        if is_resume and not stored.entries:
+        stored = tree.mapped(stored if is_resume else replace(stored, checkpoint=self._paths.checkpoint), self._paths)
+        has_files = any(entry.kind is not Kind.DIRECTORY for entry in stored.entries)
+        if is_resume and not has_files:
             raise BadRequest("the run to resume from stored nothing for this task's checkpoint directory or outputs")
         entries = tree.overlay(upload, stored)
         restored = {entry.path: entry for entry in stored.entries}
@@ -145,7 +147,7 @@ class Restore:
                     context.files.remove(os.fsdecode(path))
         self._write_entries(entries, restored, is_resume=is_resume)
         save_baseline(context, self._baseline(upload, restored))
-        if any(entry.kind is not Kind.DIRECTORY for entry in stored.entries):
+        if has_files:
             origin = "the earlier run" if is_resume else "the previous attempt"
             context.note(events.hook_message(f"Restored the checkpoint and outputs of {origin}"))
 

@@ -52,6 +52,9 @@ class Cursor:
     def parent(self, path: bytes) -> tuple[handles.Handle, str]:
         """The directory that contains the path, and the last component."""
         stack = self._stack
+        start = path.rfind(b"/") + 1
+        if stack and stack[-1][0] == path[:start]:
+            return stack[-1][1], os.fsdecode(path[start:])
         while stack and not path.startswith(stack[-1][0]):
             stack.pop()[1].close()
         prefix, handle = stack[-1] if stack else (b"", self._root)
@@ -81,11 +84,15 @@ class Cursor:
 
     def open(self, path: bytes, flags: int = os.O_RDONLY) -> FileIO:
         """An existing regular file. No other kind of file is opened."""
+        return FileIO(self.descriptor(path, flags), "r" if flags == os.O_RDONLY else "r+")
+
+    def descriptor(self, path: bytes, flags: int = os.O_RDONLY) -> int:
+        """As `open`. The caller closes the descriptor."""
         directory, name = self.parent(path)
         with directory.child(name) as file:
             if not stat.S_ISREG(file.stat().st_mode):
                 raise FileNotFoundError(errno.ENOENT, "not a regular file", shown(path))
-            return FileIO(file.reopen(flags), "r" if flags == os.O_RDONLY else "r+")
+            return file.reopen(flags)
 
 
 def status_of(result: os.stat_result, target: bytes = b"") -> Status | None:
@@ -96,7 +103,7 @@ def status_of(result: os.stat_result, target: bytes = b"") -> Status | None:
         kind,
         result.st_mode & 0o1777,
         result.st_size if kind is Kind.FILE else 0,
-        min(max(result.st_mtime_ns, -(1 << 63)), (1 << 63) - 1),
+        result.st_mtime_ns if result.st_mtime_ns.bit_length() < 64 else 0,
         result.st_mtime_ns if WINDOWS else result.st_ctime_ns,  # Windows reports the creation time
         result.st_ino & ((1 << 64) - 1),
         result.st_nlink,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, contextmanager
-from io import FileIO
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from io import BytesIO, FileIO
 from pathlib import Path
 from typing import IO, Final, Self, final
 
@@ -69,16 +69,35 @@ class Snapshot:
                 raise FileChanged(path)
             self._copies[path] = (copies, offset)
 
-    @contextmanager
-    def reading(self, path: bytes) -> Iterator[Read]:
+    def reading(self, path: bytes) -> AbstractContextManager[Read]:
         """Read a file once. What was read is valid only if the block ends without an error."""
         if path in self._copies:
             copies, offset = self._copies[path]
             copies.seek(offset)
-            yield copies.read
-            return
+            return nullcontext(copies.read)
+        if self._listing[path].size < PACKED_BYTES and path not in self._held:
+            content = self._read_unchanged(path)
+            if content is not None:
+                return nullcontext(BytesIO(content).read)
+        return self._streaming(path)
+
+    def _read_unchanged(self, path: bytes) -> bytes | None:
+        """The usual case of a small file, with few system calls."""
         listed = self._listing[path]
-        file, ends = self._held.pop(path, None) or self._open(path)
+        try:
+            descriptor = self._cursor.descriptor(path)
+        except GONE:
+            return None
+        try:
+            content = os.read(descriptor, listed.size)
+            return content if len(content) == listed.size and status_of(os.fstat(descriptor)) == listed else None
+        finally:
+            os.close(descriptor)
+
+    @contextmanager
+    def _streaming(self, path: bytes) -> Iterator[Read]:
+        listed = self._listing[path]
+        file, ends = self._held.pop(path) if path in self._held else self._open(path)
         with file:
             try:
                 yield file.read
