@@ -95,7 +95,7 @@ def admission_of(
     versions: Mapping[VersionKey, Job],
 ) -> Admission:
     """The group's admission, before canaries are considered. `allocs` are all of the group's allocations."""
-    earlier = () if job.stable else _earlier_versions(job, group.name, versions)
+    earlier = () if job.stable or not job.version else _earlier_versions(job, group.name, versions)
     if not earlier:
         return Admission(job=job, group=group, deployment=deployment)
     slots = holders(allocs, job)

@@ -73,7 +73,7 @@ def ignore_old_results(allocs: AllocSet, view: GroupView, *, into: Changes) -> A
     Work that the current version takes over is updated in place, and keeps its slot.
     """
     job = view.job
-    if not view.is_batch or job is None:
+    if not view.is_batch or job is None or not allocs:
         return allocs
     old = allocs.where(lambda alloc: alloc.is_terminal and is_older(alloc, job))
     done = carried_over(old, view)

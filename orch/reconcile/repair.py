@@ -10,7 +10,7 @@ from orch.model.alloc import LOST, UNKNOWN, Allocation
 from orch.model.deployment import INITIALIZING, PENDING
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
-from orch.reconcile.alloc_status import ClassifiedAllocs
+from orch.reconcile.alloc_status import NO_ALLOCS, ClassifiedAllocs
 from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Changes, Placement
 from orch.reconcile.facts import doubles_last, in_order, is_older, is_substituted
@@ -29,6 +29,9 @@ def find_missing(
     """
     if classified.is_blocked:
         return (), kept.names
+    if classified is NO_ALLOCS and admission.admits_all:  # a new group, which is the most frequent case
+        fresh, names = kept.names.take(count)
+        return tuple([Placement(name=name, group=admission.group) for name in fresh]), names
     failed = [replacement_of(alloc, admission, is_reschedule=True) for alloc in doubles_last(in_order(classified.due))]
     occupants = slot_occupants((*kept.untainted, *kept.migrating, *classified.due), admission)
     empty = max(0, count - len(occupants))
@@ -62,7 +65,7 @@ def moved_out(name: str, admission: Admission) -> Allocation | None:
 def slot_occupants(allocs: Sequence[Allocation], admission: Admission) -> Sequence[Allocation]:
     """The allocations that fill a slot: neither unpromoted canaries, nor unknown allocations with a replacement."""
     if admission.is_canarying:
-        allocs = [alloc for alloc in allocs if not alloc.is_canary]
+        allocs = [alloc for alloc in allocs if not alloc.is_canary or is_older(alloc, admission.job)]
     return [alloc for alloc in allocs if not (alloc.next_allocation and is_substituted(alloc))]
 
 
@@ -70,8 +73,8 @@ def take_free_names(
     wanted: int, count: int, names: NameIndex, occupants: Sequence[Allocation]
 ) -> tuple[tuple[str, ...], NameIndex]:
     """The names of empty slots. A canary or an unknown allocation may have such a name without filling the slot."""
-    if wanted <= 0 or (not names.used and names.count == count):
-        return names.take(wanted)
+    if wanted <= 0:
+        return (), names
     fresh, filled = NameIndex.of(names.job_id, names.group, count, occupants).take(wanted)
     return fresh, replace(names, used=names.used | filled.used)
 
@@ -101,6 +104,8 @@ def fill_slots(
     if admission.status in (INITIALIZING, PENDING):  # the deployment has not started in this region
         missing = [placement for placement in missing if placement.previous is not None]
     into.place(missing)
+    if not classified.due:
+        return
     moving = kept.migrating.ids | classified.silent.ids
     failed = classified.due.where(lambda alloc: alloc.id not in moving and alloc.client_status != UNKNOWN)
     into.stop(failed, because=descriptions.RESCHEDULED)
@@ -112,6 +117,8 @@ def migrate(migrating: AllocSet, view: GroupView, admission: Admission, *, into:
     A batch allocation that was drained or stopped manually is not replaced here: either its work is done, or its
     reschedule policy decides.
     """
+    if not migrating:
+        return
     ordered = in_order(migrating)
     replaced = [
         alloc

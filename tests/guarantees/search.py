@@ -32,7 +32,7 @@ class Result:
 def explore(scope: Scope, depth: int) -> Result:
     """Check every state within `depth` actions of the scope's start. Only paths are kept, and replayed when due."""
     result = Result()
-    root = started(scope)
+    root = World(scope)
     seen: set[bytes] = set()
 
     def visit(parent: World, path: tuple[str, ...]) -> bool:
@@ -52,6 +52,11 @@ def explore(scope: Scope, depth: int) -> Result:
             raise
         return is_new
 
+    try:
+        play(root, *scope.start)
+    except Violation as violation:
+        result.fail(scope.start, violation)
+        return result
     visit(root, ())
     frontier: list[tuple[str, ...]] = [()]
     for _ in range(depth):

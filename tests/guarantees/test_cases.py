@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from orch.broker.verify import verify_plan
+from orch.model.command import EvalDelete
 from orch.model.evaluation import Plan
 from orch.model.values import SECOND
 from orch.state.outcome import job_outcome
@@ -118,6 +119,13 @@ def test_collection_grants_no_reschedule_attempt() -> None:
     assert versions(submit(world, group=once)) == [1]
     world.ask("job.evaluate", JobID=JOB, ForceReschedule=True)
     assert versions(play(world, "tick")) == [1, 1]
+
+
+def test_new_leader_repairs_a_service_that_an_earlier_release_left_short() -> None:
+    world = run(Scope(), "submit bad, wait")
+    world.write((EvalDelete(allocs=(world.running()[0].id,)),))
+    assert versions(play(world, "wait")) == [0]
+    assert versions(play(world, "elect")) == [0, 0]
 
 
 def test_version_before_a_stop_does_not_return() -> None:
