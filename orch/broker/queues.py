@@ -336,6 +336,7 @@ def _end(evaluation: Evaluation, status: str, description: str, now: int) -> Eva
         evaluation,
         status=status,
         status_description=description,
+        queued_allocations=None,  # the job's summary has the counts of a newer evaluation
         modify_time=max(now, evaluation.create_time + 1),
     )
 

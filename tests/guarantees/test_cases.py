@@ -67,6 +67,7 @@ def change_node(world: World, **fields: Any) -> None:
         (Scope(canary=1), "submit large, preempt 1, down 2, release", [0, 0]),
         (Scope(canary=1), "submit bad, revert, drain 1, tick", [2, 2]),
         (Scope(), "submit large, down 1", [0, 0]),
+        (SCOPES["rolling-paused"], "submit large, drain 1, submit good, revert, preempt 2, open 1, down 1", []),
         (Scope(), "finish a[0]", [0, 0]),
         (Scope(nodes=1, count=1, disconnect=WAITS), "disconnect 1, tick, join", [0]),
         (Scope(disconnect=WAITS), "join, scale 3, disconnect 3, submit resized", [2]),
