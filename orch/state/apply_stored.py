@@ -250,6 +250,8 @@ def carried_records(before: Snapshot, restored: Snapshot) -> list[DataRecord]:
     for record in stored.records(before).values():
         if record.key in stored.records(restored) or record.space not in spaces:
             continue
+        if (row := before.rows(HISTORY).get(record.owner)) is not None and row.is_checkpoint_evicted:
+            continue  # this generation would hide the snapshot's checkpoint
         if stored.owner_of(restored, record.owner[:2]) == record.owner:
             carried.append(replace(record, is_history=record.job_id == DIRECTORY))
         elif record.is_history and _has_history(record.owner, restored):

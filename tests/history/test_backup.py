@@ -8,9 +8,11 @@ import pytest
 
 from orch.cli.main import main
 from orch.model.errors import DiskFull, NotFound
+from orch.model.values import HOUR
 from orch.rundata.backup import BackupChunks
 from orch.rundata.remote import Remote
 from orch.state import stored
+from orch.watch import nodes
 from tests.history.conftest import batch, world_of
 from tests.support.wait import wait_until
 
@@ -18,10 +20,10 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-def operator(capsys):
-    def run(world, *words, code=0):
+def command(capsys):
+    def run(world, name, *words, code=0):
         flags = (f"-address={world.address}", f"-token={world.token}")
-        result = main(("operator", *words[:2], *flags, *map(str, words[2:])))
+        result = main((*name.split(), *flags, *map(str, words)))
         printed = capsys.readouterr()
         assert result == code, printed
         return printed
@@ -57,7 +59,7 @@ def lose_copies(world):
 
 
 @pytest.mark.parametrize("has_bucket", [(False, True), (True, False), (True, True)])
-def test_a_backup_moves_to_new_hosts_and_the_other_store(tmp_path, operator, has_bucket):
+def test_a_backup_moves_to_new_hosts_and_the_other_store(tmp_path, command, has_bucket):
     backup = tmp_path / "backup"
     bucket = {"run_data.url": str(tmp_path / "bucket")}
     source, target = ({"acl_enabled": "1", **(bucket if wanted else {})} for wanted in has_bucket)
@@ -67,16 +69,16 @@ def test_a_backup_moves_to_new_hosts_and_the_other_store(tmp_path, operator, has
         [alloc] = old.finish(batch("night", "seq 5000"))
         old.collect("night")
         [lost_node] = old.client.nodes()
-        operator(old, "backup", "save", backup)
+        command(old, "operator backup save", backup)
     assert not any(path.stat().st_mode & 0o077 for path in (backup, *backup.rglob("*")))
     with world_of(tmp_path / "new", target, servers=3) as new:
-        warnings = operator(new, "snapshot", "restore", "-dry-run", backup / "state.snap").err
+        warnings = command(new, "operator snapshot restore", "-dry-run", backup / "state.snap").err
         assert ("missing for job 'train' in namespace 'team'" in warnings) != all(has_bucket)
         amount = "0 B" if all(has_bucket) else "1.0 MiB"
-        assert f"would send {amount}" in operator(new, "backup", "restore", "-dry-run", backup).out
+        assert f"would send {amount}" in command(new, "operator backup restore", "-dry-run", backup).out
         assert not new.cluster.read(stored.chunks)
-        assert "another cluster" in operator(new, "backup", "save", backup, code=1).err
-        assert "missing" not in operator(new, "backup", "restore", backup).err
+        assert "another cluster" in command(new, "operator backup save", backup, code=1).err
+        assert "missing" not in command(new, "operator backup restore", backup).err
         new.client = type(new.client)(new.address, token=old.token)
         assert read(new, "train", namespace="team") == data
         assert new.log(alloc).endswith(b"4999\n5000\n")
@@ -84,26 +86,26 @@ def test_a_backup_moves_to_new_hosts_and_the_other_store(tmp_path, operator, has
         assert len(new.finish(batch("next", "true", group={"Count": 2}))) == 2
 
 
-def test_a_save_copies_only_what_is_new_or_damaged(world, tmp_path, operator):
+def test_a_save_copies_only_what_is_new_or_damaged(world, tmp_path, command):
     backup = tmp_path / "backup"
     queue(world, "first")
-    operator(world, "backup", "save", backup)
+    command(world, "operator backup save", backup)
     [first] = chunk_files(backup)
     queue(world, "second")
-    assert "2.0 MiB of run data, 1.0 MiB of it new" in operator(world, "backup", "save", backup).out
+    assert "2.0 MiB of run data, 1.0 MiB of it new" in command(world, "operator backup save", backup).out
     first.write_bytes(first.read_bytes()[::-1])
-    assert "1.0 MiB of it new" in operator(world, "backup", "save", backup).out
+    assert "1.0 MiB of it new" in command(world, "operator backup save", backup).out
     world.client.delete("/v1/job/first", purge=True)
-    assert "0 B of it new" in operator(world, "backup", "save", backup).out
+    assert "0 B of it new" in command(world, "operator backup save", backup).out
     assert not first.exists()
-    assert "neither empty nor a backup" in operator(world, "backup", "save", tmp_path, code=1).err
-    assert "no finished backup" in operator(world, "backup", "restore", tmp_path, code=1).err
+    assert "neither empty nor a backup" in command(world, "operator backup save", tmp_path, code=1).err
+    assert "no finished backup" in command(world, "operator backup restore", tmp_path, code=1).err
 
 
-def test_a_failed_save_keeps_the_backup_and_a_slow_save_pins(world, tmp_path, operator, monkeypatch):
+def test_a_failed_save_keeps_the_backup_and_a_slow_save_pins(world, tmp_path, command, monkeypatch):
     backup = tmp_path / "backup"
     queue(world, "first")
-    operator(world, "backup", "save", backup)
+    command(world, "operator backup save", backup)
     before = {path: path.read_bytes() for path in (backup / "state.snap", *chunk_files(backup))}
     world.client.delete("/v1/job/first", purge=True)
     queue(world, "second")
@@ -112,30 +114,30 @@ def test_a_failed_save_keeps_the_backup_and_a_slow_save_pins(world, tmp_path, op
 
     def interrupted(*arguments):
         lost = download(*arguments)
-        assert "another command" in operator(world, "backup", "save", backup, code=1).err
+        assert "another command" in command(world, "operator backup save", backup, code=1).err
         if errors:
             raise errors.pop()
         return lost
 
     monkeypatch.setattr(BackupChunks, "download", interrupted)
-    operator(world, "backup", "save", backup, code=1)
+    command(world, "operator backup save", backup, code=1)
     assert before == {path: path.read_bytes() for path in before}
     monkeypatch.setattr(Remote, "get", lambda *_: pytest.fail("the interrupted save has copied the chunk"))
-    operator(world, "backup", "save", backup)
+    command(world, "operator backup save", backup)
     assert all(chunk.pin_clock is not None for chunk in world.cluster.read(stored.chunks).values() if chunk.references)
 
 
-def test_a_restore_replaces_lost_copies_and_names_what_stays_lost(world, tmp_path, operator):
+def test_a_restore_replaces_lost_copies_and_names_what_stays_lost(world, tmp_path, command):
     backup = tmp_path / "backup"
     data = queue(world, "train")
     queue(world, "unlucky", size=5000)
-    operator(world, "backup", "save", backup)
+    command(world, "operator backup save", backup)
     queue(world, "train", "part-1")
     lose_copies(world)
-    assert "previous backup" in operator(world, "backup", "save", backup, code=1).err
-    assert "missing for job 'train'" in operator(world, "backup", "save", tmp_path / "partial", code=2).err
+    assert "previous backup" in command(world, "operator backup save", backup, code=1).err
+    assert "missing for job 'train'" in command(world, "operator backup save", tmp_path / "partial", code=2).err
     min(chunk_files(backup), key=lambda path: path.stat().st_size).write_bytes(b"damaged")
-    warnings = operator(world, "backup", "restore", backup, code=2).err
+    warnings = command(world, "operator backup restore", backup, code=2).err
     assert "missing for job 'unlucky'" in warnings
     assert "missing for job 'train'" not in warnings
     assert "newer run data of job 'train' in namespace 'default' is lost" in warnings
@@ -143,24 +145,40 @@ def test_a_restore_replaces_lost_copies_and_names_what_stays_lost(world, tmp_pat
     assert world.client.get("/v1/blobs", job="train").data == ["part-0"]
 
 
-def test_a_restore_names_newer_data_and_can_be_undone(world, tmp_path, operator):
+def test_a_restore_names_newer_data_and_can_be_undone(world, tmp_path, command):
     queue(world, "train")
-    printed = operator(world, "snapshot", "save", tmp_path / "a")
+    printed = command(world, "operator snapshot save", tmp_path / "a")
     assert printed.out == f"Saved the snapshot as {tmp_path / 'a'}\n"
     assert "no run data" in printed.err
     progress = queue(world, "train", "part-1")
     data = queue(world, "newer")
-    operator(world, "snapshot", "save", tmp_path / "b")
-    job, duration = operator(world, "snapshot", "restore", tmp_path / "a").err.splitlines()
+    command(world, "operator snapshot save", tmp_path / "b")
+    job, duration = command(world, "operator snapshot restore", tmp_path / "a").err.splitlines()
     assert job.startswith("1.0 MiB of run data of job 'newer'")
     assert "stays for 24h" in duration
     assert read(world, "train", "part-1") == progress
     wait_until(lambda: world.parts.server.replica.is_leader)
     world.do(world.parts.server.run_data.upkeep.round(23 * 3600))
-    assert not operator(world, "snapshot", "restore", tmp_path / "b").err
+    assert not command(world, "operator snapshot restore", tmp_path / "b").err
     assert read(world, "newer") == data
 
 
-def test_a_snapshot_of_an_earlier_release_says_that_it_has_no_records(world, operator):
+def test_a_restored_node_is_ready_at_its_heartbeat_and_keeps_its_single_copy_task(world, tmp_path, command):
+    disconnect = {"Disconnect": {"LostAfter": HOUR, "Replace": False}}
+    world.submit(batch("single", "sleep 60", group=disconnect))
+    [alloc] = wait_until(lambda: world.client.get("/v1/allocations").data)
+    command(world, "operator snapshot save", tmp_path / "saved")
+    world.client.delete("/v1/job/single")
+    with world_of(tmp_path / "new", {}, is_started=False) as new:
+        command(new, "operator snapshot restore", tmp_path / "saved")
+        node = new.cluster.read(lambda state: state.node(alloc["NodeID"]))
+        assert not node.is_ready
+        context = {"now": 0, "ids": new.parts.server.ids}
+        missed = new.cluster.read(lambda state: nodes.miss_heartbeats(state, [node.id], **context))
+        heard = new.cluster.read(lambda state: nodes.update_status(state, node.id, "ready", **context))
+        assert (missed[0].status, heard[0].status) == ("disconnected", "ready")
+
+
+def test_a_snapshot_of_an_earlier_release_says_that_it_has_no_records(world, command):
     snapshot = Path(__file__).parents[1] / "compat/0.3.0/cluster.snap"
-    assert "has no records of run data" in operator(world, "snapshot", "restore", "-dry-run", snapshot).err
+    assert "has no records of run data" in command(world, "operator snapshot restore", "-dry-run", snapshot).err

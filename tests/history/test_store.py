@@ -35,7 +35,9 @@ def check_resume(world, source):
 
 def test_an_evicted_checkpoint_leaves_the_outputs_and_no_run_resumes_from_nothing(tmp_path):
     with world_of(tmp_path, {"history.max_mb": "1"}) as world:
-        collected(world, "train", TRAIN, task=TASK)
+        world.finish(batch("train", TRAIN, task=TASK))
+        cli(world, "operator", "backup", "save", str(tmp_path / "backup"))
+        world.collect("train")
         wait_until(lambda: world.row("train").output_bytes < 1 << 20)
         maintain(world, later=300)
         assert stored(world, "default")[0] < 1 << 20
@@ -44,6 +46,8 @@ def test_an_evicted_checkpoint_leaves_the_outputs_and_no_run_resumes_from_nothin
         assert (tmp_path / "out/score").read_text() == "0.9\n"
         with pytest.raises(NotFound, match="checkpoint of job 'train' was evicted"):
             resume(world.client, ("default", "next"), "train")
+        cli(world, "operator", "backup", "restore", str(tmp_path / "backup"))
+        check_resume(world, "train")
 
 
 def test_a_run_resumes_from_the_archive_whose_chunks_are_verified(tmp_path):
