@@ -21,6 +21,7 @@ from orch.actors.broker import broker_name
 from orch.actors.catalog import CATALOG
 from orch.actors.clock import Sources
 from orch.actors.consensus.raft_transport import IncomingSnapshots, RaftTransport, SnapshotChunk
+from orch.actors.consensus.removal import removal_error
 from orch.actors.consensus.replica import Replica
 from orch.actors.consensus.server_status import GroupHealth, ServerFacts, clock_error, server_facts
 from orch.actors.leadership.leader import Leader
@@ -182,17 +183,10 @@ class Server:
             self._peers.meet(name for name in self.names() if name != f"server-{self.id}")
             self._peers.meet((broker_name(self.id),))
             await asyncio.sleep(PLACE_SECONDS)
-            if self.replica.leader:
-                continue
-            for other in members(self.replica.core.status().conf):
-                facts = await self.facts_of(other) if other != self.id else ServerFacts(id=other)
-                if facts.members and self.id not in facts.members and facts.term >= self.replica.core.status().term:
-                    self.trouble = (
-                        f"server {self.id} was removed from the Raft peer set while offline: start a new server there "
-                        "with `orch operator raft add-peer`, or leave the host without a server"
-                    )
-                    log.error(self.trouble)
-                    return
+            if not self.replica.leader and (error := await removal_error(self.replica.core, self.facts_of)):
+                self.trouble = error
+                log.error(error)
+                return
 
     async def close(self) -> None:
         """Give up leadership and stop."""

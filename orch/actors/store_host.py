@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from typing import Protocol, final
 
+from orch.actors.calls import Host
+from orch.actors.clock import Clock, Ids
 from orch.actors.rpc.transport import NoActor
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExchange, decrypt_reply
 from orch.model.codec import pack, unpack
 from orch.model.command import Command
 from orch.model.errors import Unavailable
+from orch.model.run_data import CacheSum
 from orch.raft.messages import ConfState
 from orch.rundata.core.protocol import Method, Q, R
 from orch.rundata.server.host import CALL_SECONDS
 from orch.state.snapshot import Snapshot
 
-if TYPE_CHECKING:
-    from orch.actors.server import Server
+
+class Server(Host, Protocol):
+    """What the store needs of `actors.server.Server`."""
+
+    clock: Clock
+    ids: Ids
+
+    async def cached_bytes(self, which: CacheSum) -> dict[str, int]: ...
+
+    async def handle(self, method: str, payload: bytes) -> bytes: ...
 
 
 @final

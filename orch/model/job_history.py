@@ -184,8 +184,3 @@ class ArchiveFailure(Record):
 def piece_name(now: float, unique: str) -> str:
     """The name of a piece's blob. The name has the time, in seconds."""
     return f"history-{int(now)}-{unique}"
-
-
-def piece_time(name: str) -> int:
-    """The time in the name of a piece."""
-    return int(name.split("-")[1])

@@ -384,6 +384,7 @@ MODULES: Final[Mapping[str, str]] = {
 BLOCK_MODULES: Final[Mapping[str, str]] = {
     "service_blocks": "Service",
     "job_blocks": "Job",
+    "health_blocks": "Health",
     "other_blocks": "",
 }
 """The same for the other types. Released types name these lazily, so that a client does not import them."""

@@ -104,7 +104,7 @@ class Restore:
         return upload
 
     def _own_generations(self, data: JobData) -> list[Generation]:
-        """What earlier attempts at the same work have stored, newest first."""
+        """What attempts at the same work have stored, newest first. A snapshot restore may revive an old attempt."""
         if not self._paths.roots:
             return []
         own = part_of(self._context)
@@ -114,10 +114,7 @@ class Restore:
             records = tuple(
                 record
                 for record in generation
-                if (part := record.part)
-                and part.slot == own.slot
-                and part.attempt <= own.attempt
-                and part.work in works
+                if (part := record.part) and part.slot == own.slot and part.work in works
             )
             if records and is_restorable(generation):
                 generations.append(records)

@@ -1,0 +1,31 @@
+"""Generated from the server's model by `python -m scripts.client.generate`; do not edit."""
+
+from typing import TypedDict
+
+
+class HealthProblem(TypedDict, total=False):
+    """`kind` is `failing check`, `crash loop`, `missing allocations`, or the status of a broken allocation."""
+
+    Kind: str
+    Message: str
+    AllocID: str
+    Name: str
+    Task: str
+
+
+class StoredFiles(TypedDict, total=False):
+    """The checkpoints and outputs from which a job's tasks would continue. `time` is the oldest commit, in ns."""
+
+    Time: int
+    Size: int
+
+
+class Health(TypedDict, total=False):
+    """`status` is `healthy`, `degraded`, `pending` or `dead`. `problems` are the newest of `problem_count`."""
+
+    Namespace: str
+    JobID: str
+    Status: str
+    Problems: list[HealthProblem] | None
+    ProblemCount: int
+    Stored: StoredFiles | None
