@@ -147,7 +147,7 @@ ARCHIVE_URL = Option(
 )
 ARCHIVE_RETENTION = Option("archive.retention", DURATION, "720h", "How long the archive keeps a job")
 ARCHIVE_MAX_PENDING_MB = Option(
-    "archive.max_pending_mb", _POSITIVE, "", "MiB that may wait for the archive; default: no limit"
+    "archive.max_pending_mb", _POSITIVE, "", "MiB that may wait for the archive before checkpoints are evicted"
 )
 ARCHIVE_KEY = Option(
     "archive.credentials_file", ABSOLUTE_PATH, "", "JSON file with the key of the archive's bucket", is_private=True

@@ -34,7 +34,7 @@ PARTIAL: Final = ".orch-partial-"
 
 
 @contextmanager
-def open_store(client: Client, job: JobKey, outage_seconds: float) -> Iterator[Remote]:
+def open_store(client: Client, job: JobKey, outage_seconds: float, *, space: str = "") -> Iterator[Remote]:
     """The store. Each step of a transfer is retried through an outage of at most this length."""
     closed = threading.Event()
     check_cancelled = threads.checker()
@@ -50,7 +50,7 @@ def open_store(client: Client, job: JobKey, outage_seconds: float) -> Iterator[R
                     raise
 
     try:
-        with open_remote(client, job, retry) as remote:
+        with open_remote(client, job, retry, space=space) as remote:
             yield remote
     finally:
         closed.set()

@@ -23,7 +23,7 @@ LARGE_BYTES: Final = 512 << 20
 RELIEF_BYTES: Final = 1 << 30
 """What one round evicts from a store that is low on space."""
 NO_ARCHIVE: Final = "it was evicted while it waited for an archive that is no longer configured"
-TOO_MUCH: Final = "more history waited for the archive than archive.max_pending_mb allows"
+TOO_MUCH: Final = "its checkpoint was evicted, because more than archive.max_pending_mb waited for the archive"
 LOW_SPACE: Final = "its checkpoint or outputs were evicted early, because the run data store was low on space"
 
 
@@ -86,7 +86,9 @@ def trim(
         evicted.update(relief)
         reasons = {item: LOW_SPACE for item in relief if item.key in retained and not _is_archived(rows[item.key])}
     if policy.max_pending_mb is not None:
-        overflow = _over([item for item in items if item.is_pending], policy.max_pending_mb << 20)
+        pending = [item for item in items if item.is_pending]
+        checkpoints = [item for item in pending if item.kind is Kind.CHECKPOINT]
+        overflow = _over(checkpoints, (policy.max_pending_mb << 20) - _total(pending) + _total(checkpoints))
         evicted.update(overflow)
         reasons |= dict.fromkeys(overflow, TOO_MUCH)
 

@@ -107,14 +107,17 @@ def test_a_full_disk_costs_the_oldest_logs_and_says_so(tmp_path, monkeypatch):
         assert world.log(new) == LONG
 
 
-def test_a_limit_on_what_waits_costs_history_and_says_so(tmp_path):
+def test_a_limit_on_what_waits_costs_only_checkpoints_and_says_so(tmp_path):
     archive = tmp_path / "archive"
     with world_of(tmp_path, {"archive.url": str(archive), "archive.max_pending_mb": "1"}) as world, outage(archive):
-        world.finish(batch("spot", MODEL, task=OUTPUT))
+        task = {"Orch": {**OUTPUT["Orch"], "Checkpoint": "local/saves"}}
+        world.finish(batch("spot", f"{MODEL}; head -c 2000000 /dev/urandom > local/saves/step", task=task))
         wait_until(lambda: (row := world.row("spot")) and row.record and saved_allocs(row))
         world.collect("spot")
         [loss] = wait_until(lambda: health(world)["Losses"])
         assert "archive.max_pending_mb" in loss["Reason"]
+        wait_until(lambda: world.row("spot").is_checkpoint_evicted)
+        assert world.row("spot").output_bytes > 1 << 20
         assert world.client.get("/v1/outcome/job/spot").data["Status"] == "complete"
 
 

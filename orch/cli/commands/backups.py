@@ -13,13 +13,11 @@ from orch.cli.commands.snapshots import download, read_snapshot
 from orch.cli.failure import Failure
 from orch.cli.render import size
 from orch.client import api
-from orch.client.run_data import open_remote
 from orch.model.errors import NotFound
 from orch.model.stored import CHUNKS, Chunk
 from orch.platform import disk
 from orch.rundata.backup import MARKER, SNAPSHOT, BackupChunks, Remotes, pin
-from orch.sdk.results import patiently
-from orch.sdk.transfers import Meter
+from orch.sdk.transfers import OUTAGE_SECONDS, Meter, open_store
 
 
 @command("[options] <directory>", takes=(1, 1))
@@ -137,7 +135,7 @@ def _locked(directory: Path, *, may_create: bool) -> Iterator[None]:
 def _remotes(call: Call, needed: Sequence[Chunk]) -> Iterator[Remotes]:
     with ExitStack() as stack:
         yield {
-            space: stack.enter_context(open_remote(call.client, ("", ""), patiently, space=space))
+            space: stack.enter_context(open_store(call.client, ("", ""), OUTAGE_SECONDS, space=space))
             for space in {chunk.space for chunk in needed}
         }
 
