@@ -72,7 +72,8 @@ def test_every_row_of_every_table_is_read(source, fixtures, expected, tmp_path):
         tables = orch("operator", "snapshot", "state", fixtures / "cluster.snap")
     else:
         tables = orch("operator", "raft", "state", "-last-index=0", unpack(fixtures / "server.tar.zst", tmp_path))
-    assert [name for name, rows in expected["tables"].items() if not rows] == ["restore_parts"]  # only during a restore
+    empty = {name for name, rows in expected["tables"].items() if not rows}
+    assert empty <= {"restore_parts", "data_garbage"}  # only during a restore, and during a deletion from a bucket
     for name, rows in expected["tables"].items():
         found = tables.get(name, [])
         assert len(found) == len(rows), name
