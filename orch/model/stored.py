@@ -67,6 +67,8 @@ class Part(Record):
     job_version: int = 0
     is_final: bool = False
     """Taken after the task had exited."""
+    is_stopped: bool = False
+    """The servers had stopped the allocation."""
     is_torn: bool = False
     """The task ended during a save. The files can be downloaded, but no attempt starts from them."""
 

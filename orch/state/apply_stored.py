@@ -30,7 +30,7 @@ from orch.state import stored
 from orch.state.apply_multiregion import overflow_of
 from orch.state.snapshot import Snapshot
 from orch.state.tables import Tables
-from orch.state.undone_exits import undone_exits
+from orch.state.undone_exits import is_undone_exit, undone_exits
 
 KEPT_GENERATIONS: Final = 2
 
@@ -88,6 +88,8 @@ def _admit(record: DataRecord, command: DataCommit, view: Snapshot, *, into: Tab
     is_collected = record.job_index not in (0, present)
     if is_collected and not (record.is_history and _has_history(record.owner, view)):
         raise NotFound(f"job {record.job_id!r} was purged or garbage-collected")
+    if is_undone_exit(record, view):
+        raise Conflict("a snapshot restore has undone the stop of this allocation, so the gang starts again")
     record = replace(
         record,
         job_index=record.job_index or present,

@@ -48,6 +48,12 @@ def undone_exits(before: Snapshot, restored: Snapshot, rewound: Collection[Owner
     return result
 
 
+def is_undone_exit(record: DataRecord, state: Snapshot) -> bool:
+    """Whether a rank's last files arrive after the restore that has undone the rank's stop."""
+    part = record.part
+    return part is not None and part.number == FINAL_NUMBER and part.is_stopped and _runs(record, state)
+
+
 def _exits(state: Snapshot) -> dict[tuple[Owner, str, int], Generation]:
     attempts = defaultdict(list)
     for record in stored.records(state).values():

@@ -294,7 +294,8 @@ class Storer:
                 checkpoint=self._paths.checkpoint,
                 outputs=self._paths.outputs,
             )
-            part = replace(part, job_version=self._context.alloc.job.version)
+            is_stopped = self._context.alloc.alloc.is_server_terminal
+            part = replace(part, job_version=self._context.alloc.job.version, is_stopped=is_stopped)
             record = sender.finish(manifest, "generation", part.name, part)
         transfer.remote.commit(record, *repeated, alloc_id=self._context.alloc.alloc.id)
         if not part.is_torn:

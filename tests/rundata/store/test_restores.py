@@ -4,6 +4,7 @@ import pytest
 
 from orch.model.alloc import COMPLETE, RUN, RUNNING, Allocation
 from orch.model.command import AllocClientUpdate, ApplyPlanResults
+from orch.model.errors import Conflict
 from orch.model.stored import FINAL_NUMBER, Part
 from orch.state import stored
 from tests.rundata.store.world import DAY, MIB, noise, send
@@ -27,9 +28,9 @@ def place_gang(world):
     propose(world, ApplyPlanResults(job=job, allocs_updated=allocs))
 
 
-def store_last_files(world, rank, content):
+def store_last_files(world, rank, content, **fields):
     with world.node() as remote:
-        part = Part(attempt=1, number=FINAL_NUMBER, rank=rank, ranks=2, is_final=True)
+        part = Part(attempt=1, number=FINAL_NUMBER, rank=rank, ranks=2, is_final=True, **fields)
         remote.commit(send(remote, {f"shard{rank}": content}, part)[0], alloc_id=str(rank))
 
 
@@ -46,6 +47,8 @@ def test_a_gang_whose_stop_is_undone_keeps_its_generation_and_mixes_no_shards(si
     for rank in (0, 1) if is_complete else (1,):
         store_last_files(single, rank, b"old")
     restore()
+    with pytest.raises(Conflict, match="undone the stop"):
+        store_last_files(single, 0, b"old", is_stopped=True)
     assert exited_ranks(single) == []
     store_last_files(single, 0, b"new")
     assert single.generations() == [{"shard0": b"old", "shard1": b"old"}] * is_complete
