@@ -10,7 +10,7 @@ from orch.actors.rpc.transport import NoActor
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExchange, decrypt_reply
 from orch.model.codec import pack, unpack
 from orch.model.command import Command
-from orch.model.errors import Unavailable
+from orch.model.errors import Conflict, Unavailable
 from orch.model.run_data import CacheSum
 from orch.raft.messages import ConfState
 from orch.rundata.core.protocol import Method, Q, R
@@ -60,7 +60,14 @@ class StoreHost:
         await self._server.replica.read_barrier()
 
     async def propose(self, command: Command) -> object:
-        return await self._server.replica.propose(command)
+        replica = self._server.replica
+        index = replica.next_index
+        try:
+            return await replica.propose(command)
+        except Conflict as error:
+            if replica.next_index == index:  # Raft took no entry, as during a leadership transfer: writers must retry
+                raise Unavailable(str(error)) from None
+            raise
 
     async def cached_bytes(self, namespace: str) -> int:
         return (await self._server.cached_bytes("in use")).get(namespace, 0)
