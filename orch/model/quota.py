@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
-from orch.model.alloc import FAILED, PENDING, RUNNING, TASK_DEAD, Allocation
+from orch.model.alloc import FAILED, PENDING, RUNNING, TASK_DEAD, Allocation, DesiredTransition
 from orch.model.evaluation import Evaluation
 from orch.model.fit import DeviceKey, device_memory, usage_of
 from orch.model.node import Node
@@ -34,6 +34,8 @@ CARD: Final = "card "
 """`card MODEL` counts whole devices. `card MODEL`, a newline and a card's identity counts the shares on that card."""
 WHOLE: Final = 1000
 """The amount of one whole device or core."""
+RECLAIM: Final = DesiredTransition(reason="reclaim")
+"""Marks a victim in a plan that is preempted only because it has borrowed capacity. The mark is not stored."""
 RECLAIMED: Final = " to reclaim borrowed capacity"
 """The end of the description of an allocation that was preempted because its quota was above a limit."""
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from orch.model.alloc import EVICT, STOP, Allocation, AllocState
 from orch.model.deployment import Deployment, DeploymentStatusUpdate
 from orch.model.evaluation import DesiredUpdates, Evaluation, Plan, PlanAnnotations, PreemptedAlloc
-from orch.model.quota import RECLAIMED
+from orch.model.quota import RECLAIM, RECLAIMED
 from orch.scheduling.overlay import Overlay
 
 PREEMPTED: Final = "Preempted by alloc ID {}"
@@ -95,7 +95,7 @@ class PlanDraft:
         self.overlay.unplace(alloc)
 
     def evict(self, victims: Iterable[Allocation], *, by: str) -> None:
-        """Preempt allocations for a new allocation. Victims that borrowed capacity have the description `RECLAIMED`."""
+        """Preempt allocations for a new allocation. Victims that borrowed capacity have the transition `RECLAIM`."""
         for alloc in victims:
             evicted = Allocation(
                 id=alloc.id,
@@ -105,8 +105,8 @@ class PlanDraft:
                 task_group=alloc.task_group,
                 node_id=alloc.node_id,
                 desired_status=EVICT,
-                desired_description=PREEMPTED.format(by)
-                + (RECLAIMED if alloc.desired_description == RECLAIMED else ""),
+                desired_description=PREEMPTED.format(by) + (RECLAIMED if alloc.desired_transition == RECLAIM else ""),
+                desired_transition=alloc.desired_transition,
                 preempted_by_allocation=by,
                 allocated_resources=alloc.allocated_resources,
             )

@@ -14,7 +14,7 @@ from orch.model.alloc import Allocation
 from orch.model.evaluation import PlanResult
 from orch.model.quota import (
     DEVICE,
-    RECLAIMED,
+    RECLAIM,
     Amounts,
     QuotaStatus,
     add_amounts,
@@ -82,7 +82,7 @@ class QuotaAdmission:
 
     def _reclaims_fairly(self, result: PlanResult, view: Snapshot) -> bool:
         """Whether each borrowing quota is still above a limit when the plan preempts its last allocation."""
-        marked = (one for one in _flatten(result.node_preemptions) if one.desired_description.endswith(RECLAIMED))
+        marked = (one for one in _flatten(result.node_preemptions) if one.desired_transition == RECLAIM)
         victims = _live(marked, view)
         earlier = [view.alloc(alloc_id) for plan in self._inflight.values() for alloc_id in plan.preempted]
         gone = {alloc.id: alloc for alloc in (*_live(filter(None, earlier), view), *victims)}.values()

@@ -8,7 +8,7 @@ from orch.model.alloc import Allocation
 from orch.model.command import NamespaceUpsert
 from orch.model.command_quota import QuotaSpecUpsert
 from orch.model.evaluation import PlanResult
-from orch.model.quota import RECLAIMED, QuotaLimit, QuotaResources, QuotaSpec
+from orch.model.quota import RECLAIM, QuotaLimit, QuotaResources, QuotaSpec
 from orch.model.security import Namespace
 from orch.state.quota_admission import QuotaAdmission
 from tests.broker.cluster import Cluster, make_alloc, make_node
@@ -60,7 +60,7 @@ def test_two_plans_cannot_reclaim_the_same_excess() -> None:
     state, admission = limited(100, borrow=True).store.snapshot(), QuotaAdmission()
 
     def reclaiming(*victims: str) -> PlanResult:
-        marked = tuple(make_alloc(name, "n1", desired_description=RECLAIMED) for name in victims)
+        marked = tuple(make_alloc(name, "n1", desired_transition=RECLAIM) for name in victims)
         new = make_alloc(f"for-{victims[0]}", "n1", namespace="other")
         return replace(placing(new), node_preemptions={"n1": marked})
 

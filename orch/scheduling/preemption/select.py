@@ -12,7 +12,7 @@ import numpy as np
 from orch.model.alloc import Allocation
 from orch.model.fit import Usage, capacity_of, usage_of
 from orch.model.node import Node
-from orch.model.quota import RECLAIMED
+from orch.model.quota import RECLAIM
 from orch.model.resources import NetworkResource, RequestedDevice
 from orch.scheduling.arrays import Bools, Floats, Ints
 from orch.scheduling.ask import Grant
@@ -211,7 +211,7 @@ class Evictions:
             if item.alloc.id not in borrowed:
                 item = replace(item, priority=item.priority + AFTER_BORROWED if is_lower else UNTOUCHABLE)
             elif not is_lower:
-                item = replace(item, alloc=msgspec.structs.replace(item.alloc, desired_description=RECLAIMED))
+                item = replace(item, alloc=msgspec.structs.replace(item.alloc, desired_transition=RECLAIM))
             ranked.append(item)
         return ranked
 
