@@ -48,7 +48,7 @@ def test_a_task_counter_is_dropped_only_long_after_its_last_allocation() -> None
     counters.add(here, "t", "restart", 2)
     now = time.monotonic()
     assert len(counters.read([], now)) == 2
-    assert counters.read([(here, ["t"])], now + RETENTION_SECONDS + 1) == [([*here, "t"], [2, 0, 0, 0, 0])]
+    assert counters.read([(here, ["t"])], now + RETENTION_SECONDS + 1) == [([*here, "t"], [2, 0, 0, 0, 0, 0])]
 
 
 def test_cpu_totals_survive_restarts_and_lost_processes() -> None:

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from tests.history.conftest import batch
 from tests.metrics.probe import moves
 
 
@@ -19,3 +20,15 @@ async def test_a_full_disk_with_damaged_and_unreadable_copies(probe, monkeypatch
     monkeypatch.setattr("orch.rundata.disk.RESERVED_BYTES", 1 << 60)
     await store.upkeep.round(0)
     await probe.sees({"orch.run_data.{full,failing,damaged_copies,lost_records}": 1})
+
+
+@moves("client.allocs.store_failed")
+async def test_outputs_that_wait_for_a_full_store(probe, monkeypatch):
+    monkeypatch.setattr("orch.runtime.run_data.transfers.TOLERATED_SECONDS", 0)
+    probe.cluster.start_scheduler("scheduler")
+    await probe.node("n1")
+    with monkeypatch.context() as full:
+        full.setattr("orch.rundata.disk.RESERVED_BYTES", 1 << 60)
+        await probe.run(batch("train", "echo 1 > local/model", task={"Orch": {"Outputs": ["local/model"]}}))
+        await probe.sees({"client.allocs.store_failed": 1})
+    await probe.alloc("train", "complete")
