@@ -160,6 +160,7 @@ if [ "${1:-}" = --test ]; then
             --constraint .venv/constraints.txt --requirement examples/requirements.txt
         install_program nomad
         install_program rclone
+        install_program weed seaweedfs
         install_program tofu opentofu
         say "installing Windows Python"
         tests/windows/setup.sh || say "Windows Python could not be installed: its tests are skipped"

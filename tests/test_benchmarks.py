@@ -24,6 +24,7 @@ SMALL_RUNS = (
     "reconcile",
     "leader_cores",
     "job_files",
+    "run_data --checkpoint-mib 32 --dataset-mib 32 --files 200 --many-files 400",
 )
 
 
