@@ -15,6 +15,10 @@ the second region's host, through which clients also use the first region.
     loss                  drop a fifth of the host's packets
     full, stall           fill the host's disk; make all writes to the disk wait
     wipe                  delete the server's data directory, and kill the server
+    flip                  flip a bit in each chunk of run data on the host
+    replace               remove the host's server from the peer set, and add a new server
+    restore               save a backup, destroy a finished job with all its chunks, and restore the backup.
+                          Needs --only-checkpoints, because a restore undoes the writes of the other clients
     takeover              kill Ray's head, and isolate the host that starts the next head
     stop-X, kill-X        pause or kill X: server, broker, scheduler, node, raylet, gcs, agent, host, or all hosts.
                           A killed host loses what it has not synced to its disk
@@ -42,12 +46,13 @@ from typing import Final
 
 import msgspec
 
+from benchmarks.campaign.checkpoints import Checkpoints
 from benchmarks.campaign.churn import Churn
 from benchmarks.campaign.faults import DURATIONS, KINDS, Fault, draw, parse
 from benchmarks.campaign.hosts import HOSTS, Hosts, running_hosts, until
 from benchmarks.campaign.linearizability import build_checker, history_violations
 from benchmarks.campaign.report import REPORT_FILE, Outcome, Report, render
-from benchmarks.campaign.rounds import cluster_problem, run_round
+from benchmarks.campaign.rounds import Load, cluster_problem, run_round
 from benchmarks.campaign.variables import HISTORY_FILE, Variables
 from benchmarks.campaign.workload import Workload
 from orch.model.errors import OrchError
@@ -80,24 +85,30 @@ def _wait_until_whole(problem: Callable[[], str]) -> None:
         raise TimeoutError(f"the cluster did not start: {problem()}")
 
 
-def _run_faults(
-    hosts: Hosts, variables: Variables, workload: Workload, faults: Sequence[Fault]
-) -> tuple[list[Outcome], list[str]]:
+def _run_faults(hosts: Hosts, load: Load, faults: Sequence[Fault]) -> tuple[list[Outcome], list[str]]:
     """Stops at the first fault from which the cluster does not recover, so that the logs end with that fault."""
     outcomes: list[Outcome] = []
     for number, fault in enumerate(faults, 1):
         say(f"fault {number} of {len(faults)}: {fault}")
         try:
-            outcomes.append(run_round(hosts, variables, workload, fault, timeout=RECOVERY_SECONDS))
+            outcomes.append(run_round(hosts, load, fault, timeout=RECOVERY_SECONDS))
         except (OrchError, LookupError, TimeoutError) as error:
-            return outcomes, [f"cannot start {fault}: {error}"]
+            return outcomes, [f"cannot run {fault}: {error}"]
         say(outcomes[-1])
         if outcomes[-1].whole_after is None:
             return outcomes, [f"the cluster did not recover from {fault}: {outcomes[-1].last_problem}"]
     return outcomes, []
 
 
-def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 1, writers: int = 1) -> Report:
+def run_campaign(
+    root: Path,
+    faults: Sequence[Fault],
+    seed: int,
+    regions: int = 1,
+    writers: int = 1,
+    *,
+    only_checkpoints: bool = False,
+) -> Report:
     """One run, which keeps its files in `root`. That path must be short enough for Ray's sockets."""
     checker, done = build_checker(root), threading.Event()
 
@@ -109,28 +120,39 @@ def run_campaign(root: Path, faults: Sequence[Fault], seed: int, regions: int = 
         variables, workload, churn = Variables(hosts, done), Workload(hosts), Churn(hosts, Random(seed))
         _wait_until_whole(partial(cluster_problem, hosts))
         workload.register()
-        _wait_until_whole(workload.service_problem)
-        clients = [*_clients(hosts, variables, workload, seed, writers), (churn.step, 3.0)]
+        checkpoints = Checkpoints(hosts)
+        checkpoints.register()
+        _wait_until_whole(lambda: workload.service_problem() or checkpoints.problem())
+        load = Load(variables, workload, checkpoints, has_maps=not only_checkpoints)
+        clients = [(checkpoints.download, 2.0)]
+        audits = [checkpoints.audit]
+        if only_checkpoints:  # these writes only measure the outages
+            clients += [(partial(variables.add, host), 0.5) for host in HOSTS]
+        else:
+            clients += [*_clients(hosts, variables, workload, seed, writers), (churn.step, 3.0)]
+            audits += [variables.audit, workload.audit, churn.audit]
         with ThreadPoolExecutor(len(clients)) as threads:
             running = [threads.submit(repeat, *client) for client in clients]
             try:
-                outcomes, violations = _run_faults(hosts, variables, workload, faults)
+                outcomes, violations = _run_faults(hosts, load, faults)
             finally:
                 done.set()
         violations += [f"a client failed: {one.exception()!r}" for one in running if one.exception()]
         say("checking")
         counts: dict[str, int] = {}
-        for client in (variables, workload, churn):  # the last audit collects garbage, which the others still read
-            counted, wrong = client.audit()
+        for audit in audits:  # the last audit collects garbage, which the others still read
+            counted, wrong = audit()
             counts |= counted
             violations += wrong
-    violations += [*hosts.tracebacks(), *history_violations(checker, root / HISTORY_FILE)]
+    violations += hosts.tracebacks()
+    if not only_checkpoints:
+        violations += history_violations(checker, root / HISTORY_FILE)
     report = Report(seed, outcomes, counts, violations)
     (root / REPORT_FILE).write_bytes(msgspec.json.encode(report))
     return report
 
 
-def _run_in_new_directory(faults: Sequence[Fault], seed: int, regions: int, writers: int) -> Report:
+def _run_in_new_directory(faults: Sequence[Fault], options: argparse.Namespace) -> Report:
     if sys.platform != "linux" or os.geteuid() != 0:
         sys.exit("the campaign makes network namespaces and mounts disks: run it as root on Linux")
     if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
@@ -139,7 +161,9 @@ def _run_in_new_directory(faults: Sequence[Fault], seed: int, regions: int, writ
     root = Path(tempfile.mkdtemp(prefix="campaign-", dir="/tmp"))
     root.chmod(0o755)
     say(f"starting the hosts in {root}")
-    return run_campaign(root, faults, seed, regions, writers)
+    return run_campaign(
+        root, faults, options.seed, options.regions, options.writers, only_checkpoints=options.only_checkpoints
+    )
 
 
 def main() -> None:
@@ -149,26 +173,30 @@ def main() -> None:
     )
     parser.add_argument("faults", nargs="*", metavar="FAULT")
     parser.add_argument("--random", type=int, default=0, metavar="COUNT", help="how many faults to draw")
-    parser.add_argument("--kinds", nargs="+", choices=KINDS, default=KINDS, metavar="KIND", help="the kinds to draw")
+    parser.add_argument("--kinds", nargs="+", choices=KINDS, metavar="KIND", help="the kinds to draw")
     parser.add_argument("--seconds", nargs="+", type=int, default=DURATIONS, help="the durations to draw")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--regions", type=int, choices=(1, 2), default=1)
     parser.add_argument(
         "--writers", type=int, choices=range(1, 9), default=1, help="clients that add variables, per host"
     )
+    parser.add_argument("--only-checkpoints", action="store_true", help="check only run data and the service")
     parser.add_argument("--summarize", nargs="+", type=Path, default=[], metavar="DIRECTORY")
     parser.add_argument("--by-kind", action="store_true", help="one row for all targets of a kind")
     options = parser.parse_args()
+    kinds = options.kinds or [kind for kind in KINDS if kind != "restore" or options.only_checkpoints]
     try:
         faults = [parse(text, options.regions) for text in options.faults]
-        faults += draw(options.random, options.seed, options.regions, kinds=options.kinds, durations=options.seconds)
+        faults += draw(options.random, options.seed, options.regions, kinds=kinds, durations=options.seconds)
         reports = [msgspec.json.decode((one / REPORT_FILE).read_bytes(), type=Report) for one in options.summarize]
     except (ValueError, OSError) as error:
         parser.error(str(error))
     if not faults and not reports:
         parser.error("name a fault, or pass --random or --summarize")
+    if not options.only_checkpoints and any("restore" in fault.kinds for fault in faults):
+        parser.error("a restore undoes the writes of the other clients: pass --only-checkpoints")
     if faults:
-        reports.append(_run_in_new_directory(faults, options.seed, options.regions, options.writers))
+        reports.append(_run_in_new_directory(faults, options))
     print(render(reports, by_kind=options.by_kind))
     sys.exit(any(report.violations for report in reports))
 

@@ -13,12 +13,15 @@ from typing import Final, NamedTuple
 
 import psutil
 
+from benchmarks.campaign.data_faults import flip_bits, replace_server, restore_backup
 from benchmarks.campaign.hosts import HOSTS, PROGRAMS, Hosts, until
 from tests.support.network import run
 
 NETWORK_KINDS: Final = ("isolate", "mute", "deaf", "split", "cut", "loss")
 SIGNAL_KINDS: Final = tuple(f"{how}-{what}" for how in ("stop", "kill") for what in (*PROGRAMS, "host", "all"))
-KINDS: Final = (*NETWORK_KINDS, "full", "stall", "wipe", "takeover", *SIGNAL_KINDS)
+DATA_FAULTS: Final = {"flip": flip_bits, "replace": replace_server, "restore": restore_backup}
+DESTRUCTIVE_KINDS: Final = ("wipe", *DATA_FAULTS)
+KINDS: Final = (*NETWORK_KINDS, *DESTRUCTIVE_KINDS, "full", "stall", "takeover", *SIGNAL_KINDS)
 TARGETS: Final = ("head", "leader", "both", "plain")
 DURATIONS: Final = (5, 20, 45, 70)
 LOSS: Final = ("-m", "statistic", "--mode", "random", "--probability", "0.2")
@@ -35,13 +38,18 @@ class Fault(NamedTuple):
         """The fault without its duration."""
         return ":".join("+".join(column) for column in zip(*self.parts, strict=True))
 
+    @property
+    def kinds(self) -> set[str]:
+        """The kinds of all parts."""
+        return {kind for kind, _ in self.parts}
+
     def __str__(self) -> str:
         return f"{self.name}:{self.seconds}"
 
 
 def targets_of(kind: str, regions: int = 1) -> tuple[str, ...]:
     """The hosts on which a kind of fault can happen."""
-    far = ("far",) if regions > 1 and kind not in ("split", "wipe") and not kind.endswith("-all") else ()
+    far = ("far",) if regions > 1 and kind not in ("split", *DESTRUCTIVE_KINDS) and not kind.endswith("-all") else ()
     if kind == "takeover":
         return ("head", "both")
     if kind.endswith("-gcs"):
@@ -79,6 +87,8 @@ def inject(hosts: Hosts, kind: str, host: str) -> Callable[[], object]:
             rule = ("-s", hosts.net.address(sender), *(LOSS if kind == "loss" else ()), "-j", "DROP")
             run(*hosts.net.inside(receiver), "iptables", "-A", "INPUT", *rule)
         return hosts.net.heal
+    if kind in DATA_FAULTS:
+        return DATA_FAULTS[kind](hosts, host)
     if kind == "full":
         return _fill_disk(hosts, host)
     if kind == "stall":

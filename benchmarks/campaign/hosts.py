@@ -180,6 +180,10 @@ class Hosts:
         """The data directory of a running host, which is mounted only in the host's own namespace."""
         return Path(f"/proc/{self._inits[host].pid}/root{self.root}/{host}/disk")
 
+    def chunks(self, host: str) -> Path:
+        """Where a running host's server keeps run data."""
+        return self.disk(host) / f"server-{host}" / "chunks"
+
     def freeze_disk(self, host: str) -> None:
         """Make every write to a host's disk wait."""
         self._control_disk(host, FIFREEZE)
@@ -275,6 +279,11 @@ class Hosts:
             return Response(status, json.loads(text))
         except ValueError:
             return Response(status, text)
+
+    def write(self, path: str, body: Any, method: str = "PUT") -> None:
+        """Repeat an idempotent write until it is acknowledged. Raises: TimeoutError."""
+        if not until(lambda: self.request("a", path, body, method=method).status == 200, 60):
+            raise TimeoutError(f"cannot write /v1/{path}: {self.request('a', path, body, method=method).body}")
 
     def api(self, path: str, body: Any = None, **options: Any) -> Any:
         """The body of the first successful response of any host; None if there is none."""

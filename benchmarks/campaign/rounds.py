@@ -6,9 +6,10 @@ import os
 import time
 from collections.abc import Iterable
 from itertools import pairwise
-from typing import Final
+from typing import Final, NamedTuple
 
-from benchmarks.campaign.faults import Fault, inject
+from benchmarks.campaign.checkpoints import Checkpoints
+from benchmarks.campaign.faults import DESTRUCTIVE_KINDS, Fault, inject
 from benchmarks.campaign.hosts import FAR, FAR_REGION, HOSTS, REGION, Hosts, until
 from benchmarks.campaign.report import Outcome
 from benchmarks.campaign.variables import Variables
@@ -18,6 +19,15 @@ GAP_SECONDS: Final = 1.0
 """A longer time without an acknowledged write counts as an outage."""
 STABLE_SECONDS: Final = 5.0
 """How long a cluster must stay whole to count as recovered."""
+
+
+class Load(NamedTuple):
+    """The clients that take part in each round."""
+
+    variables: Variables
+    workload: Workload
+    checkpoints: Checkpoints
+    has_maps: bool
 
 
 def cluster_problem(hosts: Hosts) -> str:
@@ -45,8 +55,11 @@ def cluster_problem(hosts: Hosts) -> str:
     for node in nodes:
         if not hosts.api(f"client/stats?node_id={node['ID']}", timeout=2):
             return f"the node agent of {node['Name']} does not respond"
-    if not (hosts.api("operator/autopilot/health") or {}).get("Healthy"):
+    health = hosts.api("operator/autopilot/health") or {}
+    if not health.get("Healthy"):
         return "a server is unhealthy"
+    if not all(server["Voter"] for server in health["Servers"]):
+        return "a server is not a voter"
     return _federation_problem(hosts) if hosts.has_far else ""
 
 
@@ -94,13 +107,17 @@ def rejoined_after(acknowledged: Iterable[tuple[float, str]], start: float) -> f
     return round(max(first.values()) - start, 1) if len(first) == len(HOSTS) else None
 
 
-def run_round(hosts: Hosts, variables: Variables, workload: Workload, fault: Fault, *, timeout: float) -> Outcome:
+def run_round(hosts: Hosts, load: Load, fault: Fault, *, timeout: float) -> Outcome:
     """Inject a fault into a whole cluster, end the fault, and wait up to `timeout` for the recovery."""
+    variables, workload, checkpoints, has_maps = load
+    if fault.kinds.intersection(DESTRUCTIVE_KINDS) and not until(lambda: not checkpoints.copy_problem(), timeout):
+        raise TimeoutError(checkpoints.copy_problem())
     variables.round += 1
     workload.spread_service()
     roles = arrange_roles(hosts, is_together=any(target == "both" for _, target in fault.parts))
     victims = [roles[target] for _, target in fault.parts]
-    workload.start_map(min(HOSTS, key=victims.count), f"round {variables.round} ({fault})")
+    if has_maps:
+        workload.start_map(min(HOSTS, key=victims.count), f"round {variables.round} ({fault})")
     tasks, raylets = workload.service_processes(), {host: hosts.processes(host, "raylet") for host in hosts.net.hosts}
     start = time.monotonic()
     repairs = [inject(hosts, kind, roles[target]) for kind, target in fault.parts]
@@ -109,7 +126,7 @@ def run_round(hosts: Hosts, variables: Variables, workload: Workload, fault: Fau
         repair()
     repaired, whole_since, last_problem = time.monotonic(), None, ""
     while whole_since is None or time.monotonic() < whole_since + STABLE_SECONDS:
-        if problem := cluster_problem(hosts) or workload.service_problem():
+        if problem := cluster_problem(hosts) or workload.service_problem() or checkpoints.problem():
             whole_since, last_problem = None, problem
             if time.monotonic() > repaired + timeout:
                 break

@@ -25,7 +25,8 @@ MAP_SECONDS: Final = 1800.0
 Json = Mapping[str, Any]
 
 
-def _group(name: str, script: str, count: int = 1, **fields: Any) -> Json:
+def task_group(name: str, script: str, count: int = 1, **fields: Any) -> Json:
+    """A small group that runs a shell script."""
     task = {
         "Name": "t",
         "Driver": "raw_exec",
@@ -69,16 +70,17 @@ class Workload:
         """Create the service, the parameterized job and the quota. Raises: TimeoutError."""
         serve = f"{self._log('service', '$$')}; exec sleep 7d"
         near = {"LTarget": "${node.unique.name}", "Operand": "=", "Weight": 100}
-        groups = [_group(one, serve, Affinities=[{**near, "RTarget": one}], Update={"MaxParallel": 0}) for one in HOSTS]
+        groups = [
+            task_group(one, serve, Affinities=[{**near, "RTarget": one}], Update={"MaxParallel": 0}) for one in HOSTS
+        ]
         once = {"ID": "once", "Type": "batch", "ParameterizedJob": {"MetaRequired": ["n"]}}
         for path, body in (
             ("jobs", {"Job": {"ID": "service", "TaskGroups": groups}}),
-            ("jobs", {"Job": {**once, "TaskGroups": [_group("g", self._timed("dispatch", "$NOMAD_META_n", 3))]}}),
+            ("jobs", {"Job": {**once, "TaskGroups": [task_group("g", self._timed("dispatch", "$NOMAD_META_n", 3))]}}),
             ("quota", {"Name": "team", "Limits": [{"RegionLimit": {"MemoryMB": QUOTA_MB}}]}),
             ("namespace/team", {"Name": "team", "Quota": "team"}),
         ):
-            if not until(lambda path=path, body=body: self._hosts.request("a", path, body).status == 200, 60):
-                raise TimeoutError(f"cannot write /v1/{path}: {self._hosts.request('a', path, body).body}")
+            self._hosts.write(path, body)
 
     def service_processes(self) -> dict[str, str]:
         """The host of each of the service's allocations that has a process, according to the process table."""
@@ -120,7 +122,7 @@ class Workload:
         if jobs is not None and sum(one["Status"] != "dead" for one in jobs) < 2:
             self._gangs += 1
             job = {"ID": f"gang-{self._gangs}", "Namespace": "team", "Type": "batch", "Orch": {"Gang": True}}
-            group = _group("g", self._timed("gang", "$NOMAD_JOB_ID", 6), GANG_SIZE)
+            group = task_group("g", self._timed("gang", "$NOMAD_JOB_ID", 6), GANG_SIZE)
             spread = {"Attribute": "${node.unique.id}", "Weight": 100}
             self._hosts.api("jobs", {"Job": {**job, "Spreads": [spread], "TaskGroups": [group]}})
 
