@@ -1,6 +1,6 @@
 """Deterministic simulation with fault injection. A run depends only on its seed.
 
-There are three simulations (`worlds.py`):
+There are four simulations (`worlds.py`):
 
 - `raft`: the Raft core on virtual time. The network drops, delays and duplicates messages, disks lose unsynced writes,
   processes pause and crash between any two effects, and operators change the membership at bad moments. A small shell
@@ -8,6 +8,7 @@ There are three simulations (`worlds.py`):
 - `cluster`: the real actors, with their queues, watchers, schedulers, logs and snapshots, on a virtual-time event loop
   (`loop.py`). Nodes run fake tasks, and clients submit, scale, stop and drain (`cluster/`).
 - `regions`: three federated regions with multi-region rollouts and overflow jobs (`regions/`).
+- `rundata`: the real servers with their store of run data, and gangs that write and read checkpoints (`rundata/`).
 
 `orch sim -seed N` replays a run with its trace, and minimizes the run if it fails. Three things make bugs visible:
 

@@ -15,6 +15,9 @@ from orch.sim.options import draw_options, simpler_options
 from orch.sim.regions.mutants import REGIONS_MUTANTS
 from orch.sim.regions.options import draw_regions_options, simpler_regions_options
 from orch.sim.regions.run import RegionsRun
+from orch.sim.rundata.mutants import RUN_DATA_MUTANTS
+from orch.sim.rundata.options import draw_run_data_options, simpler_run_data_options
+from orch.sim.rundata.run import simulate_run_data
 from orch.sim.world import World
 
 RAFT: Final = Kind(
@@ -47,4 +50,14 @@ REGIONS: Final = Kind(
 )
 """Three federated regions with multi-region rollouts and overflow jobs."""
 
-WORLDS: Final[Mapping[str, Kind[Any]]] = {kind.name: kind for kind in (CLUSTER, RAFT, REGIONS)}
+RUNDATA: Final = Kind(
+    name="rundata",
+    draw=draw_run_data_options,
+    run=simulate_run_data,
+    simpler=simpler_run_data_options,
+    skip=lambda options, skipped: replace(options, skipped=skipped),
+    mutants=RUN_DATA_MUTANTS,
+)
+"""The store of run data, with gangs that write checkpoints."""
+
+WORLDS: Final[Mapping[str, Kind[Any]]] = {kind.name: kind for kind in (CLUSTER, RAFT, REGIONS, RUNDATA)}

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from orch.model import alloc as allocs
 from orch.model.alloc import Allocation
 from orch.model.history import GroupSummary
+from orch.model.stored import GARBAGE, ChunkKey
+from orch.state import stored
 from orch.state.snapshot import Snapshot
 from orch.state.status import BIN, job_status
 from orch.state.tables import Tables
@@ -20,6 +24,30 @@ def check_state(tables: Tables, view: Snapshot) -> None:
     _check_jobs(view)
     _check_allocs(view)
     _check_deployments(view)
+    check_run_data(view)
+
+
+def check_run_data(view: Snapshot) -> None:
+    """Assert that the reference counts and the namespaces' usage follow from the records."""
+    chunks = stored.chunks(view)
+    for with_history in (True, False):
+        references: Counter[ChunkKey] = Counter()
+        usage: Counter[str] = Counter()
+        for record in stored.records(view).values():
+            if record.is_history and not with_history:
+                continue
+            usage[record.namespace] += len(record.content.inline)
+            for key in ((record.space, digest) for digest in record.digests):
+                assert key in chunks, f"record {record.key} needs the deleted chunk {key[1].hex()}"
+                usage[record.namespace] += 0 if key in references else chunks[key].size
+                references[key] += 1
+        for key, chunk in chunks.items():
+            counted = chunk.references if with_history else chunk.live_references
+            assert counted == references[key], f"{chunk.name} counts {counted} of {references[key]} references"
+        shown = stored.usage(view, with_history=with_history)
+        assert shown == usage, f"the usage is {dict(shown)}, and the records need {dict(usage)}"
+    for chunk in chunks.values() if view.rows(GARBAGE) else ():
+        assert chunk.name not in view.rows(GARBAGE), f"{chunk.name} has a row, and is queued for deletion"
 
 
 def _check_jobs(view: Snapshot) -> None:

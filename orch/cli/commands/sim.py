@@ -23,7 +23,8 @@ SHOWN: Final = 60
     option("seed", "Replay this seed and print its trace; minimize the run if it violates an invariant.", -1, "number"),
     option(
         "world",
-        "What to simulate: `cluster` (servers, schedulers, nodes and clients), `raft` (servers only) or `regions`.",
+        "What to simulate: `cluster` (servers, schedulers, nodes and clients), `raft` (servers only), `regions` "
+        "or `rundata` (the store of checkpoints).",
         "cluster",
     ),
     option("first", "First seed to run.", 0, "number"),

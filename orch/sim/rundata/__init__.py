@@ -1,0 +1,11 @@
+"""The store of run data: the real servers with their chunk files, and simulated gangs that write and read.
+
+- `servers.py`   the servers, whose peer set changes, and their disks or the shared directory
+- `jobs.py`      stands in for users and schedulers: places, stops, loses, purges and collects gangs
+- `ranks.py`     stands in for nodes: follows the leader's cuts, and stores generations
+- `client.py`    uploads, and downloads that check what they get
+- `faults.py`    faults, membership changes and snapshot restores
+- `checkers.py`  what the store has promised, compared with the files and with every read
+
+All chunks are small, so they travel in control messages, and not through the chunk port.
+"""

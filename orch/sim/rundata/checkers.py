@@ -1,0 +1,164 @@
+"""What the store has promised, compared with the files on the disks and with what readers get."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+from pathlib import Path
+from typing import Final, TypeAlias, final
+
+from orch.actors.server import Server
+from orch.model.stored import GARBAGE, Chunk, ChunkKey, Generation
+from orch.rundata.bucket import MARKER
+from orch.rundata.core import chunks
+from orch.sim.checkers import Violation
+from orch.sim.rundata.options import DELETION_DELAY
+from orch.sim.rundata.servers import Servers
+from orch.state import stored
+from orch.state.invariants import check_run_data
+from orch.state.job_history import collected_job
+from orch.state.snapshot import Snapshot
+
+NAMESPACE: Final = "default"
+Age: TypeAlias = tuple[int, float]
+"""Orders generations: the serial number of the attempt's start, and the time of the last save."""
+NOTHING: Final[Age] = (0, 0.0)
+
+
+@dataclass(slots=True)
+class Shard:
+    """What one rank had on its disk from `saved` until `replaced`. A record's content is the shard's `serial`."""
+
+    serial: int
+    start: int
+    contents: dict[bytes, bytes]
+    """By digest."""
+    saved: float
+    replaced: float = inf
+
+
+def age_of(shards: Sequence[Shard]) -> Age:
+    """The age of the generation that has these shards."""
+    return max(((shard.start, shard.saved) for shard in shards), default=NOTHING)
+
+
+def is_intact(path: Path, chunk: Chunk) -> bool:
+    """Whether a file is an undamaged copy of the chunk."""
+    return path.exists() and chunks.decode(chunk.digest, path.read_bytes()) is not None
+
+
+@final
+class Checkers:
+    """Follows the server that has applied the most. Methods raise Violation."""
+
+    def __init__(self, servers: Servers) -> None:
+        self.shards: list[Shard] = []
+        self.acknowledged: dict[str, Age] = {}
+        """For each job, the newest generation that all ranks have had acknowledged, or that a reader has seen."""
+        self.restoring: Mapping[str, Age] = {}
+        """`acknowledged` as it was when the snapshot that is being restored was saved."""
+        self.lost_disks: set[int] = set()
+        self.flipped: set[Path] = set()
+        self.unpromised: set[ChunkKey] = set()
+        """The chunks that an old snapshot needs, although the store was free to delete them."""
+        self.index = 0
+        self.restored = 0
+        self.voters: tuple[int, ...] = ()
+        self._servers = servers
+        self.newest: Server
+        self._needed: set[ChunkKey] = set()
+        self._undoable: dict[ChunkKey, int] = {}
+        """Until which clock the chunks from before a restore must stay."""
+
+    def state(self) -> Snapshot:
+        """The newest state of any server."""
+        return self.newest.state()
+
+    def has_job(self, job_id: str) -> bool:
+        """Whether the job is registered, or is in history."""
+        return bool(self.state().job(NAMESPACE, job_id) or collected_job(self.state(), NAMESPACE, job_id))
+
+    def applied(self, server: Server) -> None:
+        """Check the state after a log entry that no server has applied before."""
+        self.newest = server
+        state = server.state()
+        self.index = state.index
+        try:
+            check_run_data(state)
+        except AssertionError as error:
+            raise Violation("accounting", str(error)) from None
+        needed = {key for key, chunk in stored.chunks(state).items() if chunk.references}
+        if server.replica.store.restored != self.restored:
+            self.restored = server.replica.store.restored
+            self._follow_restore(needed)
+        self.acknowledged = {job_id: age for job_id, age in self.acknowledged.items() if self.has_job(job_id)}
+        self._undoable = {key: clock for key, clock in self._undoable.items() if clock > stored.clock(state)}
+        self._needed = needed
+        for record in stored.records(state).values():
+            if record.index == state.index:
+                self._servers.trace(f"#{state.index} commits {record.name} of {record.job_id}")
+                keys = {(record.space, digest) for digest in record.digests}
+                self.unpromised -= keys
+                self._check_durable(keys)
+        if self.voters != (voters := tuple(server.replica.core.status().conf.voters)):
+            self._servers.trace(f"#{state.index} has the voters {voters}")
+            self.voters = voters
+            self.check_copies()
+
+    def _follow_restore(self, needed: set[ChunkKey]) -> None:
+        self._servers.trace(f"#{self.index} restores a snapshot")
+        self._servers.probes["snapshot restored"] += 1
+        self._undoable |= dict.fromkeys(self._needed - self.unpromised, stored.clock(self.state()) + DELETION_DELAY)
+        self.unpromised |= needed - self._undoable.keys()
+        for job_id, age in self.restoring.items():
+            self.acknowledge(job_id, age)
+
+    def acknowledge(self, job_id: str, age: Age) -> None:
+        """No later reader may get an older generation."""
+        if self.has_job(job_id):
+            self.acknowledged[job_id] = max(age, self.acknowledged.get(job_id, NOTHING))
+
+    def check_copies(self) -> None:
+        """Every chunk that a record or the undoing of a restore needs is durable."""
+        self._check_durable((self._needed - self.unpromised) | self._undoable.keys())
+
+    def _check_durable(self, keys: set[ChunkKey]) -> None:
+        """A copy that a fault has destroyed still counts."""
+        for key in sorted(keys):
+            if (chunk := stored.chunks(self.state()).get(key)) is None:
+                raise Violation("undo", f"chunk {key[1].hex()[:16]} was deleted too soon after a restore")
+            copies = {voter: self._servers.copy_of(chunk, voter) for voter in self.voters}
+            holders = {voter for voter, path in copies.items() if path.exists() or path in self.flipped}
+            if 2 * len(holders | (self.lost_disks & copies.keys())) <= len(copies):
+                raise Violation("durability", f"of the voters {self.voters}, only {sorted(holders)} have {chunk.name}")
+
+    def shards_of(self, generation: Generation) -> list[Shard]:
+        """The shards of a generation, which must be whole and of one moment."""
+        shards = [self.shards[int(record.content.inline)] for record in generation]
+        name = f"{generation[0].name} of {generation[0].job_id}"
+        if any(record.part is None or record.part.ranks != len(shards) for record in generation):
+            raise Violation("mixed generation", f"{name} has only {len(shards)} ranks")
+        start, saved = age_of(shards)
+        if any(shard.start != start or shard.replaced < saved for shard in shards):
+            raise Violation("mixed generation", f"the ranks never had the shards of {name} at one moment")
+        return shards
+
+    def unrepaired(self) -> Iterator[str]:
+        """The copies that voters lack."""
+        for key in sorted(self._needed - self.unpromised):
+            chunk = stored.chunks(self.state())[key]
+            for voter in self.voters:
+                if not is_intact(self._servers.copy_of(chunk, voter), chunk):
+                    yield f"server {voter} has no intact copy of {chunk.name}"
+
+    def leftovers(self) -> Iterator[str]:
+        """All run data that the state or a disk has."""
+        state = self.state()
+        yield from (f"the record {key} remains" for key in stored.records(state))
+        yield from (f"the row of {chunk.name} remains" for chunk in stored.chunks(state).values())
+        yield from (f"the deletion of {name} remains" for name in state.rows(GARBAGE))
+        for voter in self.voters:
+            names = sorted(name for _, _, names in os.walk(self._servers.store_of(voter)) for name in names)
+            yield from (f"the file {name} remains for server {voter}" for name in names if name != MARKER)

@@ -1,0 +1,47 @@
+"""Bugs to inject into the store of run data, to test the checkers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from orch.rundata.bucket import Bucket
+from orch.rundata.core import cuts, rules
+from orch.rundata.core.protocol import Stage
+from orch.rundata.server import copies
+from orch.rundata.server.commits import Commits
+from orch.rundata.server.store import RunDataStore
+from orch.rundata.server.upkeep import Upkeep
+from orch.sim.planted import Mutant, altered, always, called_with, instead
+from orch.state import apply_stored, restoring, stored
+
+
+async def _skip(*_: object) -> None:
+    """Replaces a step that returns nothing."""
+
+
+def _with_first(**fields: Any) -> Callable[[Any], Any]:
+    """These fields of the function's first argument are replaced."""
+    return lambda original: lambda first, *args, **kwargs: original(replace(first, **fields), *args, **kwargs)
+
+
+RUN_DATA_MUTANTS: Final = (
+    Mutant("one copy counts as a quorum", rules, "is_quorum", instead(lambda servers, _: bool(servers))),
+    Mutant("a commit does not check the copies", Commits, "_check_durable", instead(_skip)),
+    Mutant("a membership change does not wait for copies", rules, "groups_after", always(())),
+    Mutant("copies are not verified", copies, "_matches", always(True)),
+    Mutant("missing copies are not repaired", Upkeep, "_check_disk", altered(lambda _: [])),
+    Mutant("a missing mount passes for an empty store", Bucket, "_check_marker", always(None)),
+    Mutant("objects stay in the bucket", Upkeep, "_delete", instead(_skip)),
+    Mutant("a reader gets a stale state", RunDataStore, "catch_up", instead(_skip)),
+    Mutant("a lost attempt may still commit", rules, "writer_index", called_with(is_generation=False)),
+    Mutant("a generation counts before all ranks have committed", stored, "is_complete", always(True)),
+    Mutant("a cut has no barriers", cuts, "_progress", altered(lambda order: replace(order, stage=Stage.CONFIRMED))),
+    Mutant("history counts against the quota", apply_stored, "_count", _with_first(is_history=False)),
+    Mutant("garbage collection drops the newest generation", stored, "lasting_records", always([])),
+    Mutant("the records of a purged job stay", apply_stored, "_end_job", always(None)),
+    Mutant("a restore drops newer run data", restoring, "carry_over", always(None)),
+    Mutant("pins do not delay a deletion", rules, "expiry", _with_first(pin_clock=None)),
+)

@@ -1,0 +1,71 @@
+"""The parameters of a run, drawn from its seed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from random import Random
+from typing import Final
+
+FAULTS: Final = (
+    "crash",
+    "crash_leader",
+    "pause",
+    "slow_disk",
+    "partition",
+    "transfer",
+    "add_server",
+    "remove_server",
+    "replace_server",
+    "lose_disk",
+    "flip_bits",
+    "full_disk",
+    "unmount",
+    "restore",
+)
+DELETION_DELAY: Final = 20
+"""`run_data.deletion_delay`, in seconds."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunDataOptions:
+    """Times are seconds of virtual time. `round_seconds` is the time between a server's rounds of maintenance."""
+
+    seed: int
+    servers: int
+    has_shared_directory: bool
+    gangs: int
+    faults: tuple[str, ...]
+    fault_every: float
+    duration: float
+    round_seconds: float
+    latency: float
+    loss: float
+    skipped: frozenset[int] = frozenset()
+
+
+def draw_run_data_options(seed: int) -> RunDataOptions:
+    """Each run has its own mix of faults."""
+    rng = Random(f"run data/{seed}")
+    return RunDataOptions(
+        seed=seed,
+        servers=rng.choice((1, 3, 3, 3)),
+        has_shared_directory=rng.random() < 0.3,
+        gangs=rng.choice((1, 2, 3)),
+        faults=tuple(rng.sample(FAULTS, rng.choice((3, 6, len(FAULTS))))),
+        fault_every=rng.choice((1.5, 3.0, 6.0)),
+        duration=rng.choice((30.0, 60.0)),
+        round_seconds=rng.choice((2.0, 2.0, 10.0)),
+        latency=rng.choice((0.001, 0.005, 0.02)),
+        loss=rng.choice((0.0, 0.0, 0.002, 0.02)),
+    )
+
+
+def simpler_run_data_options(options: RunDataOptions) -> Iterator[RunDataOptions]:
+    """The same run with one gang, a milder network or less time."""
+    variants = (
+        replace(options, gangs=1),
+        replace(options, loss=0.0),
+        replace(options, duration=max(options.duration / 2, 10.0)),
+    )
+    return (variant for variant in variants if variant != options)
