@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 
 from benchmarks.campaign.faults import KINDS, draw, parse
+from benchmarks.campaign.generations import Reading, attempts_of, generation_violations
 from benchmarks.campaign.linearizability import build_checker, history_violations
 from benchmarks.campaign.rounds import outages, rejoined_after
+from benchmarks.campaign.trainer import ABSENT, DAMAGED, shard, stamps_of
 from benchmarks.campaign.workload import dispatch_violations, gang_violations
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the campaign needs Linux")
@@ -110,3 +112,35 @@ def test_a_gang_is_placed_whole_and_finishes_in_one_attempt() -> None:
         "g was placed with 1 of 3 members",
         "no attempt of g finished on all members",
     ]
+
+
+TRAINING = """
+start a 0 1 0 0, start a 1 1 0 0
+saving a 0 10, saved a 0 11, saving a 1 12, saved a 1 13
+saving a 0 20, saved a 0 21, saving a 1 22, saved a 1 23
+"""
+
+
+@pytest.mark.parametrize(
+    ("downloads", "later", "expected"),
+    [
+        ([(0, 0), (10, 12), (20, 12), (20, 22)], "start b 0 90 20 22, start b 1 91 20 22", ""),
+        ([(10, 22)], "", "is mixed"),
+        ([(0, 12)], "", "is mixed"),
+        ([(20, DAMAGED)], "", "damaged"),
+        ([], "start b 0 90 10 22", "is mixed"),
+        ([(20, 32)], "start b 1 30 10 12, saving b 1 32", "is mixed"),
+        ([(20, 22), (10, 12)], "", "is lost"),
+        ([(10, 12)], "start b 0 90 0 0", "is lost"),
+        ([], "start b 0 90 20 22, start b 1 91 10 12", "different generations"),
+    ],
+)
+def test_a_generation_is_of_one_moment_and_lasts(downloads: list[tuple[int, int]], later: str, expected: str) -> None:
+    log = [line.split() for line in (TRAINING + later).strip().replace(",", "\n").splitlines()]
+    readings = [Reading(time, stamps) for time, stamps in enumerate(downloads, 50)]
+    violations = generation_violations(attempts_of(log), readings)
+    assert [expected in text for text in violations] == ([True] if expected else [])
+
+
+def test_a_shard_with_other_content_is_damaged() -> None:
+    assert stamps_of({"0": shard(0, 7), "1": shard(1, 7)[:-1]}) == (7, DAMAGED, ABSENT)

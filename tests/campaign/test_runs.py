@@ -25,6 +25,7 @@ HARD_FAULTS = (
     "isolate:leader:20", "split:plain:45", "stop-raylet:plain:40", "kill-raylet:plain:1", "kill-agent:plain:1",
     "kill-gcs:head:1", "kill-host:head:5", "takeover:head:20", "kill-all:head:1",
     "full:leader:5", "stall:leader:20", "wipe:leader:1", "stop-server:leader:5", "kill-node:leader:1",
+    "flip:leader:1", "replace:plain:1",
 )  # fmt: skip
 
 

@@ -150,7 +150,7 @@ class Checkers:
         for key in sorted(self._needed - self.unpromised):
             chunk = stored.chunks(self.state())[key]
             for voter in self.voters:
-                if not is_intact(self._servers.copy_of(chunk, voter), chunk):
+                if voter not in self.lost_disks and not is_intact(self._servers.copy_of(chunk, voter), chunk):
                     yield f"server {voter} has no intact copy of {chunk.name}"
 
     def leftovers(self) -> Iterator[str]:

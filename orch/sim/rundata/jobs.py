@@ -11,7 +11,15 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.model.alloc import COMPLETE, LOST, RUN, RUNNING, Allocation, TaskState
-from orch.model.command import ApplyPlanResults, Command, JobBatchDeregister, JobDeregister, JobRef, JobRegister
+from orch.model.command import (
+    AllocClientUpdate,
+    ApplyPlanResults,
+    Command,
+    JobBatchDeregister,
+    JobDeregister,
+    JobRef,
+    JobRegister,
+)
 from orch.model.command_history import HistoryUpdate
 from orch.model.command_restore import StateRestore
 from orch.model.errors import ChunksMissing, OrchError, SystemFailure
@@ -142,7 +150,8 @@ class Jobs:
             return self._retire(job) if allocs and self._rng.random() < 0.35 else self._place(job)
         is_running = any(attempt.allocs[0].id == live[0].id and not attempt.has_ended for attempt in self._attempts)
         if live[0].is_server_terminal:
-            return None if is_running else _stop(live, COMPLETE)
+            ended = tuple(replace(alloc, client_status=COMPLETE) for alloc in live)
+            return None if is_running else AllocClientUpdate(alloc=ended)
         if not is_running:
             serial = next(self._serials)
             self._servers.trace(f"attempt {live[0].create_index} of {job.id} starts, as start {serial}")
@@ -156,6 +165,7 @@ class Jobs:
             namespace=NAMESPACE,
             job_id=job.id,
             job_create_index=job.create_index,
+            node_id="0" * 36,
             task_group="g",
             desired_status=RUN,
             client_status=RUNNING,

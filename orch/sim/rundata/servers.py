@@ -63,8 +63,8 @@ class Servers:
 
     def close(self) -> None:
         """Release all resources."""
-        for server_id in self.processes:
-            self.kill(server_id)
+        for server in self.running.values():
+            server.replica._log.close()
         close_tasks(self.loop)
 
     def trace(self, text: str) -> None:
