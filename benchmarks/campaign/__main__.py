@@ -123,7 +123,7 @@ def run_campaign(
         checkpoints = Checkpoints(hosts)
         checkpoints.register()
         _wait_until_whole(lambda: workload.service_problem() or checkpoints.problem())
-        load = Load(variables, workload, checkpoints, has_maps=not only_checkpoints)
+        load = Load(variables, workload, checkpoints, only_checkpoints)
         clients = [(checkpoints.download, 2.0)]
         audits = [checkpoints.audit]
         if only_checkpoints:  # these writes only measure the outages

@@ -27,7 +27,8 @@ class Load(NamedTuple):
     variables: Variables
     workload: Workload
     checkpoints: Checkpoints
-    has_maps: bool
+    only_checkpoints: bool
+    """Then a round has no map, and ends as soon as the cluster is whole, so that faults hit more transfers."""
 
 
 def cluster_problem(hosts: Hosts) -> str:
@@ -109,14 +110,15 @@ def rejoined_after(acknowledged: Iterable[tuple[float, str]], start: float) -> f
 
 def run_round(hosts: Hosts, load: Load, fault: Fault, *, timeout: float) -> Outcome:
     """Inject a fault into a whole cluster, end the fault, and wait up to `timeout` for the recovery."""
-    variables, workload, checkpoints, has_maps = load
+    variables, workload, checkpoints, only_checkpoints = load
+    stable_seconds = 0.0 if only_checkpoints else STABLE_SECONDS
     if fault.kinds.intersection(DESTRUCTIVE_KINDS) and not until(lambda: not checkpoints.copy_problem(), timeout):
         raise TimeoutError(checkpoints.copy_problem())
     variables.round += 1
     workload.spread_service()
     roles = arrange_roles(hosts, is_together=any(target == "both" for _, target in fault.parts))
     victims = [roles[target] for _, target in fault.parts]
-    if has_maps:
+    if not only_checkpoints:
         workload.start_map(min(HOSTS, key=victims.count), f"round {variables.round} ({fault})")
     tasks, raylets = workload.service_processes(), {host: hosts.processes(host, "raylet") for host in hosts.net.hosts}
     start = time.monotonic()
@@ -125,7 +127,7 @@ def run_round(hosts: Hosts, load: Load, fault: Fault, *, timeout: float) -> Outc
     for repair in repairs:
         repair()
     repaired, whole_since, last_problem = time.monotonic(), None, ""
-    while whole_since is None or time.monotonic() < whole_since + STABLE_SECONDS:
+    while whole_since is None or time.monotonic() < whole_since + stable_seconds:
         if problem := cluster_problem(hosts) or workload.service_problem() or checkpoints.problem():
             whole_since, last_problem = None, problem
             if time.monotonic() > repaired + timeout:
