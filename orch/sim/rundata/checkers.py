@@ -112,6 +112,8 @@ class Checkers:
         self._servers.probes["snapshot restored"] += 1
         self._undoable |= dict.fromkeys(self._needed - self.unpromised, stored.clock(self.state()) + DELETION_DELAY)
         self.unpromised |= needed - self._undoable.keys()
+        registered = {job.id for job in self.state().jobs()}
+        self.acknowledged = {job_id: age for job_id, age in self.acknowledged.items() if job_id in registered}
         for job_id, age in self.restoring.items():
             self.acknowledge(job_id, age)
 

@@ -66,12 +66,15 @@ class Jobs:
             if attempt.generations == self._stored_before.get(attempt, 0):
                 yield f"{attempt.allocs[0].job_id} stores no generation"
 
-    async def end(self) -> None:
-        """Read every job once more, and then purge all jobs and their history."""
+    def halt(self) -> None:
+        """Stop all writing and reading."""
         for task in self._tasks:
             task.cancel()
         for attempt in self._attempts:
             attempt.abandon()
+
+    async def purge(self) -> None:
+        """Read every job once more, and then purge all jobs and their history."""
         while unread := list(self._client.checkers.acknowledged) or [job.id for job in self._state().jobs()]:
             with suppress(SystemFailure):
                 await self._client.read(unread[0])

@@ -16,6 +16,7 @@ from orch.rundata.server.store import RunDataStore
 from orch.rundata.server.upkeep import Upkeep
 from orch.sim.planted import Mutant, altered, always, called_with, instead
 from orch.state import apply_stored, restoring, stored
+from orch.state.undone_exits import UndoneExits
 
 
 async def _skip(*_: object) -> None:
@@ -43,5 +44,6 @@ RUN_DATA_MUTANTS: Final = (
     Mutant("garbage collection drops the newest generation", stored, "lasting_records", always([])),
     Mutant("the records of a purged job stay", apply_stored, "_end_job", always(None)),
     Mutant("a restore drops newer run data", restoring, "carry_over", always(None)),
+    Mutant("ranks that start again count as exited", apply_stored, "undone_exits", always(UndoneExits([], []))),
     Mutant("pins do not delay a deletion", rules, "expiry", _with_first(pin_clock=None)),
 )

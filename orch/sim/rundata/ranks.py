@@ -104,6 +104,7 @@ class Attempt:
     async def _commit(self, part: Part, shard: Shard, repeated: tuple[DataRecord, ...]) -> None:
         client = self._client
         await client.send(shard.contents)
+        part = replace(part, is_stopped=self.is_stopping or self.is_lost)
         text = b"%d" % shard.serial
         content = Content(size=len(text), inline=text)
         own = DataRecord(name=part.name, kind="generation", content=content, needs=b"".join(shard.contents), part=part)

@@ -68,8 +68,9 @@ class _Run:
         self._wait("liveness", lambda: [] if faults.done() else ["a restore is still pending"])
         self._jobs.calm()
         self._wait("liveness", self._jobs.stalled)
+        self._jobs.halt()
         self._wait("repair", checkers.unrepaired)
-        servers.spawn(self._jobs.end())
+        servers.spawn(self._jobs.purge())
         self._wait("leak", checkers.leftovers)
 
     def _applied(self, server: Server) -> None:

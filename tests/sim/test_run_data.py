@@ -1,0 +1,69 @@
+"""The store of run data under virtual time: the invariants hold, and the checkers find injected bugs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from orch.sim.hunt import hunt
+from orch.sim.planted import Mutant
+from orch.sim.rundata.options import RunDataOptions
+from orch.sim.rundata.run import simulate_run_data
+from orch.sim.worlds import RUNDATA
+
+pytestmark = pytest.mark.slow
+
+FOUND_SOON = ("before all ranks", "against the quota", "garbage collection")
+MUTANTS = [
+    pytest.param(
+        mutant, id=mutant.name, marks=() if any(words in mutant.name for words in FOUND_SOON) else pytest.mark.extended
+    )
+    for mutant in RUNDATA.mutants
+]
+
+
+def short_run(*faults: str, servers: int = 3, is_shared: bool = False) -> RunDataOptions:
+    return replace(
+        RUNDATA.draw(0),
+        servers=servers,
+        has_shared_directory=is_shared,
+        gangs=2,
+        faults=faults,
+        fault_every=1.5,
+        duration=20.0,
+        round_seconds=2.0,
+    )
+
+
+def test_a_run_depends_only_on_its_seed() -> None:
+    options = short_run("crash", "restore", "add_server", servers=1)
+    assert simulate_run_data(options, None) == simulate_run_data(options, None)
+
+
+@pytest.mark.parametrize(
+    ("options", "event"),
+    [
+        (short_run("flip_bits", "partition", "full_disk"), "bit flipped"),
+        (short_run("lose_disk", "slow_disk", "transfer"), "disk lost"),
+        (short_run("replace_server", "pause"), "server removed"),
+        (short_run("restore", "unmount", "crash_leader", is_shared=True), "snapshot restored"),
+    ],
+)
+def test_generations_survive(options: RunDataOptions, event: str) -> None:
+    events = Counter(simulate_run_data(options, None))
+    assert events[event] and events["generation acknowledged"] and events["chunk read"], events
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+def test_the_invariants_hold() -> None:
+    result = hunt(RUNDATA, range(60))
+    assert result.seed is None, f"{result.violation}; see orch sim -world rundata -seed {result.seed}"
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("mutant", MUTANTS)
+def test_the_checkers_find_an_injected_bug(mutant: Mutant) -> None:
+    assert hunt(RUNDATA, range(200), mutant=mutant).seed is not None
