@@ -38,7 +38,7 @@ def short_run(*faults: str, servers: int = 3, is_shared: bool = False) -> RunDat
 
 
 def test_a_run_depends_only_on_its_seed() -> None:
-    options = short_run("crash", "restore", "add_server", servers=1)
+    options = replace(short_run("crash", "restore", "add_server", servers=1), duration=8.0)
     assert simulate_run_data(options, None) == simulate_run_data(options, None)
 
 

@@ -58,6 +58,11 @@ class Nemesis:
         await asyncio.gather(*faults)
         servers.trace("all faults are healed")
 
+    async def damage_at_rest(self) -> None:
+        """Flip bits once nothing reads or writes, so that only the servers' rounds can repair the copies."""
+        if "flip_bits" in self._servers.options.faults:
+            await self._flip_bits(self._checkers.voters[0], Random(self._servers.options.seed))
+
     # --- processes and the network -----------------------------------------------------------------------------------
 
     async def _crash(self, server_id: int, rng: Random) -> None:
