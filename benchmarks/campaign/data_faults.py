@@ -32,14 +32,15 @@ def replace_server(hosts: Hosts, host: str) -> Callable[[], object]:
     other = next(name for name in HOSTS if name != host)
 
     def peer_ids() -> list[str]:
+        """A new server has no address until it responds, and must not be added twice."""
         if not (configuration := until(lambda: hosts.api("operator/raft/configuration"), 60)):
             raise TimeoutError("no server lists the peers")
-        prefix = f"{hosts.net.address(host)}:"
-        return [server["ID"] for server in configuration["Servers"] if server["Address"].startswith(prefix)]
+        others = tuple(f"{hosts.net.address(name)}:" for name in HOSTS if name != host)
+        return [server["ID"] for server in configuration["Servers"] if not server["Address"].startswith(others)]
 
-    if not (old := until(peer_ids, 60)):
-        raise LookupError(f"host {host} has no server")
-    _operate(hosts, other, "raft", "remove-peer", f"-peer-id={old[0]}", is_done=lambda: not peer_ids())
+    if not (old := until(lambda: ids if len(ids := peer_ids()) == 1 else [], 60)):
+        raise LookupError(f"cannot identify the server of host {host}")
+    _operate(hosts, other, "raft", "remove-peer", f"-peer-id={old[0]}", is_done=lambda: old[0] not in peer_ids())
     until(lambda: not hosts.chunks(host).exists(), 60)
     return lambda: _operate(hosts, other, "raft", "add-peer", f"-host={host}", is_done=peer_ids)
 
