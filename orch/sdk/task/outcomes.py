@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import sys
 
 from . import heads
 from .node_api import Rejected, store
@@ -53,6 +54,7 @@ class Outcomes:
         except Rejected as rejection:
             reason = heads.inline(f"the return value cannot be stored: {rejection}\n".encode())
             for outcome, _ in unstored:
+                print(f"call {outcome['Call']} has failed: {rejection}", file=sys.stderr, flush=True)
                 self._finish({**outcome, "IsError": True}, reason)
             return
         start = 0
