@@ -47,16 +47,18 @@ class NameIndex(Record):
         return self._names([*free, *again]), self._using({*free, *again})
 
     def take_canaries(
-        self, wanted: int, canaries: Collection[int], destructive: Collection[int]
+        self, wanted: int, canaries: Collection[int], destructive: Collection[int], *, is_repair: bool = False
     ) -> tuple[tuple[str, ...], NameIndex]:
         """Take canary names: first of allocations to be replaced, then free names, then above the count (R-237).
 
-        `canaries` are the indexes of existing canaries, `destructive` those of allocations to be replaced.
+        `canaries` are the indexes of existing canaries, `destructive` those of allocations to be replaced. A canary that
+        `is_repair` may have been lost together with the old allocations, and then shares a name with a successor.
         """
         within = [index for index in range(self.count) if index not in canaries]
         to_replace = [index for index in within if index in destructive]
         free = [index for index in within if index not in destructive and index not in self.used]
-        chosen = [*to_replace, *free][:wanted]
+        shared = within if is_repair else []
+        chosen = list(dict.fromkeys((*to_replace, *free, *shared)))[:wanted]
         beyond = range(self.count, self.count + wanted - len(chosen))
         return self._names([*chosen, *beyond]), self._using(set(chosen))
 

@@ -13,7 +13,7 @@ from orch.reconcile.allocs import AllocSet
 from orch.reconcile.changes import Changes, Placement, Replacement
 from orch.reconcile.facts import in_order, indexes_of, is_substituted
 from orch.reconcile.group import GroupView
-from orch.reconcile.rollout import Progress, Rollout
+from orch.reconcile.rollout import Progress, Rollout, progress_of
 from orch.reconcile.surplus import Kept
 from orch.reconcile.view import NO_UPDATES, UpdateDecisions
 
@@ -67,6 +67,7 @@ def place_canaries(
         group.update.canary - len(canaries),
         frozenset(indexes_of(canaries)),
         frozenset(indexes_of(destructive)),
+        is_repair=progress_of(group, rollout).is_canarying,
     )
     into.place_canaries([Placement(name=name, group=group, is_canary=True) for name in chosen])
     return replace(kept, names=names)

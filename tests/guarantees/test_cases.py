@@ -195,3 +195,10 @@ def test_limited_batch_job_keeps_running_when_its_update_does_not_fit() -> None:
 def test_unchanged_sysbatch_work_is_not_repeated_after_collection() -> None:
     world = submit(run(Scope(kind="sysbatch", count=1), "finish a[0]"), Priority=60)
     assert len(submit(play(world, "collect"), Priority=60).running()) == 1
+
+
+@pytest.mark.parametrize("loss", ["down 1", "drain 1", "disconnect 1"])
+def test_a_canary_that_is_lost_with_all_old_allocations_returns_within_the_count(loss: str) -> None:
+    scope = Scope(nodes=1, count=1, canary=1, disconnect=WAITS if loss.startswith("disconnect") else None)
+    world = run(scope, f"tick, submit good, tick, join, {loss}, tick, tick, promote, tick")
+    assert {alloc.name for alloc in world.state.allocs()} == {f"{JOB}.a[0]"}
