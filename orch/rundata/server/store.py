@@ -96,6 +96,7 @@ class RunDataStore:
 
     def start(self) -> None:
         self._workers.start()
+        self.upkeep.publish(protocol.CopyStatus())
         if self._migration.is_running:
             self._workers.spawn(self._migration.run())
 

@@ -65,7 +65,10 @@ class Upkeep:
         if error_text and error_text != self._error:
             log.warning("cannot maintain run data, and will try again: %s", error_text)
         self._error = error_text
-        status = await self.status()
+        self.publish(await self.status())
+
+    def publish(self, status: CopyStatus) -> None:
+        """Set the metrics."""
         self._host.set_gauge("nomad.orch.run_data.full", int(status.is_full))
         self._host.set_gauge("nomad.orch.run_data.failing", int(bool(status.error)))
         self._host.set_gauge("nomad.orch.run_data.damaged_copies", status.damaged_copies)
