@@ -198,6 +198,8 @@ class RunOptions:
         own = None if self.checkpoint is None else inside(self.root, self.checkpoint, "the checkpoint directory")
         if "." in (*names, own):
             raise BadRequest("an output or a checkpoint is a path inside the working directory, such as out/")
+        if own and (self.root / own).is_file():
+            log.warning("%r is a file here, but a directory in the run: a checkpoint names a directory", own)
         kept = {
             "outputs": [f"{CODE}/{name}" for name in names],
             "checkpoint": f"{CODE}/{own}" if own else CHECKPOINT * is_single,
