@@ -105,4 +105,4 @@ def test_a_result_past_the_quota_fails_only_its_call_and_is_not_computed_again(r
 @pytest.mark.extended
 def test_an_argument_and_a_result_of_300_mib(remote):
     value = os.urandom(300 << 20)
-    assert remote(lambda given: given).options(memory="1GiB").submit(value).result(300) == value
+    assert remote(lambda given: given).options(cpu=2000, memory="1GiB").submit(value).result(300) == value

@@ -100,7 +100,8 @@ def test_secrets_and_unused_variables_are_not_uploaded_and_a_shared_generator_is
         import core
         from orch.sdk.bundle import TaskEnvironment, pickle_calls
         environment = TaskEnvironment(secrets={"TOKEN": "sesame"})
-        data = b"".join(pickle_calls(core.work, [((1,), {})] * 2, environment=environment).entries.values())
+        files = pickle_calls(core.work, [((1,), {})] * 2, environment=environment).entries.values()
+        data = b"".join(file if isinstance(file, bytes) else file.read_bytes() for file in files)
         print(b"sesame" in data, b"unused0.5" in data)
     """
     write(tmp_path, {"core.py": core, "main.py": main})
