@@ -51,8 +51,8 @@ class NameIndex(Record):
     ) -> tuple[tuple[str, ...], NameIndex]:
         """Take canary names: first of allocations to be replaced, then free names, then above the count (R-237).
 
-        `canaries` are the indexes of existing canaries, `destructive` those of allocations to be replaced. A canary that
-        `is_repair` may have been lost together with the old allocations, and then shares a name with a successor.
+        `canaries` are the indexes of existing canaries, `destructive` those of allocations to be replaced.
+        A canary that `is_repair` may have been lost with the old allocations, and then shares a successor's name.
         """
         within = [index for index in range(self.count) if index not in canaries]
         to_replace = [index for index in within if index in destructive]

@@ -38,7 +38,7 @@ WATCHING: Final = "/v1/agent/monitor?log_level=loud"
 """Who may not watch the log is told so, whatever else is wrong with his request."""
 FILTERED: Final = (
     *("/v1/event/stream", "/v1/search", "/v1/search/fuzzy", "/v1/volumes"),
-    *("/v1/quotas", "/v1/quota-usages", "/v1/usage", "/v1/usage/storage", "/v1/history/health"),
+    *("/v1/quotas", "/v1/quota-usages", "/v1/usage", "/v1/usage/storage", "/v1/history/health", "/v1/run-data/health"),
 )
 """Routes that answer everybody who may see anything, and show each only that."""
 CHECKED: Final = (
