@@ -55,7 +55,10 @@ def save(call: Call) -> None:
     if call.on("redact"):
         _redact(name)
     call.say(f"Saved the snapshot as {name}")
-    call.warn("A snapshot has no run data, such as checkpoints and outputs; `orch operator backup save` includes it")
+    if call.program != "nomad":
+        call.warn(
+            "A snapshot has no run data, such as checkpoints and outputs; `orch operator backup save` includes it"
+        )
 
 
 def download(call: Call, path: Path, stale: str = "") -> None:
