@@ -28,6 +28,7 @@ from orch.model.errors import DriverError
 from orch.model.node import DriverInfo
 from orch.options.drivers import PYTHON_CACHE_MB, PYTHON_ISOLATE
 from orch.platform import LINUX, users
+from orch.runtime import cgroups
 from orch.runtime.executor import SYSTEM_PATH
 
 log: Final = logging.getLogger("orch.drivers")
@@ -68,15 +69,19 @@ def interpreter_mounts() -> tuple[Mount, ...]:
 def _why_unisolated(record: Path) -> str:
     """Why this node is not set up to isolate, or "". Whether isolation works at the moment plays no part.
 
-    The file `record` remembers a container runtime, which may be missing later while its package is upgraded.
+    The file `record` remembers that the node was set up, because a runtime may be missing later during its upgrade.
     """
     if not (LINUX and users.is_root()):
         return "the agent does not run as root on Linux"
-    if any(shutil.which(name, path=SYSTEM_PATH) for name in RUNTIMES):
-        with suppress(OSError):  # an agent must start on a full disk
-            record.touch()
+    if record.exists():
         return ""
-    return "" if record.exists() else f"neither {' nor '.join(RUNTIMES)} is installed"
+    if not any(shutil.which(name, path=SYSTEM_PATH) for name in RUNTIMES):
+        return f"neither {' nor '.join(RUNTIMES)} is installed"
+    if cgroups.is_unmounted():
+        return "no cgroup file system is mounted"
+    with suppress(OSError):  # an agent must start on a full disk
+        record.touch()
+    return ""
 
 
 class PythonDriver:

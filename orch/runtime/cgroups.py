@@ -26,6 +26,7 @@ TASK_SHARE: Final = 4
 """By default a task may have one in this many of the host's process ids."""
 SUPERVISORS: Final = "supervisors"
 """The cgroup of the zygote and the supervisors."""
+MOUNTS: Final = Path("/proc/self/mounts")
 INIT: Final = "init"
 """The leaf that takes the processes of a cgroup namespace's root."""
 CONTROLLERS: Final = ("pids", "memory", "cpu", "cpuset")
@@ -51,6 +52,15 @@ class Limits(NamedTuple):
 
 
 NO_LIMITS: Final = Limits()
+
+
+def is_unmounted() -> bool:
+    """Whether the mount table has no cgroup file system. False if the table cannot be read."""
+    try:
+        lines = MOUNTS.read_bytes().splitlines()
+    except OSError:
+        return False
+    return not any(line.split(b" ")[2:3] in ([b"cgroup"], [b"cgroup2"]) for line in lines)
 
 
 def version(root: Path = ROOT) -> str:

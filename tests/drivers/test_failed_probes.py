@@ -53,6 +53,18 @@ def test_scripts_stay_isolated_once_a_node_has_had_a_runtime(start: Start, monke
     assert start({}).has_own_root
 
 
+def test_a_host_that_never_mounted_cgroups_runs_scripts_with_raw_exec(start, tmp_path, monkeypatch):
+    mounts = tmp_path / "mounts"
+    monkeypatch.setattr(cgroups, "MOUNTS", mounts)
+    assert not cgroups.is_unmounted(), "an unreadable table is a failed probe"
+    mounts.write_text("sysfs /sys sysfs rw 0 0\n")
+    assert "not isolated: no cgroup" in start({}).fingerprint().health_description
+    mounts.write_text("none /sys/fs/cgroup cgroup2 rw 0 0\n")
+    assert start({}).has_own_root
+    mounts.write_text("sysfs /sys sysfs rw 0 0\n")
+    assert start({}).has_own_root
+
+
 def test_a_controller_is_probed_until_it_works_and_is_then_required(tmp_path: Path) -> None:
     assert cgroups.create("task", root=tmp_path) == ()
     (tmp_path / "pids").mkdir()
