@@ -23,7 +23,7 @@ from tests.support.wait import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(3600)]
 
-RANKS = {"with_trainer.py": 1}
+RANKS = {"with_trainer.py": 1, "with_shards.py": 2}
 ENVIRONMENT = {"OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1", "HF_HUB_OFFLINE": "1", "GLOO_SOCKET_IFNAME": "lo"}
 FLAGS = ("-servers=3", "-option=network_interface=lo", "-server-option=failover_heartbeat_ttl=30s")
 DOWNLOAD = """
