@@ -86,6 +86,8 @@ class AllocMachine:
         self._group_deadline: int | None = None
         self._restarting: dict[str, TaskEvent] = {}
         """The tasks that a restart of all tasks has yet to see exit."""
+        self._storing: set[str] = set()
+        """The tasks whose programs have succeeded, and whose files the node is still storing."""
         self._forced_status: tuple[str, str] | None = None
         self._is_past_limit = False
         self._is_finished = False
@@ -134,6 +136,8 @@ class AllocMachine:
     def _end_of_run(self) -> int | None:
         limit = self._group.max_run_duration
         if not limit or not self.started_at or self._is_past_limit or self._is_finished:
+            return None
+        if self._storing and all(task.name in self._storing for task in self._living()):
             return None
         return self.started_at + limit
 
@@ -200,8 +204,14 @@ class AllocMachine:
         """A task could not be started; None means that the start was cancelled."""
         return self._settle(self._tasks[task].start_failed(event, now, recoverable=recoverable), now)
 
+    def task_storing(self, task: str, now: int) -> list[Effect]:
+        """A task's program has succeeded. `task_exited` follows once the task's files are stored."""
+        self._storing.add(task)
+        return self._settle([], now)
+
     def task_exited(self, task: str, result: ExitResult, now: int) -> list[Effect]:
         """A task's process exited."""
+        self._storing.discard(task)
         self._restarting.pop(task, None)
         return self._settle(self._tasks[task].exited(result, now), now)
 

@@ -303,6 +303,8 @@ class TaskRunner:
             text = f"{result.lost_output} bytes of the task's output are lost: writing to the disk failed"
             self._note(events.driver_message(text))
         if hooks := [hook for hook in self._hooks if hook.works_at_exit]:
+            if result.is_successful and self._context.alloc.group.max_run_duration:
+                self._state.step(lambda machine, now: machine.task_storing(self._name, now))
             self._shared.workers.submit(self._finish, result, hooks)
         else:
             self._finish(result, ())

@@ -170,6 +170,25 @@ def test_an_allocation_stops_at_its_time_limit() -> None:
     assert played.machine.status == ("complete", "allocation exceeded max_run_duration")
 
 
+def test_the_time_limit_spares_a_finished_task_that_is_storing_its_files() -> None:
+    played = Played(task("main"), job_type="batch", MaxRunDuration=10 * SECOND)
+    played.begin()
+    played.started("main")
+    played.take(played.machine.task_storing("main", played.now))
+    assert played.wait(20) == []
+    played.exited("main")
+    assert played.machine.status == ("complete", "All tasks have completed")
+
+
+def test_a_storing_task_does_not_lift_the_time_limit_of_another_task() -> None:
+    played = Played(task("main"), task("other"), job_type="batch", MaxRunDuration=10 * SECOND)
+    played.begin()
+    played.started("main")
+    played.started("other")
+    played.take(played.machine.task_storing("main", played.now))
+    assert "-other" in played.wait(10)
+
+
 def test_a_setup_failure_fails_the_allocation_with_the_reason() -> None:
     played = Played(task("main"), task("last", "poststop"))
     played.take(played.machine.setup_failed("no space", played.now))
