@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import stat
+from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -20,7 +21,7 @@ from typing import Final, final
 from orch.model.errors import OrchError
 from orch.platform import WINDOWS
 from orch.rundata.core.chunks import digest_of
-from orch.rundata.core.manifest import Entry, Kind
+from orch.rundata.core.manifest import PACKED_BYTES, Entry, Kind
 from orch.rundata.transfer import Source
 from orch.sdk.project_files import Stamp, stamp_of
 from orch.sdk.staging import Staging, local_digest, make_ignored_directory
@@ -32,6 +33,7 @@ _INVISIBLE: Final = re.compile("[\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]"
 _NOT_ON_WINDOWS: Final = re.compile(
     r'[\x00-\x1f\\:*?"<>|]|[. ]/|/(con|conin\$|conout\$|prn|aux|nul|(com|lpt)[\d¹²³]) *[./]', re.IGNORECASE
 )
+_PLAIN_NAME: Final = re.compile(r"[\w.,=+ -]{0,200}\w", re.ASCII)
 _JUNCTION: Final = 0xA0000003
 
 
@@ -77,12 +79,17 @@ class Checkout:
         leaves = {name: entry for name, entry in written.items() if name not in directories}
         changed = {name: entry for name, entry in leaves.items() if self._differs(name, entry)}
         files = {name: entry for name, entry in changed.items() if entry.kind is Kind.FILE}
+        bundles = self._bundles(files)
         with Staging(self._root, self._job_id) as staging:
-            staged = staging.fetch(source, list(files.values()))
+            bundled = [[files[name] for name in names] for names in bundles.values()]
+            staged = staging.fetch(source, list(files.values()), bundled)
             self._directories.clear()
             for name in sorted(removed.keys() - leaves.keys(), reverse=True):
                 self._remove(name, removed[name])
             for name in sorted(directories):
+                if name in bundles and self._move_bundle(os.path.dirname(staged[files[bundles[name][0]].path]), name):
+                    for moved in bundles[name]:
+                        del files[moved]
                 self._make_directory(name, written.get(name))
             for name, entry in files.items():
                 self._make_way(name)
@@ -174,6 +181,22 @@ class Checkout:
             return not is_equal
         return not WINDOWS and bool((status.st_mode ^ entry.mode) & stat.S_IXUSR)
 
+    def _bundles(self, files: Mapping[str, Entry]) -> dict[str, list[str]]:
+        """The small files of each new directory, which one rename puts in place.
+
+        No file system can take two names of a bundle for the same file.
+        """
+        by_directory: defaultdict[str, dict[str, str]] = defaultdict(dict)
+        for name, entry in files.items():
+            directory, _, base = name.rpartition("/")
+            if entry.size < PACKED_BYTES and _PLAIN_NAME.fullmatch(base):
+                by_directory[directory][base.lower()] = name
+        return {
+            directory: list(names.values())
+            for directory, names in by_directory.items()
+            if len(names) > 1 and not self._is_directory(directory)
+        }
+
     # --- changing --------------------------------------------------------------------------------------------------
 
     def _remove(self, name: str, entry: Entry) -> None:
@@ -190,6 +213,14 @@ class Checkout:
             self._deleted.append(name)
         else:
             self._spared.append(name)
+
+    def _move_bundle(self, staged: str, name: str) -> bool:
+        """The parent is a real directory. False if the name is taken, or is on another mount."""
+        if self._status(name) is None:
+            with suppress(OSError):
+                os.rename(staged, self._prefix + name)
+                return True
+        return False
 
     def _make_directory(self, name: str, entry: Entry | None) -> None:
         """The parent is a real directory."""

@@ -65,22 +65,34 @@ class Staging:
         if error is None or len(os.listdir(self._directory)) == 1:
             shutil.rmtree(self._directory, ignore_errors=True)
 
-    def fetch(self, source: Source, files: Sequence[Entry]) -> dict[bytes, str]:
-        """The local path of each file, by the path of its entry."""
-        present = set(os.listdir(self._directory))
+    def fetch(self, source: Source, files: Sequence[Entry], bundles: Iterable[Sequence[Entry]]) -> dict[bytes, str]:
+        """The local path of each file, by the path of its entry.
+
+        Each bundle has some of the files. Those files get a directory of their own, and their real names in it.
+        """
         prefix = f"{self._directory}/"
-        paths = {}
+        present = {prefix + name for name in os.listdir(prefix)}
+        paths: dict[bytes, str] = {}
+        for bundle in bundles:
+            directory = f"{prefix}{_name_for(bundle)}.d/"
+            os.makedirs(directory, exist_ok=True)
+            present.update(directory + name for name in os.listdir(directory))
+            paths.update((entry.path, directory + entry.path.rpartition(b"/")[2].decode()) for entry in bundle)
         remainders = []
         for entry in files:
-            name = digest_of(b"%b %o %b" % (entry.digest, entry.mode, entry.path))[:16].hex()
-            paths[entry.path] = prefix + name
-            remainders.append(_remainder(entry, prefix + name) if name in present else entry)
+            if entry.path not in paths:
+                paths[entry.path] = prefix + _name_for([entry])
+            remainders.append(_remainder(entry, paths[entry.path]) if paths[entry.path] in present else entry)
         total = sum(entry.size for entry in files)
         with Meter("Downloading", total) as meter, closing(unpack(source, remainders)) as contents:
             meter.advance(total - sum(entry.size for entry in remainders))
             for entry, parts in contents:
                 _append(paths[entry.path], entry, parts, meter)
         return paths
+
+
+def _name_for(files: Iterable[Entry]) -> str:
+    return digest_of(b"\0".join(b"%b %o %b" % (entry.digest, entry.mode, entry.path) for entry in files))[:16].hex()
 
 
 def _remainder(entry: Entry, path: str) -> Entry:

@@ -140,3 +140,21 @@ def test_an_interrupted_download_changes_nothing_and_continues_within_a_file(tmp
     Checkout(tmp_path, "job").apply(store, entries, {})
     assert len(store.fetched) == 2
     assert [path.read_bytes() for path in tmp_path.iterdir()] == [content]
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "a newer generation", "a local file"])
+def test_an_interrupted_download_of_a_new_directory_has_exactly_the_run_s_files(tmp_path, meanwhile):
+    files = {"out/a": b"1", "out/A": b"2", "out/b": b"3", "out/c": b"4", "out/in/d": b"5", "out/in/e": b"6"}
+    store = Chunks()
+    unreadable = {"last": Entry(b"last", size=1, chunks=b"\xff" * 32)}
+    with pytest.raises(KeyError):
+        Checkout(tmp_path, "job").apply(store, entries_of(store, files) | unreadable, {})
+    assert not (tmp_path / "out").exists()
+    (staged,) = tmp_path.glob(".orch-partial-*/*/b")
+    staged.write_text("damage")
+    local = {"out/mine": "mine"} if meanwhile == "a local file" else {}
+    if meanwhile == "a newer generation":
+        del files["out/c"]
+    store.prepare = lambda _: write(tmp_path, local)
+    Checkout(tmp_path, "job").apply(store, entries_of(store, files), {})
+    assert texts(tmp_path) == {name: content.decode() for name, content in files.items()} | local

@@ -77,6 +77,8 @@ def _reporter(call: Call, label: str) -> Callable[[str], None]:
 
 def forward_run(call: Call, job: JobHandle, labels: Sequence[str], *, into: ExitStack) -> None:
     """Forward a run's ports from when it runs until `into` is closed. A failure is a warning, and the run continues."""
+    if not labels:
+        return  # before the import of aiohttp, which is slow
     from orch.sdk.forwarding import forward_job
 
     over = threading.Event()
