@@ -2,6 +2,7 @@
 
     s3          a node stores and restores a checkpoint of --checkpoint-mib in SeaweedFS, beside `rclone copy`
     disk        the same on one server's disk, beside the same turn of rclone
+    messages    as `disk`, but the chunk port is taken, so that the bytes travel in Ray messages
     dataset     the first and the second run with an unchanged upload of --dataset-mib
     files       --files files of 1 KiB go up and come back, beside `tar -c` and `tar -x` for each direction
     many        the same with --many-files, beside orch's time for each file in `files`
@@ -20,6 +21,7 @@ import os
 import random
 import shutil
 import signal
+import socket
 import statistics
 import subprocess
 import tempfile
@@ -144,6 +146,11 @@ def turns(scratch: Path, options: argparse.Namespace) -> Iterator[tuple[str, dic
         yield "rclone", copy_with_rclone(scratch, mib)
     if "disk" in options.only:
         yield "disk", store_and_restore("disk", scratch, mib)
+    if "messages" in options.only:
+        with socket.socket() as taken:
+            taken.bind(("", 0))
+            flag = f"-server-option=run_data.port={taken.getsockname()[1]}"
+            yield "messages", store_and_restore("messages", scratch, mib, flag)
     if "dataset" in options.only:
         yield "dataset", run_twice(scratch, options.dataset_mib)
     if "many" in options.only:
@@ -154,7 +161,7 @@ def main() -> None:
     """Report each turn when it ends, and then the ratios."""
     sizes = {"checkpoint_mib": 8192, "dataset_mib": 5120, "files": 50_000, "many_files": 500_000, "rounds": 1}
     parser = argument_parser(__doc__, **sizes)
-    add_only(parser, ("s3", "disk", "dataset", "files", "many"))
+    add_only(parser, ("s3", "disk", "messages", "dataset", "files", "many"))
     options = parser.parse_args()
     if min(getattr(options, name) for name in sizes) < 1:
         parser.error("sizes and --rounds must be at least 1")
