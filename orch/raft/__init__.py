@@ -27,7 +27,7 @@ The rules are Raft's, with the refinements of its authors and of etcd:
   gets a snapshot when the entries that it needs have been compacted.
 - A request that cannot be accepted is rejected with a value (`Rejection`), never with an exception.
 
-Reading order: `messages` (the types), `core` (the shell's interface), `member` (terms, votes, following), `leader`,
+Reading order: `messages` (the types), `core` (the shell's interface), `member` (terms, votes), `following`, `leader`,
 then `log`, `progress`, `quorum`, `membership`, `reads` and `outbox`. `config` has every limit.
 
 The shell has two further duties. It may stop a removed server only after an entry proposed later than the change is

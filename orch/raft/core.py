@@ -28,7 +28,7 @@ from orch.raft.messages import (
     SnapshotMeta,
     encode_conf_change,
 )
-from orch.raft.progress import ProgressState
+from orch.raft.progress import Installing, Pipeline, ProgressState
 
 
 class PeerStatus(msgspec.Struct, frozen=True, gc=False):
@@ -234,15 +234,15 @@ class RaftCore:
             peers = tuple(
                 PeerStatus(
                     id=server,
-                    state=progress.state,
+                    state=progress.phase.state,
                     match=progress.match,
                     next=progress.next,
                     is_learner=server in member.conf.learners,
-                    is_paused=progress.is_paused,
+                    is_paused=progress.phase.awaits_reply,
                     is_active=progress.is_active,
-                    pending_snapshot=progress.pending_snapshot,
-                    inflight=len(progress.inflights),
-                    inflight_is_full=progress.inflights.is_full,
+                    pending_snapshot=progress.phase.position if isinstance(progress.phase, Installing) else 0,
+                    inflight=len(progress.phase.marks) if isinstance(progress.phase, Pipeline) else 0,
+                    inflight_is_full=progress.is_window_full,
                 )
                 for server, progress in member.leadership.progress.items()
             )

@@ -26,7 +26,7 @@ from orch.raft.messages import (
     decode_conf_change,
 )
 from orch.raft.outbox import Outbox
-from orch.raft.progress import Inflights, Progress, ProgressState
+from orch.raft.progress import Progress
 from orch.raft.quorum import Vote, joint_commit, joint_vote
 from orch.raft.reads import ReadRounds
 
@@ -41,10 +41,9 @@ class Leadership:
         self._conf = conf
         self._log = log
         self._outbox = outbox
-        self._progress = {server: self._new_progress(log.last + 1) for server in members(conf)}
+        self._progress = {server: Progress(log, config, guess=log.last) for server in members(conf)}
         if own := self._progress.get(self._id):
-            own.match = log.last
-            own.replicate()
+            own.accepted(log.last)
             own.is_active = True
         self._last_conf_change = log.last
         """No further membership change is accepted until this entry is applied.
@@ -137,9 +136,8 @@ class Leadership:
 
     def broadcast_append(self) -> None:
         """Send every follower its missing entries, or at least the commit index."""
-        for server in self._progress:
-            if server != self._id:
-                self._send_append(server, even_empty=True)
+        for server in self._followers():
+            self._update(server)
 
     def on_append_reply(self, message: Message) -> None:
         progress = self._progress.get(message.sender)
@@ -147,40 +145,32 @@ class Leadership:
             return  # ignore an acknowledgement of entries that were never sent
         progress.is_active = True
         if message.reject:
-            self._on_rejected_append(message, progress)
+            if progress.rejected(message.index, self._hint_of(message)):
+                self._update(message.sender)
             return
-        is_probe_response = progress.state is ProgressState.PROBE and progress.match == message.index
-        if not progress.accepted(message.index) and not is_probe_response:
-            if self._is_retired:
-                self._call_successor(message.sender, progress)
-            return
-        if progress.state is ProgressState.PROBE:
-            progress.replicate()
-        elif progress.state is ProgressState.REPLICATE:
-            progress.inflights.free_to(message.index)
-        elif progress.match >= self._log.base:
-            # Whichever snapshot arrived, the log still has the entries that follow it.
-            progress.probe()
-            progress.replicate()
-        self._after_progress(message.sender, progress)
+        has_advanced = progress.accepted(message.index)
+        if has_advanced:
+            self._publish_commit()
+            self._catch_up(message.sender)
+        if has_advanced or self._is_retired:
+            self._call_successor(message.sender, progress)
 
     def on_heartbeat_reply(self, message: Message) -> None:
         progress = self._progress.get(message.sender)
         if progress is None:
             return
         progress.is_active = True
-        progress.resume()
-        if progress.match < self._log.last or progress.state is ProgressState.PROBE:
+        progress.heartbeat_answered()
+        if not progress.is_up_to_date:
             # Even an empty append detects whether the in-flight appends were lost.
-            self._send_append(message.sender, even_empty=True)
+            self._update(message.sender)
         for read in self._reads.answered(message.sender, message.context, self._conf):
             self._serve_read(read.request, read.index)
 
     def on_unreachable(self, server: int) -> None:
         """A message to `server` was lost: stop pipelining until that server replies."""
-        progress = self._progress.get(server)
-        if progress is not None and progress.state is ProgressState.REPLICATE:
-            progress.probe()
+        if progress := self._progress.get(server):
+            progress.append_lost()
 
     def on_snapshot_status(self, server: int, *, failed: bool) -> None:
         if progress := self._progress.get(server):
@@ -199,12 +189,8 @@ class Leadership:
         if self._reads.needs_round:
             self._reads.begin()
         mark = self._reads.mark()
-        for server, progress in self._progress.items():
-            if server == self._id:
-                continue
-            commit = min(progress.match, self._log.commit)  # a follower must not commit entries that it may lack
-            self._send(MessageKind.HEARTBEAT, server, commit=commit, context=mark)
-            progress.sent_commit(commit)
+        for server, progress in self._followers().items():
+            self._send(MessageKind.HEARTBEAT, server, commit=progress.take_commit(), context=mark)
 
     def has_quorum(self) -> bool:
         """Whether a quorum has replied since the last call."""
@@ -227,12 +213,10 @@ class Leadership:
         if self._is_retired:
             self.retire()
             return
-        if self.advance_commit():
-            self.broadcast_append()
-        else:
-            for server in self._progress:
-                if server != self._id:
-                    self._send_append(server, even_empty=False)
+        has_committed = self.advance_commit()
+        for server, progress in self._followers().items():
+            if has_committed or progress.needs_entries or progress.needs_snapshot:
+                self._update(server)
         if self.successor not in (*changed.conf.voters, *changed.conf.voters_outgoing):
             self.successor = NOBODY
 
@@ -266,7 +250,7 @@ class Leadership:
             return None
         self.successor = successor
         if progress.match < self._log.last:
-            self._send_append(successor, even_empty=True)
+            self._update(successor)
         self._call_successor(successor, progress)
         return None
 
@@ -330,68 +314,55 @@ class Leadership:
     def _max_uncommitted(self) -> int:
         return self._config.max_uncommitted_bytes
 
-    def _on_rejected_append(self, message: Message, progress: Progress) -> None:
-        hint = message.reject_hint
-        if message.log_term:
-            hint, _ = self._log.last_agreement(hint, message.log_term)
-        if progress.refused(message.index, hint):
-            if progress.state is ProgressState.REPLICATE:
-                progress.probe()
-            self._send_append(message.sender, even_empty=True)
+    def _followers(self) -> dict[int, Progress]:
+        return {server: progress for server, progress in self._progress.items() if server != self._id}
 
-    def _after_progress(self, server: int, progress: Progress) -> None:
-        """React to `server` having persisted more entries."""
+    def _hint_of(self, rejection: Message) -> int:
+        """The highest index that both logs may share. The follower names no term for an entry that it has compacted."""
+        if not rejection.log_term:
+            return rejection.reject_hint
+        return self._log.last_agreement(rejection.reject_hint, rejection.log_term)[0]
+
+    def _publish_commit(self) -> None:
+        """If a quorum has more entries, inform the followers and start the reads that waited for a commit."""
         if self.advance_commit():
-            early, self._early_reads = self._early_reads, []
-            for request in early:
+            for request in self._early_reads:
                 self._prove_read(request)
+            self._early_reads.clear()
             self.broadcast_append()
-        elif server != self._id and progress.can_use_commit(self._log.commit):
-            self._send_append(server, even_empty=True)
+
+    def _catch_up(self, server: int) -> None:
+        """Send all that is due to `server`."""
         if server == self._id:
             return
-        while self._send_append(server, even_empty=False):
-            pass
-        self._call_successor(server, progress)
+        progress = self._progress[server]
+        if progress.needs_snapshot or progress.needs_commit:
+            self._update(server)
+        while progress.needs_entries:
+            self._update(server)
 
     def _call_successor(self, server: int, progress: Progress) -> None:
         """Send TIMEOUT_NOW to the transfer target once its log is up to date."""
         if server == self.successor and progress.match == self._log.last:
             self._send(MessageKind.TIMEOUT_NOW, server)
 
-    def _send_append(self, server: int, *, even_empty: bool) -> bool:
-        """Send `server` the next entries it lacks, or a snapshot; False if nothing was sent."""
+    def _update(self, server: int) -> None:
+        """Send `server` one append or snapshot, unless a reply is awaited."""
         progress = self._progress[server]
-        if progress.is_paused:
-            return False
-        before = progress.next - 1
-        term = self._log.term(before)
-        if term is None:
-            return self._send_snapshot(server, progress)
-        entries: tuple[Entry, ...] = ()
-        if progress.state is not ProgressState.REPLICATE or not progress.inflights.is_full:
-            entries = self._log.take(progress.next, self._log.last, self._config.max_append_bytes)
-        if not entries and not even_empty:
-            return False
-        self._send(
-            MessageKind.APPEND,
-            server,
-            log_term=term,
-            index=before,
-            commit=self._log.commit,
-            entries=entries,
-        )
-        progress.sent(len(entries), data_bytes(entries))
-        progress.sent_commit(self._log.commit)
-        return True
+        if progress.needs_snapshot:
+            self._send_snapshot(server, progress)
+        elif not progress.phase.awaits_reply:
+            after, entries = progress.take_batch()
+            term = self._log.term(after)
+            assert term is not None, f"entry {after} is not in the log"
+            self._send(MessageKind.APPEND, server, log_term=term, index=after, commit=self._log.commit, entries=entries)
 
-    def _send_snapshot(self, server: int, progress: Progress) -> bool:
+    def _send_snapshot(self, server: int, progress: Progress) -> None:
+        """A snapshot is expensive, so a server that may be down gets none."""
         snapshot = self._log.offered
-        if not progress.is_active or snapshot.meta.index < self._log.base:
-            return False  # the server may be down permanently, and a snapshot is expensive
-        progress.await_snapshot(snapshot.meta.index)
-        self._send(MessageKind.INSTALL_SNAPSHOT, server, snapshot=snapshot)
-        return True
+        if progress.is_active and snapshot.meta.index >= self._log.base:
+            progress.snapshot_sent(snapshot.meta.index)
+            self._send(MessageKind.INSTALL_SNAPSHOT, server, snapshot=snapshot)
 
     def _send(
         self,
@@ -420,10 +391,6 @@ class Leadership:
             )
         )
 
-    def _new_progress(self, next_index: int, *, active: bool = False) -> Progress:
-        inflights = Inflights(self._config.max_inflight, self._config.max_inflight_bytes)
-        return Progress(next_index=next_index, inflights=inflights, active=active)
-
     def _joined_progress(self) -> Progress:
         # A new server counts as active, or the next quorum check could depose this leader before that server replies.
-        return self._new_progress(max(self._log.last, 1), active=True)
+        return Progress(self._log, self._config, guess=max(self._log.last - 1, 0), is_active=True)

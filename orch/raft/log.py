@@ -9,19 +9,15 @@ Entries up to `base` are compacted into a snapshot. All later entries stay in me
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 
 from orch.raft.config import StorageState
 from orch.raft.messages import Entry, EntryKind, Snapshot
 
 ENTRY_OVERHEAD_BYTES = 8
 """Size charged for an entry in addition to its data, so that limits also bound the number of empty entries."""
-
-
-def entry_bytes(entries: Sequence[Entry]) -> int:
-    """The size of `entries` for byte limits."""
-    return sum(len(entry.data) for entry in entries) + ENTRY_OVERHEAD_BYTES * len(entries)
 
 
 def data_bytes(entries: Sequence[Entry]) -> int:
@@ -56,8 +52,6 @@ class RaftLog:
         """A snapshot from the leader that is not yet persisted."""
         self._received_is_taken = False
         self._max_apply_bytes = max_apply_bytes
-        self._applying_bytes = 0
-        self._apply_is_paused = False
 
     @property
     def last_term(self) -> int:
@@ -101,18 +95,9 @@ class RaftLog:
         self.saved = min(self.saved, after)
         self.saving = min(self.saving, after)
 
-    def merge(self, index: int, term: int, entries: Sequence[Entry]) -> int | None:
-        """Merge the leader's `entries` that follow (term, index). Returns the last matching index, or None.
-
-        Existing entries are kept: a delayed, shorter append must not truncate acknowledged entries.
-        """
-        if not self.matches(index, term):
-            return None
-        for at, entry in enumerate(entries):
-            if not self.matches(entry.index, entry.term):
-                self.append(entries[at:])
-                break
-        return index + len(entries)
+    def lacking(self, entries: Sequence[Entry]) -> tuple[Entry, ...]:
+        """The leader's `entries` without those that this log has: a delayed append must not truncate later entries."""
+        return tuple(dropwhile(lambda entry: self.matches(entry.index, entry.term), entries))
 
     def last_agreement(self, index: int, term: int) -> tuple[int, int]:
         """The highest (index, term) up to `index` that may match a log whose term at `index` is `term`.
@@ -120,14 +105,12 @@ class RaftLog:
         The returned term is 0 if that entry is compacted. Skipping whole terms means that a long partition costs one
         probe per term, not one per entry.
         """
-        while index > 0:
-            own = self.term(index)
-            if own is None:
-                return index, 0
-            if own <= term:
-                return index, own
-            index -= 1
-        return 0, 0
+        if self.base <= index <= self.last:
+            # Terms never decrease along a log.
+            known = range(self.base, index + 1)
+            older = bisect_right(known, term, key=lambda at: self.term(at) or 0)
+            index = self.base + older - 1
+        return index, self.term(index) or 0
 
     def commit_to(self, index: int) -> bool:
         """Raise the commit index; False if it is already that high."""
@@ -173,7 +156,7 @@ class RaftLog:
         """The snapshot that ends at `index` is on disk and is the application's state now."""
         if self.received is not None and self.received.meta.index == index:
             self.offered, self.received, self._received_is_taken = self.received, None, False
-        self.applied_to(max(index, self.applied), 0)
+        self.applied_to(index)
 
     def compact(self, index: int) -> None:
         """Drop entries up to `index`."""
@@ -202,29 +185,21 @@ class RaftLog:
         """Committed entries that were not yet passed to the shell, within the byte limit."""
         if not self.has_to_apply():
             return ()
-        budget = self._max_apply_bytes - self._applying_bytes
-        return self.take(self.applying + 1, self.commit, budget)
+        return self.take(self.applied + 1, self.commit, self._max_apply_bytes)
 
     def has_to_apply(self) -> bool:
-        if self._apply_is_paused or self.received is not None:
-            return False
-        return self.applying < self.commit
+        """The shell applies one batch at a time, and a received snapshot first."""
+        return self.applied == self.applying < self.commit and self.received is None
 
     def applying_all(self, entries: Sequence[Entry]) -> None:
-        """`entries` were passed to the shell. No more follow while the byte limit is exhausted."""
+        """`entries` were passed to the shell."""
         self.applying = entries[-1].index
-        self._applying_bytes += entry_bytes(entries)
-        self._apply_is_paused = self._applying_bytes >= self._max_apply_bytes or self.applying < self.commit
 
-    def applied_to(self, index: int, size: int) -> None:
-        """The application has applied entries up to `index`, whose size was `size` bytes."""
-        assert self.applied <= index <= self.commit, (
-            f"applied {index} is not between {self.applied} (applied before) and {self.commit} (committed)"
-        )
-        self.applied = index
+    def applied_to(self, index: int) -> None:
+        """The application's state includes the entries up to `index`."""
+        assert index <= self.commit, f"entry {index} is applied, but the commit index is {self.commit}"
+        self.applied = max(self.applied, index)
         self.applying = max(self.applying, index)
-        self._applying_bytes = max(0, self._applying_bytes - size)
-        self._apply_is_paused = self._applying_bytes >= self._max_apply_bytes
 
     def has_unapplied_conf_change(self) -> bool:
         """Whether a committed membership change is not yet applied on this server."""

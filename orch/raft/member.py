@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from orch.raft.config import RaftConfig, StorageState, WhenRemoved
+from orch.raft.following import Extend, Mismatch, plan_update
 from orch.raft.leader import Leadership
-from orch.raft.log import RaftLog, entry_bytes
+from orch.raft.log import RaftLog
 from orch.raft.membership import all_voters, apply_change, describe, members
 from orch.raft.messages import (
     NOBODY,
@@ -53,6 +54,16 @@ _REPLIES = (
 
 
 _VOTES = (MessageKind.VOTE_REPLY, MessageKind.PRE_VOTE_REPLY)
+
+
+def _challenges_leader(message: Message) -> bool:
+    """Whether the message is part of an election that the leader did not ask for."""
+    return message.kind in (MessageKind.VOTE, MessageKind.PRE_VOTE) and message.context != FORCED
+
+
+def _only_proposes_term(message: Message) -> bool:
+    """Whether the sender has not entered the message's term."""
+    return message.kind in (MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY) and not message.reject
 
 
 class Member:
@@ -226,27 +237,28 @@ class Member:
         self.silent_ticks = self._ticks_since_heartbeat = 0
         self.election_timeout = self.config.election_ticks + self._draw(self.config.election_ticks)
 
-    def _on_vote_request(self, message: Message) -> None:
-        is_real = message.kind is MessageKind.VOTE
-        is_free = (
-            self.vote == message.sender
-            or (self.vote == NOBODY and self.leader == NOBODY)
-            or (not is_real and message.term > self.term)
-        )
-        granted = is_free and self.log.is_covered_by(message.index, message.log_term)
-        self.outbox.send_after_save(
-            Message(
-                MessageKind.VOTE_REPLY if is_real else MessageKind.PRE_VOTE_REPLY,
-                to=message.sender,
-                sender=self.config.id,
-                # A granted pre-vote carries the proposed term, which this server has not entered.
-                term=message.term if granted else self.term,
-                reject=not granted,
-            )
-        )
-        if granted and is_real:
+    def _would_vote(self, request: Message) -> bool:
+        """A server supports one candidate in a term, and only a candidate whose log is as recent as its own."""
+        if not self.log.is_covered_by(request.index, request.log_term):
+            return False
+        if request.term > self.term:
+            return True
+        return self.vote == request.sender if self.vote else not self.leader
+
+    def _on_vote_request(self, request: Message) -> None:
+        is_granted = self._would_vote(request)
+        if is_granted:
+            self.vote = request.sender
             self.silent_ticks = 0
-            self.vote = message.sender
+        self.outbox.send_after_save(self._reply(MessageKind.VOTE_REPLY, request, reject=not is_granted))
+
+    def _on_pre_vote_request(self, request: Message) -> None:
+        """A pre-vote changes nothing here. A grant carries the proposed term, which this server has not entered."""
+        if self._would_vote(request):
+            reply = Message(MessageKind.PRE_VOTE_REPLY, to=request.sender, sender=self.config.id, term=request.term)
+        else:
+            reply = self._reply(MessageKind.PRE_VOTE_REPLY, request, reject=True)
+        self.outbox.send_after_save(reply)
 
     # Messages.
 
@@ -263,7 +275,9 @@ class Member:
                 self._on_leader(message)
             case MessageKind.APPEND_REPLY if self.leadership is not None:
                 self.leadership.on_append_reply(message)
-            case MessageKind.VOTE | MessageKind.PRE_VOTE:
+            case MessageKind.PRE_VOTE:
+                self._on_pre_vote_request(message)
+            case MessageKind.VOTE:
                 self._on_vote_request(message)
             case MessageKind.VOTE_REPLY | MessageKind.PRE_VOTE_REPLY:
                 self._on_vote_reply(message)
@@ -295,22 +309,20 @@ class Member:
         if message.term < self.term:
             self._respond_to_old_term(message)
             return False
-        if message.term == self.term:
-            return True
-        if message.kind in (MessageKind.VOTE, MessageKind.PRE_VOTE):
-            if self._has_recent_leader and message.context != FORCED:
+        if message.term > self.term:
+            if self._has_recent_leader and _challenges_leader(message):
                 return False
-            if message.kind is MessageKind.PRE_VOTE:
-                return True
-        if message.kind is MessageKind.PRE_VOTE_REPLY and not message.reject:
-            return True  # the pre-vote's proposed term
+            if not _only_proposes_term(message):
+                self._adopt_term(message)
+        return True
+
+    def _adopt_term(self, message: Message) -> None:
         elapsed = self.silent_ticks
         self._become_follower(message.term, message.sender if message.kind in _LEADER_SPEAKS else NOBODY)
         if message.kind is MessageKind.VOTE and not self._is_voter:
             # A candidate that cannot win, because it lacks entries that only this server has, must not delay this
             # server's own election forever.
             self.silent_ticks = elapsed
-        return True
 
     @property
     def _has_recent_leader(self) -> bool:
@@ -339,54 +351,27 @@ class Member:
         self.silent_ticks = 0
         self._fruitless, self._was_backed = 0, False
         self.leader = message.sender
-        if message.kind is MessageKind.APPEND:
-            self._on_append(message)
-        elif message.kind is MessageKind.HEARTBEAT:
+        if message.kind is MessageKind.HEARTBEAT:
             self.log.commit_to(message.commit)
             self.outbox.send(self._reply(MessageKind.HEARTBEAT_REPLY, message, context=message.context))
         else:
-            self._on_snapshot(message)
+            self._update_log(message)
 
-    def _on_append(self, message: Message) -> None:
-        if message.index < self.log.commit:
-            self._accept_to(message, self.log.commit)
-            return
-        matched = self.log.merge(message.index, message.log_term, message.entries)
-        if matched is not None:
-            # Commit only the entries compared here: later entries may be from another leader.
-            self.log.commit_to(min(message.commit, matched))
-            self._accept_to(message, matched)
-            return
-        hint, term = self.log.last_agreement(min(message.index, self.log.last), message.log_term)
-        self.outbox.send_after_save(
-            self._reply(
-                MessageKind.APPEND_REPLY,
-                message,
-                index=message.index,
-                reject=True,
-                reject_hint=hint,
-                log_term=term,
-            )
-        )
-
-    def _on_snapshot(self, message: Message) -> None:
-        snapshot = message.snapshot
-        if snapshot is not None and self._wants(snapshot):
-            self.log.install(snapshot)
-            self._set_conf(snapshot.meta.conf, snapshot.meta.index)
-            self._accept_to(message, self.log.last)
-        else:
-            self._accept_to(message, self.log.commit)
-
-    def _wants(self, snapshot: Snapshot) -> bool:
-        """Whether to install `snapshot`. If the log already has its last entry, commit up to that entry instead."""
-        meta = snapshot.meta
-        if meta.index <= self.log.commit:
-            return False
-        if self.log.matches(meta.index, meta.term):
-            self.log.commit_to(meta.index)
-            return False
-        return True
+    def _update_log(self, message: Message) -> None:
+        match plan_update(self.log, message):
+            case Extend(shared, commit, entries):
+                self.log.append(entries)
+                self.log.commit_to(commit)
+                self._accept_to(message, shared)
+            case Snapshot(meta) as snapshot:
+                self.log.install(snapshot)
+                self._set_conf(meta.conf, meta.index)
+                self._accept_to(message, meta.index)
+            case Mismatch(hint, term):
+                rejection = self._reply(
+                    MessageKind.APPEND_REPLY, message, index=message.index, reject=True, reject_hint=hint, log_term=term
+                )
+                self.outbox.send_after_save(rejection)
 
     def _accept_to(self, message: Message, index: int) -> None:
         self.outbox.send_after_save(self._reply(MessageKind.APPEND_REPLY, message, index=index))
@@ -449,7 +434,7 @@ class Member:
 
     def applied(self, entries: Sequence[Entry]) -> None:
         """The application has applied `entries`."""
-        self.log.applied_to(max(entries[-1].index, self.log.applied), entry_bytes(entries))
+        self.log.applied_to(entries[-1].index)
         if self.leadership is not None:
             self.leadership.on_applied(entries)
 

@@ -59,13 +59,7 @@ def simple(conf: ConfState, changes: Iterable[Change]) -> Changed | Rejection:
     """Apply changes that add or remove at most one voter, and any number of learners."""
     if conf.voters_outgoing:
         return _reject("a single change must wait until the joint membership is left")
-    draft = _Draft(conf)
-    draft.apply(changes)
-    if not draft.voters:
-        return _reject("no voter would remain")
-    if len(draft.voters ^ set(conf.voters)) > 1:
-        return _reject("a change of several voters needs a joint membership")
-    return draft.freeze(auto_leave=False)
+    return _successor(conf, changes, outgoing=())
 
 
 def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool) -> Changed | Rejection:
@@ -74,12 +68,7 @@ def enter_joint(conf: ConfState, changes: Iterable[Change], *, auto_leave: bool)
         return _reject("a joint membership must be left before the next is entered")
     if not conf.voters:
         return _reject("a joint membership needs an existing voter")
-    draft = _Draft(conf)
-    draft.outgoing = frozenset(conf.voters)
-    draft.apply(changes)
-    if not draft.voters:
-        return _reject("no voter would remain")
-    return draft.freeze(auto_leave=auto_leave)
+    return _successor(conf, changes, outgoing=conf.voters, auto_leave=auto_leave)
 
 
 def leave_joint(conf: ConfState) -> Changed | Rejection:
@@ -102,63 +91,28 @@ def describe(conf: ConfState) -> str:
     return text + (" autoleave" if conf.auto_leave else "")
 
 
-class _Draft:
-    """The mutable voter and learner sets while the steps of one change are applied in order."""
-
-    def __init__(self, conf: ConfState) -> None:
-        self.voters = set(conf.voters)
-        self.learners = set(conf.learners)
-        self.learners_next = set(conf.learners_next)
-        self.outgoing = frozenset(conf.voters_outgoing)
-        self._joined: set[int] = set()
-
-    def apply(self, changes: Iterable[Change]) -> None:
-        for change in changes:
-            if change.server == 0:
-                continue  # an application cancels a step by setting its server to 0
-            match change.kind:
-                case ChangeKind.ADD_VOTER:
-                    self._add_voter(change.server)
-                case ChangeKind.ADD_LEARNER:
-                    self._add_learner(change.server)
-                case ChangeKind.REMOVE:
-                    self._drop(change.server)
-                    self._joined.discard(change.server)
-                case ChangeKind.UPDATE:
-                    pass
-
-    def freeze(self, *, auto_leave: bool) -> Changed:
-        conf = ConfState(
-            voters=tuple(sorted(self.voters)),
-            learners=tuple(sorted(self.learners)),
-            voters_outgoing=tuple(sorted(self.outgoing)),
-            learners_next=tuple(sorted(self.learners_next)),
-            auto_leave=auto_leave,
-        )
-        return Changed(conf, frozenset(self._joined))
-
-    def _is_known(self, server: int) -> bool:
-        return server in self.voters or server in self.learners or server in self.outgoing
-
-    def _add_voter(self, server: int) -> None:
-        if not self._is_known(server):
-            self._joined.add(server)
-        self.learners.discard(server)
-        self.learners_next.discard(server)
-        self.voters.add(server)
-
-    def _add_learner(self, server: int) -> None:
-        if not self._is_known(server):
-            self._joined.add(server)
-        self._drop(server)
-        # A server cannot be both an outgoing voter and a learner, so its demotion waits until the outgoing half is
-        # dropped.
-        (self.learners_next if server in self.outgoing else self.learners).add(server)
-
-    def _drop(self, server: int) -> None:
-        self.voters.discard(server)
-        self.learners.discard(server)
-        self.learners_next.discard(server)
+def _successor(
+    conf: ConfState, changes: Iterable[Change], *, outgoing: tuple[int, ...], auto_leave: bool = False
+) -> Changed | Rejection:
+    """The last step that names a server decides its role. An application cancels a step by naming no server."""
+    steps = [step for step in changes if step.server and step.kind is not ChangeKind.UPDATE]
+    roles = dict.fromkeys(conf.voters, ChangeKind.ADD_VOTER) | dict.fromkeys(conf.learners, ChangeKind.ADD_LEARNER)
+    roles |= {step.server: step.kind for step in steps}
+    voters = {server for server, role in roles.items() if role is ChangeKind.ADD_VOTER}
+    learners = {server for server, role in roles.items() if role is ChangeKind.ADD_LEARNER}
+    if not voters:
+        return _reject("no voter would remain")
+    if not outgoing and len(voters.symmetric_difference(conf.voters)) > 1:
+        return _reject("a change of several voters needs a joint membership")
+    successor = ConfState(
+        voters=tuple(sorted(voters)),
+        learners=tuple(sorted(learners.difference(outgoing))),
+        voters_outgoing=outgoing,
+        learners_next=tuple(sorted(learners.intersection(outgoing))),
+        auto_leave=auto_leave,
+    )
+    staying = set(members(conf)) - {step.server for step in steps if step.kind is ChangeKind.REMOVE}
+    return Changed(successor, frozenset(voters | learners).difference(staying, outgoing))
 
 
 def _reject(message: str) -> Rejection:

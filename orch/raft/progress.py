@@ -3,12 +3,20 @@
 A follower whose log is unknown is probed: the leader sends one append, then waits for its reply or a heartbeat reply.
 Once the logs match, appends are pipelined, within limits on the count and bytes in flight. If the entries that the
 follower needs are compacted, it gets a snapshot, and nothing else until the snapshot has arrived.
+
+Each of these phases is a record of what the leader waits for. A change of phase replaces the record.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass, field
 from enum import Enum
+from typing import ClassVar, NamedTuple
+
+from orch.raft.config import RaftConfig
+from orch.raft.log import RaftLog, data_bytes
+from orch.raft.messages import Entry
 
 
 class ProgressState(Enum):
@@ -19,137 +27,169 @@ class ProgressState(Enum):
     SNAPSHOT = "snapshot"
 
 
-class Inflights:
-    """Unacknowledged appends, in order: the last index and the size of each."""
+@dataclass(slots=True)
+class Probe:
+    """The leader asks whether the follower has the entry at `position`."""
 
-    def __init__(self, max_count: int, max_bytes: int) -> None:
-        self._max_count = max_count
-        self._max_bytes = max_bytes
-        self._sent: deque[tuple[int, int]] = deque()
-        self._bytes = 0
+    state: ClassVar = ProgressState.PROBE
+    position: int
+    awaits_reply: bool = False
 
-    def __len__(self) -> int:
-        return len(self._sent)
 
-    @property
-    def is_full(self) -> bool:
-        return len(self._sent) >= self._max_count or self._bytes >= self._max_bytes
+@dataclass(slots=True)
+class Pipeline:
+    """Entries up to `position` are sent, and the leader expects the follower to accept them."""
 
-    def add(self, index: int, size: int) -> None:
-        """Record an append that ends at `index`.
+    state: ClassVar = ProgressState.REPLICATE
+    position: int
+    awaits_reply: bool = False
+    marks: deque[tuple[int, int]] = field(default_factory=deque)
+    """For each unacknowledged append: its last index, and `sent_bytes` after it."""
+    sent_bytes: int = 0
+    acknowledged_bytes: int = 0
 
-        One append may exceed the byte limit, or a large entry would be stuck.
-        """
-        assert not self.is_full, "an append was sent past the in-flight limit"
-        self._sent.append((index, size))
-        self._bytes += size
+    def extend(self, entries: tuple[Entry, ...]) -> None:
+        self.position = entries[-1].index
+        self.sent_bytes += data_bytes(entries)
+        self.marks.append((self.position, self.sent_bytes))
 
-    def free_to(self, index: int) -> None:
-        """Release all appends that end at or before `index`."""
-        while self._sent and self._sent[0][0] <= index:
-            self._bytes -= self._sent.popleft()[1]
+    def acknowledge(self, index: int) -> None:
+        self.awaits_reply = False
+        while self.marks and self.marks[0][0] <= index:
+            _, self.acknowledged_bytes = self.marks.popleft()
 
-    def clear(self) -> None:
-        self._sent.clear()
-        self._bytes = 0
+
+@dataclass(frozen=True, slots=True)
+class Installing:
+    """A snapshot that ends at `position` is on its way."""
+
+    state: ClassVar = ProgressState.SNAPSHOT
+    awaits_reply: ClassVar = True
+    position: int
+
+
+class Batch(NamedTuple):
+    """The content of an append: `entries` follow the entry at the index `after`."""
+
+    after: int
+    entries: tuple[Entry, ...]
 
 
 class Progress:
-    """The leader's view of one follower. Always `match < next`."""
+    """What one follower has of the leader's log, and what the follower may be sent next."""
 
-    def __init__(self, *, next_index: int, match: int = 0, inflights: Inflights, active: bool = False) -> None:
-        self.match = match
+    def __init__(self, log: RaftLog, config: RaftConfig, *, guess: int, is_active: bool = False) -> None:
+        """`guess` is the first index to probe."""
+        self._log = log
+        self._config = config
+        self.phase: Probe | Pipeline | Installing = Probe(guess)
+        self.match = 0
         """The highest index known to match the leader's log and to be persisted on the follower."""
-        self.next = next_index
-        """The first index of the next append."""
-        self.state = ProgressState.PROBE
-        self.inflights = inflights
-        self.is_active = active
+        self.is_active = is_active
         """Whether the follower has replied since the last quorum check."""
-        self.pending_snapshot = 0
-        self._waits = False
-        self._sent_commit = 0
+        self._announced = 0
+        """The commit index that the follower will know once the messages in flight have arrived."""
 
     @property
-    def is_paused(self) -> bool:
-        """Whether only heartbeats may be sent now."""
-        return self._waits or self.state is ProgressState.SNAPSHOT
+    def next(self) -> int:
+        """The first index of the next append."""
+        return max(self.phase.position, self.match) + 1
 
-    def probe(self) -> None:
-        """Send one append at a time, starting after the last known match."""
-        after_snapshot = self.pending_snapshot if self.state is ProgressState.SNAPSHOT else 0
-        self._enter(ProgressState.PROBE)
-        self.next = max(self.match, after_snapshot) + 1
-        self._sent_commit = min(self._sent_commit, self.next - 1)
+    @property
+    def is_window_full(self) -> bool:
+        """The last append may exceed the byte limit, or a large entry would be stuck."""
+        phase = self.phase
+        return isinstance(phase, Pipeline) and (
+            len(phase.marks) >= self._config.max_inflight
+            or phase.sent_bytes - phase.acknowledged_bytes >= self._config.max_inflight_bytes
+        )
 
-    def replicate(self) -> None:
-        """Pipeline appends, starting after the last known match."""
-        self._enter(ProgressState.REPLICATE)
-        self.next = self.match + 1
+    # What is due.
 
-    def await_snapshot(self, index: int) -> None:
-        """Pause replication until the snapshot up to `index` is acknowledged."""
-        self._enter(ProgressState.SNAPSHOT)
-        self.pending_snapshot = index
-        self.next = index + 1
-        self._sent_commit = index
+    @property
+    def needs_snapshot(self) -> bool:
+        return self.next <= self._log.base and not self.phase.awaits_reply
 
-    def snapshot_ended(self, *, failed: bool) -> None:
-        """Resume after the snapshot was sent or lost. The next append waits for a reply or a heartbeat."""
-        if self.state is not ProgressState.SNAPSHOT:
-            return
-        if failed:
-            self.pending_snapshot = 0
-        self.probe()
-        self._waits = True
+    @property
+    def needs_entries(self) -> bool:
+        """Whether the log has unsent entries, and flow control allows more."""
+        is_unsent = self._log.base < self.next <= self._log.last
+        return is_unsent and not self.phase.awaits_reply and not self.is_window_full
 
-    def sent(self, count: int, size: int) -> None:
-        """Record an append of `count` entries with `size` bytes of data, starting at `next`."""
-        if self.state is ProgressState.REPLICATE:
-            if count:
-                self.next += count
-                self.inflights.add(self.next - 1, size)
-            # An append that reaches the limit also acts as a probe: the next append waits for a reply.
-            self._waits = self.inflights.is_full
-        elif count:
-            self._waits = True
+    @property
+    def needs_commit(self) -> bool:
+        """Whether an entry that was sent has been committed without the follower's knowledge."""
+        return self._announced < min(self._log.commit, self.next - 1)
 
-    def sent_commit(self, commit: int) -> None:
-        self._sent_commit = commit
+    @property
+    def is_up_to_date(self) -> bool:
+        return self.match == self._log.last and not isinstance(self.phase, Probe)
 
-    def can_use_commit(self, commit: int) -> bool:
-        """Whether sending the commit index could advance the follower's commit index."""
-        return commit > self._sent_commit and self._sent_commit < self.next - 1
+    # Sending.
+
+    def take_batch(self) -> Batch:
+        """The next append, which counts as sent. Without due entries it carries only the commit index."""
+        first = self.next
+        entries = self._log.take(first, self._log.last, self._config.max_append_bytes) if self.needs_entries else ()
+        self._announced = self._log.commit
+        match self.phase:
+            case Probe():
+                self.phase.awaits_reply = bool(entries)
+            case Pipeline():
+                if entries:
+                    self.phase.extend(entries)
+                self.phase.awaits_reply = self.is_window_full
+        return Batch(first - 1, entries)
+
+    def take_commit(self) -> int:
+        """The commit index for a heartbeat. A follower must not commit entries that it may lack."""
+        self._announced = min(self.match, self._log.commit)
+        return self._announced
+
+    def snapshot_sent(self, index: int) -> None:
+        self.phase = Installing(index)
+        self._announced = index
+
+    # Replies and losses.
 
     def accepted(self, index: int) -> bool:
-        """Record that the logs match up to `index`; False if the acknowledgement is stale."""
-        if index <= self.match:
-            return False
+        """The logs match up to `index`. Returns False if the leader learns nothing from that."""
+        match self.phase:
+            case Probe() if index >= self.match:
+                self.phase = Pipeline(index)
+            case _ if index <= self.match:
+                return False
+            case Pipeline():
+                self.phase.acknowledge(index)
+            case Installing() if index >= self._log.base:  # the log has what follows, whichever snapshot arrived
+                self.phase = Pipeline(index)
         self.match = index
-        self.next = max(self.next, index + 1)
-        self._waits = False
         return True
 
-    def refused(self, refused: int, hint: int) -> bool:
-        """Step back after the append that follows `refused` was rejected; False if the rejection is stale."""
-        if self.state is ProgressState.REPLICATE:
-            if refused <= self.match:
-                return False
-            self.next = self.match + 1
-        else:
-            if self.next - 1 != refused:
-                return False
-            self.next = max(min(refused, hint + 1), self.match + 1)
-            self._waits = False
-        self._sent_commit = min(self._sent_commit, self.next - 1)
-        return True
+    def rejected(self, index: int, hint: int) -> bool:
+        """The follower lacks the entry at `index`, and has none to share after `hint`. False for a stale reply."""
+        before = self.phase
+        if isinstance(before, Probe) and index == before.position:
+            self._probe(min(index - 1, hint))
+        elif index > self.match:
+            self.append_lost()
+        return self.phase is not before
 
-    def resume(self) -> None:
-        """Allow one more append, because the follower has replied."""
-        self._waits = False
+    def append_lost(self) -> None:
+        """Every pipelined append after a lost append would be rejected."""
+        if isinstance(self.phase, Pipeline):
+            self._probe(self.match)
 
-    def _enter(self, state: ProgressState) -> None:
-        self.state = state
-        self.pending_snapshot = 0
-        self._waits = False
-        self.inflights.clear()
+    def snapshot_ended(self, *, failed: bool) -> None:
+        """The snapshot was delivered or lost. The next append waits for a reply to it or to a heartbeat."""
+        if isinstance(self.phase, Installing):
+            self._probe(self.match if failed else self.phase.position, awaits_reply=True)
+
+    def heartbeat_answered(self) -> None:
+        """The awaited reply may be lost, so one more append is allowed."""
+        if not isinstance(self.phase, Installing):
+            self.phase.awaits_reply = False
+
+    def _probe(self, guess: int, *, awaits_reply: bool = False) -> None:
+        self.phase = Probe(max(guess, self.match), awaits_reply)
+        self._announced = min(self._announced, self.phase.position)

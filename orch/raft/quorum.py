@@ -30,14 +30,11 @@ def majority_commit(voters: tuple[int, ...], saved: Mapping[int, int]) -> int:
 
 def majority_vote(voters: tuple[int, ...], votes: Mapping[int, bool]) -> Vote:
     """Count the `votes` of `voters`. A voter that has not replied may still vote either way."""
-    if not voters:
+    ballots = [votes.get(voter) for voter in voters]
+    half = len(ballots) / 2
+    if not ballots or ballots.count(True) > half:
         return Vote.WON
-    needed = len(voters) // 2 + 1
-    granted = sum(votes.get(voter) is True for voter in voters)
-    missing = sum(voter not in votes for voter in voters)
-    if granted >= needed:
-        return Vote.WON
-    return Vote.PENDING if granted + missing >= needed else Vote.LOST
+    return Vote.LOST if ballots.count(False) >= half else Vote.PENDING
 
 
 def joint_commit(conf: ConfState, saved: Mapping[int, int]) -> int:

@@ -11,11 +11,12 @@ from typing import Any
 
 from orch.raft import leader, member, quorum
 from orch.raft.config import StorageState
+from orch.raft.following import plan_update
 from orch.raft.leader import Leadership
 from orch.raft.log import RaftLog
 from orch.raft.member import Member
 from orch.raft.messages import NOBODY, ConfState, Entry, HardState, Message, MessageKind, Ready, Snapshot
-from orch.raft.progress import Inflights, Progress
+from orch.raft.progress import Pipeline, Progress
 from orch.raft.quorum import joint_commit, majority_commit, majority_vote
 from orch.raft.reads import ReadRounds, WaitingRead
 from orch.sim.disk import Disk
@@ -69,7 +70,6 @@ def _count_learners(conf: ConfState, saved: Mapping[int, int]) -> int:
 def _count_unsaved(self: Leadership, proposals: Sequence[object]) -> None:
     if own := self._progress.get(self._id):
         own.match = self._log.last
-        own.next = own.match + 1
 
 
 def _trust_commit(self: Member, message: Message) -> None:
@@ -81,18 +81,12 @@ def _match_unknown(self: RaftLog, index: int, term: int) -> bool:
     return self.term(index) in (None, term)
 
 
-def _cut_on_every_append(self: RaftLog, index: int, term: int, entries: Sequence[Entry]) -> int | None:
-    if not self.matches(index, term):
-        return None
-    self.append([entry for entry in entries if entry.index > self.commit])
-    return index + len(entries)
+def _cut_on_every_append(self: RaftLog, entries: Sequence[Entry]) -> tuple[Entry, ...]:
+    return tuple(entry for entry in entries if entry.index > self.commit)
 
 
-def _keep_conflicts(self: RaftLog, index: int, term: int, entries: Sequence[Entry]) -> int | None:
-    if not self.matches(index, term):
-        return None
-    self.append([entry for entry in entries if entry.index > self.last])
-    return index + len(entries)
+def _keep_conflicts(self: RaftLog, entries: Sequence[Entry]) -> tuple[Entry, ...]:
+    return tuple(entry for entry in entries if entry.index > self.last)
 
 
 def _send_whole_commit(original: Callable[..., None]) -> Callable[..., None]:
@@ -104,26 +98,25 @@ def _send_whole_commit(original: Callable[..., None]) -> Callable[..., None]:
     return mutated
 
 
-def _send_what_is_gone(self: Leadership, server: int, progress: Progress) -> bool:
+def _send_what_is_gone(self: Leadership, server: int, progress: Progress) -> None:
     self._log.take(progress.next, self._log.last, 1)
-    return False
 
 
-def _free_only_count(self: Inflights, index: int) -> None:
-    while self._sent and self._sent[0][0] <= index:
-        self._sent.popleft()
+def _free_only_count(self: Pipeline, index: int) -> None:
+    self.acknowledged_bytes = 0
 
 
 def _never_step_back(self: Progress, rejected: int, hint: int) -> bool:
-    self._waits = False
+    self.heartbeat_answered()
     return True
 
 
 # Snapshots and compaction.
 
 
-def _want_any_newer(self: Member, snapshot: Snapshot) -> bool:
-    return snapshot.meta.index > self.log.commit
+def _want_any_newer(log: RaftLog, message: Message) -> object:
+    is_newer = message.snapshot is not None and message.snapshot.meta.index > log.commit
+    return message.snapshot if is_newer else plan_update(log, message)
 
 
 def _keep_tail(original: Callable[[RaftLog, Snapshot], None]) -> Callable[[RaftLog, Snapshot], None]:
@@ -213,8 +206,8 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant("commits old terms by counting (R1)", Leadership, "advance_commit", instead(_commit_by_counting)),
     Mutant("deposed leader cuts its log (R2)", Member, "_become_follower", first(_cut_log_when_deposed)),
     Mutant("appends behind an unknown entry (R3)", RaftLog, "matches", instead(_match_unknown)),
-    Mutant("commits what it did not compare (R4)", Member, "_on_append", then(_trust_commit)),
-    Mutant("snapshot cuts a longer log (R5)", Member, "_wants", instead(_want_any_newer)),
+    Mutant("commits what it did not compare (R4)", Member, "_update_log", then(_trust_commit)),
+    Mutant("snapshot cuts a longer log (R5)", member, "plan_update", instead(_want_any_newer)),
     Mutant("snapshot keeps a conflicting tail (R5)", RaftLog, "install", _keep_tail),
     Mutant("restart loses the snapshot's commit index (R6)", RaftLog, "__init__", then(_forget_commit)),
     Mutant("failed snapshot blocks for ever (R7)", Progress, "snapshot_ended", always(None)),
@@ -232,7 +225,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant("campaigns with old members (R17)", RaftLog, "has_unapplied_conf_change", always(False)),
     Mutant("membership changes overlap (R18)", Leadership, "conf_change_problem", always(None)),
     Mutant("joint membership is never left (R18)", Leadership, "on_applied", first(_stay_joint)),
-    Mutant("bytes in flight leak (R22)", Inflights, "free_to", instead(_free_only_count)),
+    Mutant("bytes in flight leak (R22)", Pipeline, "acknowledge", then(_free_only_count)),
     Mutant("failed sync is ignored (R23)", Disk, "sync", first(_ignore_failed_sync)),
     Mutant("restart cuts a saved entry (R24)", Disk, "crash", then(_lose_last_saved)),
     Mutant("snapshot names old members (R29)", Server, "_take_snapshot", first(_snapshot_old_members)),
@@ -254,11 +247,11 @@ MUTANTS: tuple[Mutant, ...] = (
         instead(lambda conf, votes: majority_vote(conf.voters, votes)),
     ),
     Mutant("leader counts itself before saving", Leadership, "append", then(_count_unsaved)),
-    Mutant("late append cuts the log", RaftLog, "merge", instead(_cut_on_every_append)),
-    Mutant("conflicting entries stay", RaftLog, "merge", instead(_keep_conflicts)),
+    Mutant("late append cuts the log", RaftLog, "lacking", instead(_cut_on_every_append)),
+    Mutant("conflicting entries stay", RaftLog, "lacking", instead(_keep_conflicts)),
     Mutant("heartbeat commits what is not there", Leadership, "_send", _send_whole_commit),
     Mutant("messages of old terms are taken", Member, "_accept_term", _accept_old_term),
-    Mutant("rejected append is repeated forever", Progress, "refused", instead(_never_step_back)),
+    Mutant("rejected append is repeated forever", Progress, "rejected", instead(_never_step_back)),
     Mutant("uncommitted size is never reduced", Leadership, "on_applied", then(_never_free_space)),
     Mutant("commit index is saved before its entries", Disk, "write", then(_write_commit_first)),
 )

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from orch.raft.config import StorageState
+from orch.raft.following import Extend, Mismatch, plan_update
 from orch.raft.log import RaftLog
-from orch.raft.messages import Entry, HardState, Snapshot, SnapshotMeta
+from orch.raft.messages import Entry, HardState, Message, MessageKind, Snapshot, SnapshotMeta
 
 
 def entries(*terms: int, first: int = 1) -> tuple[Entry, ...]:
@@ -27,27 +28,31 @@ def terms_of(subject: RaftLog) -> list[int | None]:
     return [subject.term(index) for index in range(subject.base + 1, subject.last + 1)]
 
 
+def plan(subject: RaftLog, index: int, term: int, sent: tuple[Entry, ...]) -> object:
+    return plan_update(subject, Message(MessageKind.APPEND, to=1, index=index, log_term=term, entries=sent, commit=9))
+
+
 def test_late_shorter_append_keeps_later_entries() -> None:
     subject = log(1, 1, 1)
-    assert subject.merge(0, 0, entries(1)) == 1
-    assert terms_of(subject) == [1, 1, 1]
+    assert plan(subject, 0, 0, entries(1)) == Extend(shared=1, commit=1, entries=())
 
 
 def test_conflicting_entry_truncates_the_log_from_its_index() -> None:
     subject = log(1, 1, 1)
-    assert subject.merge(1, 1, entries(2, first=2)) == 2
+    assert plan(subject, 0, 0, entries(1, 2)) == Extend(shared=2, commit=2, entries=entries(2, first=2))
+    subject.append(entries(2, first=2))
     assert terms_of(subject) == [1, 2]
     assert (subject.saved, subject.unsaved()) == (1, entries(2, first=2))
 
 
 def test_append_after_an_unknown_entry_is_rejected() -> None:
-    assert log(1, 1).merge(3, 1, entries(1, first=4)) is None
-    assert log(1, 1).merge(2, 2, entries(2, first=3)) is None
+    assert plan(log(1, 1), 3, 1, entries(1, first=4)) == Mismatch(hint=2, term=1)
+    assert plan(log(1, 1), 2, 2, entries(2, first=3)) == Mismatch(hint=2, term=1)
 
 
 def test_committed_entry_is_never_replaced() -> None:
     with pytest.raises(AssertionError, match="would replace a committed one"):
-        log(1, 1, commit=2).merge(1, 1, entries(2, first=2))
+        log(1, 1, commit=2).append(entries(2, first=2))
 
 
 def test_conflict_search_skips_whole_terms() -> None:
@@ -101,13 +106,13 @@ def test_entries_to_apply_are_batched_within_the_size_limit() -> None:
     assert 0 < len(first) < 300
     subject.applying_all(first)
     assert subject.to_apply() == ()
-    subject.applied_to(first[-1].index, 9 * len(first))
+    subject.applied_to(first[-1].index)
     assert subject.to_apply()[0].index == first[-1].index + 1
 
 
 def test_compaction_keeps_the_term_before_the_first_entry() -> None:
     subject = log(1, 2, 3, commit=3)
-    subject.applied_to(2, 0)
+    subject.applied_to(2)
     subject.compact(2)
     assert (subject.base, subject.term(2), subject.term(1), subject.last) == (2, 2, None, 3)
     with pytest.raises(AssertionError, match="applied to 2"):
