@@ -18,14 +18,14 @@ Without a file reader, the file functions are disabled.
 
 **Guarantees.**
 
-- An error has the position that HCL gives it, and a message in orch's own words. One run reports all errors of a
-  file; a value that cannot be computed is `UNKNOWN` and causes no further error.
+- An error has its position, and a message in orch's own words. One run reports the first syntax error of each line
+  (`parse_bodies`), or else all errors of evaluation: a value that cannot be computed is `UNKNOWN` and causes no more.
 - Names that a scope does not define (`${attr.x}`, `${node.x}`, `${NOMAD_x}`, `${meta.x}`, `${env["X"]}`) stay as text
   for the node to interpolate.
 - Numbers are exact (512 bits), strings are NFC-normalized, and objects and maps are sorted by key.
 - `limits.py` bounds nesting, size and work, so any input terminates quickly.
 
-**Modules.** `tokens` is the lexer, `cursor` walks tokens and recovers from errors, `parse` and `parse_*` build the
+**Modules.** `tokens` is the lexer, `cursor` is a position in its output, and `parse` and `parse_*` build the
 `tree`. `evaluate`, with `loops`, `operators`, `traverse` and `conditionals`, computes `types.Value`s. `convert`,
 `unify` and `mismatch` are the type system, and `functions/` the built-in functions. `bodies`, `schema`, `dynamic` and
 `json_bodies` decode blocks; `variables`, `validations` and `locals` decode the top of a job file.

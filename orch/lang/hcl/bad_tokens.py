@@ -46,17 +46,17 @@ _QUOTES: Final = {
 _CURLY: Final = (
     'This is a typographic quote, probably pasted from a document. Replace it with a plain double quote (").'
 )
-_BAD_KINDS: Final = frozenset({*_MESSAGES, *_QUOTES, t.INVALID})
+BAD_KINDS: Final = frozenset({*_MESSAGES, *_QUOTES, t.INVALID})
 _MAXINVALID: Final = 1_000
 
 
 def report_bad_tokens(tokens: t.Tokens, *, into: Diagnostics) -> None:
     """Report every token that cannot be part of the language."""
-    if _BAD_KINDS.isdisjoint(tokens.kinds):
+    if BAD_KINDS.isdisjoint(tokens.kinds):
         return
     reported: dict[str, int] = {}
     for at, kind in enumerate(tokens.kinds):
-        if kind not in _BAD_KINDS:
+        if kind not in BAD_KINDS:
             continue
         where = Range(tokens.source, tokens.firsts[at], tokens.lasts[at])
         if kind in _MESSAGES:

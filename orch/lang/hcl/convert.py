@@ -131,21 +131,9 @@ def _common(element: Type, types: tuple[Type, ...], value: Value) -> Type:
 
 def _resolve(given: Type, wanted: Type) -> Type:
     """The requested type, with each `any` replaced by the given type's corresponding part."""
-    if given.kind is Kind.DYNAMIC:
-        return wanted
-    if wanted.kind is Kind.DYNAMIC:
+    if wanted == DYNAMIC:
         return given
-    if wanted.is_collection:
-        inner = given.element
-        if inner is None:
-            parts = given.items or tuple(type for _, type in given.attributes)
-            inner = unify(parts, unsafe=True) if parts else None
-        return Type(wanted.kind, _resolve(inner, wanted.of)) if inner is not None else wanted
-    if wanted.kind is Kind.TUPLE and given.kind is Kind.TUPLE:
-        return Type(Kind.TUPLE, items=tuple(map(_resolve, given.items, wanted.items)))
-    if wanted.kind is Kind.OBJECT:
-        have = dict(given.attributes)
-        element = given.element or DYNAMIC
-        resolved = ((name, _resolve(have.get(name, element), to)) for name, to in wanted.attributes)
-        return Type(Kind.OBJECT, attributes=tuple(resolved))
-    return wanted
+    sources = given.parts()
+    fallback = unify(tuple(sources.values()), unsafe=True) if wanted.is_collection else given.element
+    targets = wanted.parts().items()
+    return wanted.with_parts(_resolve(sources.get(key, fallback or DYNAMIC), target) for key, target in targets)

@@ -6,6 +6,7 @@ computed from an unknown value is unknown too, without a further error.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from functools import partial
 from typing import Final
@@ -41,6 +42,7 @@ from orch.lang.hcl.types import (
 )
 from orch.lang.quoting import quoted
 
+_SPACES_AND_BRACES: Final = re.compile("[ }]*")
 SMALL: Final = 100
 """Values of up to this many items are not charged to the budget."""
 
@@ -114,13 +116,10 @@ def runtime_text(where: Range) -> str:
     text, first, last, opening = where.source.text, where.first, where.last, _opening(where)
     if opening is None:
         return "${" + text[first:last] + "}"
-    result = text[opening:last]
-    for at in range(last + 1, len(text)):  # the character at `last` is taken to be the brace
-        if text[at] == "}":
-            result += text[last:at]
-        elif text[at] != " ":
-            return result + "}"
-    return result
+    tail = _SPACES_AND_BRACES.match(text, last + 1)  # the character at `last` is taken to be the brace
+    end = tail.end() if tail else last
+    padding = "".join(text[last:at] for at in range(last + 1, end) if text[at] == "}")
+    return text[opening:last] + padding + ("}" if end < len(text) else "")
 
 
 def _traverse(node: n.Traverse, scope: Scope, *, into: Diagnostics) -> Value:
@@ -298,27 +297,34 @@ def _charge(value: Value, node: n.Expression, *, into: Diagnostics) -> Value:
     return UNKNOWN
 
 
-def _object(node: n.Object, scope: Scope, *, into: Diagnostics) -> Value:
-    attributes: dict[str, Value] = {}
-    known = True
+def _object(node: n.Object | n.JsonObject, scope: Scope, *, into: Diagnostics) -> Value:
+    """A repeated key replaces the earlier key, but is an error in JSON syntax."""
+    is_json = isinstance(node, n.JsonObject)
+    pairs = []
+    places: dict[str, Range] = {}
     for key_node, value_node in node.items:
         key = _value(key_node, scope, into=into)
         value = _value(value_node, scope, into=into)
         if key.is_null:
-            into.error("Null key", "This key is null. Use a string.", value_node.range)
-            known = False
-            continue
-        try:
-            key = convert(key, STRING)
-        except ConversionError as error:
-            into.error("Wrong key", f"A key must be a string: {error}.", key_node.range)
-            known = False
-            continue
-        if key.is_known:
-            attributes[key.raw] = value
-        else:
-            known = False
-    return _charge(object_value(attributes), node, into=into) if known else UNKNOWN
+            into.error("Null key", "This key is null. Use a string.", (key_node if is_json else value_node).range)
+        elif (name := _key_name(key, key_node.range, into=into)) is not None:
+            pairs.append((name, value))
+            if is_json and places.setdefault(name, key_node.range) != key_node.range:
+                detail = f"The key {quoted(name)} is also set at {places[name]}. Remove one of them."
+                into.error("Repeated key", detail, key_node.range)
+    if len(pairs) < len(node.items):
+        return UNKNOWN
+    result = object_value(dict(pairs))
+    return result if is_json else _charge(result, node, into=into)
+
+
+def _key_name(key: Value, where: Range, *, into: Diagnostics) -> str | None:
+    try:
+        name = convert(key, STRING)
+    except ConversionError as error:
+        into.error("Wrong key", f"A key must be a string: {error}.", where)
+        return None
+    return name.raw if name.is_known else None
 
 
 def _object_key(node: n.ObjectKey, scope: Scope, *, into: Diagnostics) -> Value:
@@ -414,30 +420,6 @@ def _json_text(node: n.JsonText, scope: Scope, *, into: Diagnostics) -> Value:
     return UNKNOWN if problems else _value(expression, scope, into=into)
 
 
-def _json_object(node: n.JsonObject, scope: Scope, *, into: Diagnostics) -> Value:
-    attributes: dict[str, Value] = {}
-    places: dict[str, Range] = {}
-    known = True
-    for key_node, value_node in node.items:
-        key = _value(key_node, scope, into=into)
-        value = _value(value_node, scope, into=into)
-        problem = "This key is null. Use a string." if key.is_null else ""
-        try:
-            key = convert(key, STRING)
-        except ConversionError as error:
-            problem = f"A key must be a string: {error}."
-        if problem:
-            into.error("Wrong key", problem, key_node.range)
-        elif not key.is_known:
-            known = False
-        elif key.raw in attributes:
-            detail = f"The key {quoted(key.raw)} is also set at {places[key.raw]}. Remove one of them."
-            into.error("Repeated key", detail, key_node.range)
-        else:
-            attributes[key.raw], places[key.raw] = value, key_node.range
-    return object_value(attributes) if known else UNKNOWN
-
-
 _EVALUATORS: Final[dict[type[n.Expression], Callable[..., Value]]] = {
     n.Literal: _literal,
     n.Text: _literal,
@@ -460,7 +442,7 @@ _EVALUATORS: Final[dict[type[n.Expression], Callable[..., Value]]] = {
     n.Join: _join,
     n.Bound: _bound,
     n.JsonText: _json_text,
-    n.JsonObject: _json_object,
+    n.JsonObject: _object,
     n.Unparsable: _unparsable,
 }
 

@@ -34,7 +34,7 @@ def read_json_body(body: Body, schema: BodySchema, *, into: Diagnostics, partial
                 detail = f"The attribute {quoted(name.text)} is also set at {earlier.range}. Remove one of them."
                 into.error("Repeated attribute", detail, name.range, name.range.to(value.range))
         elif name.text in rules:
-            blocks += _blocks(value, rules[name.text], name.range, rules[name.text].labels, (), body, into=into)
+            blocks += _blocks(value, rules[name.text], name.range, body, into=into)
         elif name.text != _COMMENT:
             others.append((name, value))
     for rule in schema.attributes:
@@ -75,52 +75,48 @@ def _attribute(name: JsonText, value: Expression, body: Body) -> Attribute:
     return Attribute(name.range.to(value.range), name.text, expression, name.range)
 
 
+def _elements(value: Expression) -> tuple[Expression, ...]:
+    """Wherever an object may stand, an array stands for its elements, and null for nothing."""
+    if isinstance(value, Tuple):
+        return value.items
+    return () if _is_null(value) else (value,)
+
+
 def _properties(value: Expression, label: str, *, into: Diagnostics) -> Iterator[Item]:
     """The properties of an object, or of all objects in an array. `label` names them if they are not a body."""
     purpose = f"with the block's {label} as the key" if label else "with the block's attributes and nested blocks"
-    if isinstance(value, JsonObject):
-        yield from value.items
-    elif isinstance(value, Tuple):
-        for one in value.items:
-            if isinstance(one, JsonObject):
-                yield from one.items
+    for element in _elements(value):
+        if isinstance(element, JsonObject):
+            yield from element.items
+        else:
+            expected = "an object, or an array of objects" if element is value else "an object here"
+            into.error(_WRONG_TYPE, f"Write {expected}, {purpose}.", _start(element))
+
+
+def _blocks(value: Expression, rule: BlockRule, type_range: Range, body: Body, *, into: Diagnostics) -> Iterator[Block]:
+    """Each label is one level of nested objects; a path through the levels leads to a body or an array of bodies."""
+    paths: list[tuple[tuple[JsonText, ...], Expression]] = [((), value)]
+    for label in rule.labels:
+        paths = [((*keys, key), inner) for keys, outer in paths for key, inner in _level(outer, label, rule, into=into)]
+    for keys, leaf in paths:
+        opening = _start(leaf)
+        labels = tuple(key.text for key in keys)
+        ranges = tuple(key.range for key in keys)
+        for element in _elements(leaf):
+            if isinstance(leaf, JsonObject | Tuple):
+                content = Body(element.range, json=element, iterators=body.iterators)
+                yield Block(opening, rule.type, labels, content, type_range, ranges, opening, element.range)
             else:
-                into.error(_WRONG_TYPE, f"Write an object here, {purpose}.", _start(one))
-    elif not _is_null(value):
-        detail = f"Write an object, or an array of objects, {purpose}."
-        into.error(_WRONG_TYPE, detail, _start(value))
+                detail = f"Write a {quoted(rule.type)} block as an object, and several such blocks as an array."
+                into.error(_WRONG_TYPE, detail, opening)
 
 
-def _blocks(
-    value: Expression,
-    rule: BlockRule,
-    type_range: Range,
-    labels_left: tuple[str, ...],
-    labels: tuple[JsonText, ...],
-    body: Body,
-    *,
-    into: Diagnostics,
-) -> Iterator[Block]:
-    """Read one label from each level of nested objects; the innermost value is a body or an array of bodies."""
-    if labels_left:
-        found = list(_properties(value, labels_left[0], into=into))
-        if not found:
-            detail = f"This object is empty. Add a key that is the {labels_left[0]} of the {rule.type} block."
-            into.error("Block without a label", detail, _start(value))
-        for name, inner in found:
-            yield from _blocks(inner, rule, type_range, labels_left[1:], (*labels, name), body, into=into)
-        return
-    if _is_null(value):
-        return
-    if not isinstance(value, (JsonObject, Tuple)):
-        detail = f"Write a {quoted(rule.type)} block as an object, and several such blocks as an array."
-        into.error(_WRONG_TYPE, detail, _start(value))
-        return
-    opening = value.open_range
-    strings, ranges = tuple(one.text for one in labels), tuple(one.range for one in labels)
-    for one in value.items if isinstance(value, Tuple) else (value,):
-        held = Body(one.range, json=one, iterators=body.iterators)
-        yield Block(opening, rule.type, strings, held, type_range, ranges, opening, one.range)
+def _level(value: Expression, label: str, rule: BlockRule, *, into: Diagnostics) -> list[Item]:
+    items = list(_properties(value, label, into=into))
+    if not items:
+        detail = f"This object is empty. Add a key that is the {label} of the {rule.type} block."
+        into.error("Block without a label", detail, _start(value))
+    return items
 
 
 def _start(value: Expression) -> Range:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import Any, Final, NamedTuple, Protocol
 
 from orch.lang.hcl import tree as n
@@ -77,45 +79,42 @@ def evaluate_splat(node: n.Splat, scope: Scope, value_of: Evaluator, *, into: Di
 
 
 def evaluate_for(node: n.For, scope: Scope, value_of: Evaluator, *, into: Diagnostics) -> Value:
-    collection = value_of(node.collection, scope, into=into)
-    pairs = _pairs(node, collection, into=into)
-    if pairs is None or not _condition_makes_sense(node, scope, value_of, into=into):
-        return UNKNOWN
-    values: dict[str, list[Value]] = {}
-    items: list[Value] = []
-    known = True
-    for key, value in pairs:
-        if not into.spend(ROUND_EFFORT, node.range):
-            return UNKNOWN
-        inner = scope.with_names(
+    """Each clause is evaluated for all elements before the next clause: the condition, the key, then the value."""
+
+    def bind(key: Value, value: Value) -> Scope:
+        return scope.with_names(
             {node.key_name: key, node.value_name: value} if node.key_name else {node.value_name: value}
         )
-        wanted = node.condition is None or _ask(
-            _CONDITION, node.condition, node, inner, value_of, first=known, into=into
-        )
-        if wanted is None:
-            known = False
-        if not wanted:
-            continue
-        if node.key is None:
-            items.append(value_of(node.value, inner, into=into))
-            continue
-        name = _ask(_KEY, node.key, node, inner, value_of, first=known, into=into)
-        if name is None:
-            known = False
-            continue
-        result = value_of(node.value, inner, into=into)
-        if name in values and not node.is_grouped:
-            _report_duplicate(node, name, into=into)
-        else:
-            values.setdefault(name, []).append(result)
-    if not known:
+
+    pairs = _pairs(node, value_of(node.collection, scope, into=into), into=into)
+    if pairs is None or not into.spend(ROUND_EFFORT * len(pairs), node.range):
+        return UNKNOWN
+    rows = [bind(*pair) for pair in pairs]
+    if node.condition is not None:
+        # The unknown element shows errors that depend on no element, also for an empty collection.
+        tests = _column(_CONDITION, node.condition, [bind(UNKNOWN, UNKNOWN), *rows], value_of, into=into)
+        if tests is None or not all(test.is_known for test in tests[1:]):
+            return UNKNOWN
+        rows = [row for row, test in zip(rows, tests[1:], strict=True) if test.raw]
+    keys = _column(_KEY, node.key, rows, value_of, into=into) if node.key else []
+    if keys is None or not all(key.is_known for key in keys):
+        return UNKNOWN
+    values = [value_of(node.value, row, into=into) for row in _within_budget(rows, node, into=into)]
+    if len(values) < len(rows):
         return UNKNOWN
     if node.key is None:
-        return tuple_value(items)
-    if node.is_grouped:
-        return object_value({name: tuple_value(held) for name, held in values.items()})
-    return object_value({name: held[0] for name, held in values.items()})
+        return tuple_value(values)
+    groups: dict[str, list[Value]] = {}
+    for key, value in zip(keys, values, strict=True):
+        if key.raw in groups and not node.is_grouped:
+            _report_duplicate(node, key.raw, into=into)
+        groups.setdefault(key.raw, []).append(value)
+    return object_value({name: tuple_value(group) if node.is_grouped else group[0] for name, group in groups.items()})
+
+
+def _within_budget(rows: Sequence[Scope], node: n.Expression, *, into: Diagnostics) -> Iterator[Scope]:
+    """The rows, until the evaluation of earlier rows has used up the budget."""
+    return takewhile(lambda _: into.spend(0, node.range), rows)
 
 
 def _pairs(node: n.For, collection: Value, *, into: Diagnostics) -> list[tuple[Value, Value]] | None:
@@ -131,73 +130,48 @@ def _pairs(node: n.For, collection: Value, *, into: Diagnostics) -> list[tuple[V
     return iterate(collection)
 
 
-def _condition_makes_sense(node: n.For, scope: Scope, value_of: Evaluator, *, into: Diagnostics) -> bool:
-    """Evaluate the condition once with an unknown element: an error then would occur for every element."""
-    if node.condition is None:
-        return True
-    names = {name: UNKNOWN for name in (node.key_name, node.value_name) if name}
-    separate = into.aside()
-    value = value_of(node.condition, scope.with_names(names), into=separate)
-    into.add(*separate.freeze())
-    where = node.condition.range
-    if value.is_null:
-        into.error(
-            "Condition without a value", 'The condition after "if" is null. Make it true or false.', where, node.range
-        )
-        return False
-    try:
-        convert(value, BOOL)
-    except ConversionError as error:
-        detail = f'The condition after "if" is wrong: {error}.'
-        into.error("Wrong loop condition", detail, where, node.range)
-        return False
-    return not separate.has_errors
-
-
 class _LoopExpression(NamedTuple):
     """An expression that is evaluated for every element, and the errors to report when its result is invalid."""
 
     type: Type
     summary: str
-    is_null: str
+    is_null: tuple[str, str]
     is_invalid: str
 
 
 _CONDITION: Final = _LoopExpression(
     BOOL,
     "Wrong loop condition",
-    'The condition after "if" is null. Make it true or false.',
+    ("Condition without a value", 'The condition after "if" is null. Make it true or false.'),
     'The condition after "if" is wrong',
 )
 _KEY: Final = _LoopExpression(
     STRING,
     "Wrong key",
-    'The key before "=>" is null. Use a string.',
+    ("Wrong key", 'The key before "=>" is null. Use a string.'),
     'The key before "=>" is wrong',
 )
 
 
-def _ask(
-    kind: _LoopExpression,
-    expression: n.Expression,
-    loop: n.For,
-    inner: Scope,
-    value_of: Evaluator,
-    *,
-    first: bool,
-    into: Diagnostics,
-) -> Any:
-    """The result for one element, or None on failure. Only the `first` failure is reported."""
-    value = value_of(expression, inner, into=into)
-    reason = kind.is_null if value.is_null else ""
-    try:
-        if value.is_known and not value.is_null:
-            return convert(value, kind.type).raw
-    except ConversionError as error:
-        reason = f"{kind.is_invalid}: {error}."
-    if reason and first:
-        into.error(kind.summary, reason, expression.range, loop.range)
-    return None
+def _column(
+    kind: _LoopExpression, clause: n.Expression, rows: Sequence[Scope], value_of: Evaluator, *, into: Diagnostics
+) -> list[Value] | None:
+    """The clause's value for each element; None after the first element that has an error."""
+    separate = into.aside()
+    values = []
+    for row in _within_budget(rows, clause, into=separate):
+        value = value_of(clause, row, into=separate)
+        try:
+            if value.is_null:
+                separate.error(*kind.is_null, clause.range)
+            else:
+                values.append(convert(value, kind.type))
+        except ConversionError as error:
+            separate.error(kind.summary, f"{kind.is_invalid}: {error}.", clause.range)
+        if separate.has_errors:
+            break
+    into.add(*separate.freeze())
+    return None if separate.has_errors else values
 
 
 def _report_duplicate(node: n.For, name: str, *, into: Diagnostics) -> None:

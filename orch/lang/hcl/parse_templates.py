@@ -1,331 +1,210 @@
 """Parses strings with `${...}` and `%{...}`, and heredocs.
 
-The pieces are first read in sequence and trimmed as `~` or `<<-` specify. The directives are then matched into a tree.
+A template is read as texts that alternate with sequences, so there is one more text than there are sequences. The
+indentation of `<<-` is removed from the texts, and a stack of open directives then gives the tree.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Final, Literal
-
-import msgspec
-from msgspec.structs import replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
 
 from orch.lang.hcl import syntax_errors as e
 from orch.lang.hcl import tokens as t
+from orch.lang.hcl import tree as n
 from orch.lang.hcl.cursor import Cursor
 from orch.lang.hcl.diagnostics import Range
-from orch.lang.hcl.source import split_graphemes
+from orch.lang.hcl.limits import MAX_NESTING, TooDeep
 from orch.lang.hcl.suggest import did_you_mean
+from orch.lang.hcl.syntax_errors import Malformed
 from orch.lang.hcl.text import SPACE, unescape_quoted, unescape_template
-from orch.lang.hcl.tree import Conditional, Expression, For, Join, Template, Text, Unparsable, Wrap
-from orch.lang.hcl.tree import Literal as LiteralExpression
 from orch.lang.hcl.types import string
 
 _DIRECTIVES: Final = ("if", "for", "else", "endif", "endfor")
 
-PieceKind = Literal["text", "value", "if", "for", "else", "endif", "endfor", "end"]
+ExpressionReader = Callable[[Cursor], n.Expression]
 
 
-class _Piece(msgspec.Struct, frozen=True):
-    """One piece of a template: text, an interpolation, or a directive with its expression and names."""
+class _Text(NamedTuple):
+    """The text between two sequences. The range is None if the source has nothing there."""
 
-    kind: PieceKind
+    range: Range | None
+    value: str
+
+
+class _Marker(NamedTuple):
+    """`else`, `endif` or `endfor`."""
+
+    word: str
     range: Range
-    text: str = ""
-    expression: Expression | None = None
-    names: tuple[str, str] = ("", "")
 
 
-class TemplateParser(Cursor):
-    """Parses templates; a subclass implements `expression`."""
+@dataclass
+class _Section:
+    """An `if` or a `for`, with the content that has been read so far."""
 
-    def expression(self) -> Expression:
-        raise NotImplementedError
+    word: str
+    range: Range
+    subject: n.Expression
+    names: tuple[str, str]
+    branches: list[list[n.Expression]] = field(default_factory=lambda: [[]])
 
-    def quoted_template(self) -> Expression:
-        """A quoted string or a heredoc, from its opening token."""
-        opening = self.read()
-        is_heredoc = self.kinds[opening] is t.OPEN_HEREDOC
-        flush = is_heredoc and self.text(opening).startswith("<<-")
-        closer = t.CLOSE_HEREDOC if is_heredoc else t.CLOSE_QUOTE
-        pieces, _ = self._pieces(closer)
-        return self._assemble(pieces, self.between(opening, self.last_read), flush=flush)
 
-    def bare_template(self) -> Expression:
-        """A template without quotes, up to the end of the source."""
-        pieces, whole = self._pieces(t.END)
-        return self._assemble(pieces, whole, flush=False)
-
-    def _assemble(self, pieces: list[_Piece], whole: Range, *, flush: bool) -> Expression:
-        if flush:
-            pieces = strip_indent(pieces)
-        pieces = _join_literals(pieces)
-        first = pieces[0]
-        if len(pieces) == 2 and first.kind == "value" and first.expression is not None:
-            return Wrap(whole, first.expression)
-        if len(pieces) == 2 and first.kind == "text":
-            return Text(whole, string(first.text))
-        return Template(whole, tuple(_TreeBuilder(self, pieces).all()))
-
-    # -- pieces
-
-    def _pieces(self, closer: str) -> tuple[list[_Piece], Range]:
-        """The template's pieces up to the closing token, and their combined range."""
-        start = self.mark(self.next())
-        pieces: list[_Piece] = []
-        trims_next = can_trim = False
-        while True:
-            token = self.read()
-            kind = self.kinds[token]
-            if kind is closer:
-                break
-            trims, trims_next = trims_next, False
-            if kind in (t.QUOTED, t.LITERAL):
-                text = self._literal(token)
-                pieces.append(_Piece("text", self.range(token), text.lstrip(SPACE) if trims else text))
-                can_trim = True
-                continue
-            if kind not in (t.INTERPOLATION, t.DIRECTIVE):
-                self.complain(e.UNTERMINATED_TEMPLATE, self.mark(token), start.to(self.range(token)))
-                token = self.recover(closer)
-                break
-            if can_trim and self.text(token).endswith("~") and pieces:
-                pieces[-1] = replace(pieces[-1], text=pieces[-1].text.rstrip(SPACE))
-            can_trim = False
-            with self.newlines(skipped=True):
-                read = self._interpolation if kind is t.INTERPOLATION else self._directive
-                piece, trims_next = read(token, start, closer)
-            if piece is not None:
-                pieces.append(piece)
-        if not pieces:
-            pieces.append(_Piece("text", Range(self.source, start.last, start.last)))
-        pieces.append(_Piece("end", self.range(token)))
-        return pieces, start.to(self.range(token))
-
-    def _literal(self, token: int) -> str:
-        text = self.text(token)
-        if self.kinds[token] is t.LITERAL:
-            return unescape_template(text)
-        first = self.firsts[token]
-
-        def complain(sentence: str, start: int, end: int) -> None:
-            self.fail(("Wrong escape", sentence), Range(self.source, first + start, first + end))
-
-        return unescape_quoted(text, complain)
-
-    def _interpolation(self, opening: int, start: Range, closer: str) -> tuple[_Piece | None, bool]:
-        """`${ expression }`, and whether what follows is trimmed."""
-        expression = self.expression()
-        token = self.next()
-        if self.kinds[token] is not t.SEQUENCE_END:
-            self._unclosed(token, start, closer)
-            trims, last = False, token
-            self.recover(t.SEQUENCE_END)
+def template(cursor: Cursor, closer: str, expression: ExpressionReader) -> n.Expression:
+    """A template with its opening and closing tokens; without either if `closer` is the end. Raises: Malformed."""
+    opening = cursor.here if closer is t.END else cursor.take()
+    start = cursor.here
+    texts = [literal_text(cursor)]
+    sequences: list[n.Expression | _Section | _Marker] = []
+    while cursor.kind is not closer:
+        if cursor.kind is t.INTERPOLATION:
+            sequences.append(_interpolation(cursor, start, closer, expression))
         else:
-            last = self.read()
-            trims = self.text(last) == "~}"
-        return _Piece("value", self.range(opening).to(self.mark(last)), expression=expression), trims
+            sequences.append(_directive(cursor, expression))
+        texts.append(literal_text(cursor))
+    closing = cursor.here if closer is t.END else cursor.take()
+    if closer is t.CLOSE_HEREDOC and opening.text.startswith("<<-"):
+        texts = _dedent(texts)
+    whole = opening.to(closing)
+    if not sequences:
+        return n.Text(whole, string(texts[0].value))
+    parts = _literal(texts[0]) + _nest(sequences, texts[1:], closing, MAX_NESTING - cursor.depth)
+    if len(parts) == len(sequences) == 1:
+        return n.Wrap(whole, parts[0])
+    return n.Template(whole, tuple(parts))
 
-    def _unclosed(self, token: int, start: Range, closer: str) -> None:
-        kind, here = self.kinds[token], self.mark(token)
-        if kind is t.END:
-            self.complain(e.UNCLOSED_INTERPOLATION, start)
-        elif kind == ":":
-            self.complain(e.COLON_IN_INTERPOLATION, here, start.to(here))
-        elif kind in (t.CLOSE_QUOTE, t.OPEN_QUOTE, t.PLAIN) and closer is t.CLOSE_QUOTE:
-            self.complain(e.UNCLOSED_IN_QUOTES, start)
+
+def literal_text(cursor: Cursor) -> _Text:
+    """The text up to the next sequence. A `~` strips the adjacent token, which in a heredoc is one line."""
+    if cursor.kind not in (t.QUOTED, t.LITERAL):
+        return _Text(None, "")
+    first = last = cursor.here
+    pieces = []
+    while cursor.kind in (t.QUOTED, t.LITERAL):
+        is_quoted = cursor.kind is t.QUOTED
+        last = cursor.take()
+        pieces.append(_unquote(cursor, last) if is_quoted else unescape_template(last.text))
+    if first.source.text.endswith("~}", 0, first.first):
+        pieces[0] = pieces[0].lstrip(SPACE)
+    if cursor.here.text in ("${~", "%{~"):
+        pieces[-1] = pieces[-1].rstrip(SPACE)
+    return _Text(first.to(last), "".join(pieces))
+
+
+def _unquote(cursor: Cursor, token: Range) -> str:
+    def report(sentence: str, start: int, end: int) -> None:
+        cursor.diagnostics.error("Wrong escape", sentence, Range(token.source, token.first + start, token.first + end))
+
+    return unescape_quoted(token.text, report)
+
+
+def _interpolation(cursor: Cursor, start: Range, closer: str, expression: ExpressionReader) -> n.Expression:
+    cursor.take()
+    cursor.enter()
+    node = expression(cursor)
+    if cursor.kind is t.END:
+        raise Malformed(e.UNCLOSED_INTERPOLATION, start)
+    if closer is t.CLOSE_QUOTE and cursor.here.text == '"':
+        raise Malformed(e.UNCLOSED_IN_QUOTES, start)
+    cursor.leave(t.SEQUENCE_END, e.COLON_IN_INTERPOLATION if cursor.kind == ":" else e.EXTRA_IN_INTERPOLATION)
+    return node
+
+
+def _directive(cursor: Cursor, expression: ExpressionReader) -> _Section | _Marker:
+    opening = cursor.expect(t.DIRECTIVE, e.UNTERMINATED_TEMPLATE)
+    cursor.enter()
+    keyword = cursor.expect(t.IDENT, e.DIRECTIVE_WORD)
+    word = keyword.text
+    if word not in _DIRECTIVES:
+        raise Malformed(e.unknown_directive(word, did_you_mean(word, _DIRECTIVES)), keyword)
+    names = loop_variables(cursor, e.INVALID_FOR_DIRECTIVE) if word == "for" else ("", "")
+    subject = expression(cursor) if word in ("if", "for") else None
+    whole = opening.to(cursor.leave(t.SEQUENCE_END, e.extra_in_directive(word)))
+    return _Section(word, whole, subject, names) if subject else _Marker(word, whole)
+
+
+def loop_variables(cursor: Cursor, summary: str) -> tuple[str, str]:
+    """`key, value in`; the key is empty if only one name is given. Raises: Malformed, with this summary."""
+    names = ["", cursor.expect(t.IDENT, (summary, e.FOR_NAME)).text]
+    if cursor.accept(","):
+        names.append(cursor.expect(t.IDENT, (summary, e.FOR_VALUE_NAME)).text)
+    if not cursor.accept_word("in"):
+        raise Malformed((summary, e.FOR_IN), cursor.here)
+    return names[-2], names[-1]
+
+
+def _dedent(texts: Sequence[_Text]) -> list[_Text]:
+    """Remove the indentation that all lines share. Blank lines do not count, and stay unchanged."""
+    rows = [text.value.split("\n") for text in texts]
+    starts = []
+    for row in rows:
+        for at, line in enumerate(row):
+            follows_sequence = at == 0 and row is not rows[0]
+            precedes_sequence = at == len(row) - 1 and row is not rows[-1]
+            if not follows_sequence and (precedes_sequence or line.strip(SPACE)):
+                starts.append((row, at))
+    margin = min((len(row[at]) - len(row[at].lstrip(SPACE)) for row, at in starts), default=0)
+    for row, at in starts:
+        row[at] = row[at][margin:]
+    return [_Text(text.range, "\n".join(row)) for text, row in zip(texts, rows, strict=True)]
+
+
+def _literal(text: _Text) -> list[n.Expression]:
+    return [n.Literal(text.range, string(text.value))] if text.range else []
+
+
+def _nest(
+    sequences: Sequence[n.Expression | _Section | _Marker], texts: Sequence[_Text], end: Range, max_depth: int
+) -> list[n.Expression]:
+    """The top-level parts for the sequences and the text after each."""
+    parts: list[n.Expression] = []
+    sections: list[_Section] = []
+    for sequence, text in zip(sequences, texts, strict=True):
+        content = _literal(text)
+        if isinstance(sequence, n.Expression):
+            content.insert(0, sequence)
+        elif isinstance(sequence, _Section):
+            sections.append(sequence)
+            if len(sections) > max_depth:
+                raise TooDeep(sequence.range.first)
+        elif problem := _misplaced(sequence.word, sections):
+            raise Malformed(problem, sequence.range)
+        elif sequence.word == "else":
+            sections[-1].branches.append([])
         else:
-            self.complain(e.EXTRA_IN_INTERPOLATION, here, start.to(here))
+            content.insert(0, _closed(sections.pop(), sequence.range))
+        (sections[-1].branches[-1] if sections else parts).extend(content)
+    if sections:
+        raise Malformed(e.unexpected_end(sections[-1].word, sections[-1].range), end)
+    return parts
 
-    def _directive(self, opening: int, start: Range, closer: str) -> tuple[_Piece | None, bool]:
-        """A directive such as `%{ if condition }`, and whether the following text is trimmed."""
-        word = self.next()
-        if self.kinds[word] is not t.IDENT:
-            self.complain(e.DIRECTIVE_WORD, self.mark(word), self.between(opening, word))
-            self.recover(t.SEQUENCE_END)
-            return None, False
-        self.read()
-        name = self.text(word)
-        names, expression = ("", ""), None
-        if name == "for":
-            given = self._for_names(
-                lambda problem: self.complain(problem, self.mark(self.next())),
-                (e.DIRECTIVE_FOR_NAME, e.DIRECTIVE_FOR_VALUE, e.DIRECTIVE_FOR_IN),
-            )
-            if given is None:
-                self.recover(t.SEQUENCE_END)
-                return None, False
-            names = given
-        elif name not in _DIRECTIVES:
-            problem = e.unknown_directive(name, did_you_mean(name, _DIRECTIVES))
-            self.complain(problem, self.range(word), self.between(opening, word))
-            self.recover(t.SEQUENCE_END)
-            return None, False
-        if name in ("if", "for"):
-            expression = self.expression()
-        end = self.next()
-        piece = _Piece(name, self.range(opening).to(self.mark(end)), "", expression, names)  # type: ignore[arg-type]  # one of _DIRECTIVES
-        if self.kinds[end] is not t.SEQUENCE_END:
-            self.complain(e.extra_in_directive(name), self.mark(end), start.to(self.mark(end)))
-            self.recover(t.SEQUENCE_END)
-            return piece, False
-        return piece, self.text(self.read()) == "~}"
 
-    def _for_names(
-        self, complain: Callable[[e.Problem], None], problems: tuple[e.Problem, e.Problem, e.Problem]
-    ) -> tuple[str, str] | None:
-        """Parse `key, value in`; the key is empty if only one name is given."""
-        no_name, no_value, no_in = problems
-        if self.peek() is not t.IDENT:
-            complain(no_name)
+def _misplaced(word: str, sections: Sequence[_Section]) -> e.Problem | None:
+    """Why a marker does not fit the innermost open directive."""
+    if not sections:
+        return e.unexpected_directive(word)
+    section = sections[-1]
+    match section.word, word, len(section.branches):
+        case ("if", "else", 1) | ("if", "endif", _) | ("for", "endfor", _):
             return None
-        key, value = "", self.text(self.read())
-        if self.peek() == ",":
-            self.read()
-            if self.peek() is not t.IDENT:
-                complain(no_value)
-                return None
-            key, value = value, self.text(self.read())
-        if not self.is_keyword("in"):
-            complain(no_in)
-            return None
-        self.read()
-        return key, value
+        case "if", "else", _:
+            detail = f"The if at {section.range} already has an else."
+        case "for", "else", _:
+            detail = "A for has no else. Close it with %{ endfor }."
+        case _:
+            detail = f"The {section.word} at {section.range} is still open. Close it with %{{ end{section.word} }}."
+    return e.unexpected_directive(word, detail)
 
 
-def strip_indent(pieces: list[_Piece]) -> list[_Piece]:
-    """For `<<-`, remove the common indentation from every line. Blank lines are ignored and left unchanged."""
-    lines = [line for piece in pieces for line in _split_lines(piece)]
-    starts = [0, *(i + 1 for i, one in enumerate(lines) if one.kind == "text" and one.text.endswith("\n"))]
-    indented: list[int] = []
-    smallest: int | None = None
-    for i in starts:
-        one = lines[i]
-        if one.kind == "end":
-            break
-        width = 0
-        if one.kind == "text":
-            rest = one.text.lstrip(SPACE)
-            if not rest and one.text.endswith("\n"):
-                continue
-            width = len(split_graphemes(one.text[: len(one.text) - len(rest)]))
-            indented.append(i)
-        smallest = width if smallest is None else min(smallest, width)
-    for i in indented:
-        cut = len("".join(split_graphemes(lines[i].text)[:smallest])) if smallest else 0
-        lines[i] = replace(lines[i], text=lines[i].text[cut:])
-    return lines
+def _closed(section: _Section, end: Range) -> n.Expression:
+    def branch(parts: list[n.Expression], offset: int) -> n.Template:
+        parts = parts or [n.Literal(Range(end.source, offset, offset), string(""))]
+        return n.Template(parts[0].range.to(parts[-1].range), tuple(parts))
 
-
-def _split_lines(piece: _Piece) -> Iterator[_Piece]:
-    """Split a multi-line text piece into one piece per line."""
-    if piece.kind != "text" or "\n" not in piece.text[:-1]:
-        yield piece
-        return
-    for line in piece.text.split("\n")[:-1]:
-        yield _Piece("text", piece.range, line + "\n")
-    if rest := piece.text.rpartition("\n")[2]:
-        yield _Piece("text", piece.range, rest)
-
-
-def _join_literals(pieces: list[_Piece]) -> list[_Piece]:
-    """Merge adjacent pieces of text."""
-    joined: list[_Piece] = []
-    run: list[_Piece] = []
-    for piece in pieces:
-        if piece.kind == "text":
-            run.append(piece)
-            continue
-        if run:
-            whole = run[0].range.to(run[-1].range)
-            joined.append(run[0] if len(run) == 1 else _Piece("text", whole, "".join(one.text for one in run)))
-            run = []
-        joined.append(piece)
-    return joined
-
-
-class _TreeBuilder:
-    """Matches `if`/`else`/`endif` and `for`/`endfor` into a tree."""
-
-    def __init__(self, parser: Cursor, pieces: list[_Piece]) -> None:
-        self._parser = parser
-        self._pieces = pieces
-        self._at = 0
-
-    def all(self) -> Iterator[Expression]:
-        while self._pieces[self._at].kind != "end":
-            yield self._one()
-
-    def _one(self) -> Expression:
-        piece = self._pieces[self._at]
-        self._at += 1
-        if piece.kind == "text":
-            return LiteralExpression(piece.range, string(piece.text))
-        if piece.kind == "value" and piece.expression is not None:
-            return piece.expression
-        if piece.kind in ("if", "for") and piece.expression is not None:
-            self._parser.descend()
-            try:
-                return self._if(piece) if piece.kind == "if" else self._for(piece)
-            finally:
-                self._parser.ascend()
-        return self._reject(e.unexpected_directive(piece.kind), piece)
-
-    def _reject(self, problem: e.Problem, piece: _Piece) -> Expression:
-        self._parser.fail(problem, piece.range)
-        return Unparsable(piece.range)
-
-    def _if(self, opening: _Piece) -> Expression:
-        branches: list[list[Expression]] = [[]]
-        where = opening.range
-        while True:
-            piece = self._pieces[self._at]
-            if piece.kind == "end":
-                return self._reject(e.unexpected_end("if", where), piece)
-            if piece.kind not in ("else", "endif", "endfor"):
-                branches[-1].append(self._one())
-                continue
-            self._at += 1
-            if piece.kind == "endif":
-                break
-            if piece.kind == "endfor":
-                detail = f"The if at {where} is still open. Close it with %{{ endif }}."
-                return self._reject(e.unexpected_directive("endfor", detail), piece)
-            if len(branches) == 2:
-                detail = f"The if at {where} already has an else."
-                return self._reject(e.unexpected_directive("else", detail), piece)
-            branches.append([])
-        yes = _body(branches[0], Range(where.source, where.last, where.last))
-        no = _body(branches[1] if len(branches) == 2 else [], Range(where.source, piece.range.first, piece.range.first))
-        assert opening.expression is not None, "an if directive has its condition"
-        return Conditional(where.to(piece.range), opening.expression, yes, no)
-
-    def _for(self, opening: _Piece) -> Expression:
-        content: list[Expression] = []
-        where = opening.range
-        while True:
-            piece = self._pieces[self._at]
-            if piece.kind == "end":
-                return self._reject(e.unexpected_end("for", where), piece)
-            if piece.kind not in ("else", "endif", "endfor"):
-                content.append(self._one())
-                continue
-            self._at += 1
-            if piece.kind == "endfor":
-                break
-            detail = f"The for at {where} is still open. Close it with %{{ endfor }}."
-            if piece.kind == "else":
-                detail = "A for has no else. Close it with %{ endfor }."
-            return self._reject(e.unexpected_directive(piece.kind, detail), piece)
-        body = _body(content, Range(where.source, where.last, where.last))
-        assert opening.expression is not None, "a for directive has its collection"
-        whole = where.to(piece.range)
-        loop = For(whole, *opening.names, opening.expression, None, body, None, False, where, piece.range)
-        return Join(whole, loop)
-
-
-def _body(parts: list[Expression], empty: Range) -> Template:
-    """The content between two directives; an empty string if there is none."""
-    held = parts or [LiteralExpression(empty, string(""))]
-    return Template(held[0].range.to(held[-1].range), tuple(held))
+    whole = section.range.to(end)
+    first, *others = section.branches
+    body = branch(first, section.range.last)
+    if section.word == "if":
+        return n.Conditional(whole, section.subject, body, branch(others[0] if others else [], end.first))
+    return n.Join(whole, n.For(whole, *section.names, section.subject, None, body, None, False, section.range, end))

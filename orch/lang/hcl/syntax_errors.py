@@ -4,14 +4,25 @@ from __future__ import annotations
 
 from typing import Final
 
+from orch.lang.hcl.diagnostics import Range
 from orch.lang.hcl.limits import MAX_NESTING, MAX_TOKENS, BeyondLimit, TooDeep
 
 Problem = tuple[str, str]
 
+
+class Malformed(Exception):
+    """The source does not fit the grammar at `subject`. Never raised out of this package."""
+
+    def __init__(self, problem: Problem, subject: Range) -> None:
+        super().__init__(problem)
+        self.problem = problem
+        self.subject = subject
+
+
 _INVALID_BLOCK: Final = "Malformed block"
 _ONE_LINE_BLOCK: Final = "Malformed one-line block"
-_INVALID_FOR: Final = "Malformed for expression"
-_INVALID_FOR_DIRECTIVE: Final = "Malformed for directive"
+INVALID_FOR: Final = "Malformed for expression"
+INVALID_FOR_DIRECTIVE: Final = "Malformed for directive"
 _ITEM: Final = "Not an attribute or block"
 _UNBALANCED: Final = "No open if or for matches this directive."
 
@@ -136,20 +147,20 @@ ATTRIBUTE_SEPARATOR: Problem = (
     "No separator",
     "Put the next key on a new line, or add a comma before it.",
 )
-FOR_NAME: Problem = (_INVALID_FOR, 'Write the loop variable\'s name after "for".')
-FOR_VALUE_NAME: Problem = (_INVALID_FOR, "Write the second loop variable's name after the comma.")
-FOR_IN: Problem = (_INVALID_FOR, 'Write "in" and a collection after the loop variables.')
-FOR_COLON: Problem = (_INVALID_FOR, 'Add ":" after the collection, as in [for x in list : x].')
-FOR_END: Problem = (_INVALID_FOR, "The loop has ended. Close it here.")
+FOR_NAME: Final = 'Write the loop variable\'s name after "for".'
+FOR_VALUE_NAME: Final = "Write the second loop variable's name after the comma."
+FOR_IN: Final = 'Write "in" and a collection after the loop variables.'
+FOR_COLON: Problem = (INVALID_FOR, 'Add ":" after the collection, as in [for x in list : x].')
+FOR_END: Problem = (INVALID_FOR, "The loop has ended. Close it here.")
 FOR_TUPLE_KEY: Problem = (
-    _INVALID_FOR,
+    INVALID_FOR,
     'A loop in brackets makes a list, which has no keys. Remove "key =>", or use braces.',
 )
 FOR_TUPLE_GROUP: Problem = (
-    _INVALID_FOR,
+    INVALID_FOR,
     'A loop in brackets makes a list, which cannot be grouped. Remove "...", or use braces.',
 )
-FOR_OBJECT_KEY: Problem = (_INVALID_FOR, 'A loop in braces makes an object. Write "key => value" after the colon.')
+FOR_OBJECT_KEY: Problem = (INVALID_FOR, 'A loop in braces makes an object. Write "key => value" after the colon.')
 NOT_IN_STRING: Problem = ("Malformed string", "This string can contain only plain text.")
 UNTERMINATED_STRING: Problem = (
     "String not closed",
@@ -189,15 +200,6 @@ DIRECTIVE_WORD: Problem = (
     "Malformed directive",
     'Write if, else, endif, for or endfor after "%{". For a literal "%{", write "%%{".',
 )
-DIRECTIVE_FOR_NAME: Problem = (
-    _INVALID_FOR_DIRECTIVE,
-    'Write the loop variable\'s name after "for".',
-)
-DIRECTIVE_FOR_VALUE: Problem = (
-    _INVALID_FOR_DIRECTIVE,
-    "Write the second loop variable's name after the comma.",
-)
-DIRECTIVE_FOR_IN: Problem = (_INVALID_FOR_DIRECTIVE, 'Write "in" and a collection after the loop variables.')
 
 
 def double_index(text: str, *, splat: bool = False) -> Problem:

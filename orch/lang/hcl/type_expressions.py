@@ -8,19 +8,24 @@ from orch.lang.hcl import tree as n
 from orch.lang.hcl.diagnostics import Diagnostics, Range
 from orch.lang.hcl.parse import parse_expression
 from orch.lang.hcl.source import Source
-from orch.lang.hcl.types import BOOL, DYNAMIC, NUMBER, STRING, Kind, Type, tuple_of
+from orch.lang.hcl.types import BOOL, DYNAMIC, NUMBER, STRING, Kind, Type, object_of, tuple_of
 from orch.lang.quoting import quoted
 
 _SUMMARY: Final = "Wrong type"
 _PRIMITIVES: Final = {"bool": BOOL, "string": STRING, "number": NUMBER}
-_COLLECTIONS: Final = {"list": Kind.LIST, "set": Kind.SET, "map": Kind.MAP}
+_CONSTRAINTS: Final = {**_PRIMITIVES, "any": DYNAMIC}
 _ELEMENT: Final = "Give {} the type of its elements, such as (string)."
 _ONE_ARGUMENT: Final = {
-    **{name: _ELEMENT.format(name) for name in _COLLECTIONS},
+    **{name: _ELEMENT.format(name) for name in ("list", "set", "map")},
     "object": "Give object the types of its attributes, as in object({ name = string }).",
     "tuple": "Give tuple the types of its elements, as in tuple([string, number]).",
 }
 _NO_TYPE: Final = "Write a type without quotes: string, number, bool, or a collection such as list(string)."
+_BARE: Final = {**_ONE_ARGUMENT, "": _NO_TYPE, "any": 'Replace "any" with an exact type here.'}
+_WRONG_ARGUMENT: Final = {
+    "tuple": "Put the element types in brackets, as in tuple([string, number]).",
+    "object": "Put the attribute types in braces, as in object({ name = string }).",
+}
 
 
 def keyword(expression: n.Expression) -> str:
@@ -42,109 +47,65 @@ def read_type(expression: n.Expression, *, exact: bool, into: Diagnostics) -> Ty
         parsed, problems = parse_expression(inside)
         into.add(*problems)
         return None if problems else read_type(parsed, exact=exact, into=into)
-    name = keyword(expression)
-    if name in _PRIMITIVES:
-        return _PRIMITIVES[name]
-    if name == "any" and not exact:
-        return DYNAMIC
-    if name:
-        detail = _ONE_ARGUMENT.get(
-            name, f"The type {quoted(name)} does not exist. Use string, number, bool, list, set, map, object or tuple."
-        )
-        if name == "any":
-            detail = 'Replace "any" with an exact type here.'
-        into.error(_SUMMARY, detail, expression.range)
-        return None
-    if not isinstance(expression, n.Call):
-        into.error(_SUMMARY, _NO_TYPE, expression.range)
-        return None
-    return _constructed(expression, exact=exact, into=into)
+    match expression:
+        case n.Call(name="list" | "set" | "map" as name, arguments=[argument]):
+            element = read_type(argument, exact=exact, into=into)
+            return Type(Kind(name), element) if element else None
+        case n.Call(name="tuple", arguments=[n.Tuple(items=items)]):
+            parts = [read_type(item, exact=exact, into=into) for item in items]
+            return tuple_of(filter(None, parts)) if all(parts) else None
+        case n.Call(name="object", arguments=[n.Object() as attributes]):
+            return _object(attributes, exact=exact, into=into)
+    named = (_PRIMITIVES if exact else _CONSTRAINTS).get(keyword(expression))
+    if named is None:
+        into.error(_SUMMARY, *_diagnose(expression))
+    return named
 
 
-def _constructed(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
-    """A type constructor, such as `list(...)`."""
-    arguments = call.open_range.to(call.close_range)
-    name = call.name
-    if name in _PRIMITIVES or name == "any":
-        into.error(_SUMMARY, f"The type {quoted(name)} takes no arguments. Remove the parentheses.", arguments)
-        return None
-    if name in _ONE_ARGUMENT and len(call.arguments) != 1:
-        extra = call.arguments[1:]
-        subject = extra[0].range.to(extra[-1].range) if extra else arguments
-        into.error(_SUMMARY, _ONE_ARGUMENT[name], subject, arguments)
-        return None
-    if name in _COLLECTIONS:
-        element = read_type(call.arguments[0], exact=exact, into=into)
-        return None if element is None else Type(_COLLECTIONS[name], element)
-    if name == "object":
-        return _object(call, exact=exact, into=into)
-    if name == "tuple":
-        return _tuple(call, exact=exact, into=into)
-    if name == "optional":
-        detail = "optional() can only wrap the type of an attribute in object({ ... })."
-        into.error(_SUMMARY, detail, call.name_range)
-    else:
-        into.error(
-            _SUMMARY, f"The type {quoted(name)} does not exist. Use list, set, map, object or tuple.", call.range
-        )
-    return None
-
-
-def _tuple(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
-    given = call.arguments[0]
-    if not isinstance(given, n.Tuple):
-        into.error(
-            _SUMMARY, "Put the element types in brackets, as in tuple([string, number]).", given.range, call.range
-        )
-        return None
-    items = [read_type(one, exact=exact, into=into) for one in given.items]
-    known = [one for one in items if one is not None]
-    return tuple_of(known) if len(known) == len(items) else None
-
-
-def _object(call: n.Call, *, exact: bool, into: Diagnostics) -> Type | None:
-    given = call.arguments[0]
-    if not isinstance(given, n.Object):
-        detail = "Put the attribute types in braces, as in object({ name = string })."
-        into.error(_SUMMARY, detail, given.range, call.range)
-        return None
+def _object(node: n.Object, *, exact: bool, into: Diagnostics) -> Type | None:
     attributes: dict[str, Type] = {}
-    complete = True
-    for key, value in given.items:
+    for key, value in node.items:
         name = keyword(key)
         if not name or name in attributes:
             reason = "repeats an earlier key" if name else "is not a bare name"
-            into.error(_SUMMARY, f"This key of the object type {reason}.", key.range, call.range)
-            complete = False
-            continue
-        if isinstance(value, n.Call) and value.name == "optional":
-            inner = _optional(value, exact=exact, into=into)
-            complete = complete and inner is not None and not exact
-            value = inner if inner is not None else n.Unparsable(value.range)
-            if inner is None:
-                continue
-        type = read_type(value, exact=exact, into=into)
-        if type is None:
-            complete = False
-        else:
-            attributes[name] = type
-    if not complete:
-        return None
-    return Type(Kind.OBJECT, attributes=tuple(sorted(attributes.items())))
+            into.error(_SUMMARY, f"This key of the object type {reason}.", key.range)
+        elif attribute := _attribute(value, exact=exact, into=into):
+            attributes[name] = attribute
+    return object_of(attributes) if len(attributes) == len(node.items) else None
 
 
-def _optional(call: n.Call, *, exact: bool, into: Diagnostics) -> n.Expression | None:
-    """The type inside `optional(...)`. The modifier has no effect: `convert` still requires the attribute."""
-    arguments: Range = call.open_range.to(call.close_range)
-    if not call.arguments:
-        detail = "Give optional a type, as in optional(string)."
-        into.error(_SUMMARY, detail, arguments, call.range)
-        return None
-    if exact:
-        detail = "optional() is not supported here. Use the attribute's type alone."
-        into.error(_SUMMARY, detail, call.name_range, call.range)
-    elif len(call.arguments) > 1:
-        detail = "optional() takes a type and no default."
-        into.error(_SUMMARY, detail, arguments, call.range)
-        return None
-    return call.arguments[0]
+def _attribute(node: n.Expression, *, exact: bool, into: Diagnostics) -> Type | None:
+    """`optional(...)` has no effect: `convert` still requires the attribute."""
+    if not isinstance(node, n.Call) or node.name != "optional":
+        return read_type(node, exact=exact, into=into)
+    parentheses = node.open_range.to(node.close_range)
+    match node.arguments:
+        case []:
+            into.error(_SUMMARY, "Give optional a type, as in optional(string).", parentheses)
+        case _ if exact:
+            into.error(_SUMMARY, "optional() is not supported here. Use the attribute's type alone.", node.name_range)
+        case [inner]:
+            return read_type(inner, exact=exact, into=into)
+        case _:
+            into.error(_SUMMARY, "optional() takes a type and no default.", parentheses)
+    return None
+
+
+def _diagnose(node: n.Expression) -> tuple[str, Range]:
+    """Why an expression has none of the forms of a type, and the part at fault."""
+    if not isinstance(node, n.Call):
+        word = keyword(node)
+        unknown = f"The type {quoted(word)} does not exist. Use string, number, bool, list, set, map, object or tuple."
+        return _BARE.get(word, unknown), node.range
+    name = node.name
+    parentheses = node.open_range.to(node.close_range)
+    if name in _CONSTRAINTS:
+        return f"The type {quoted(name)} takes no arguments. Remove the parentheses.", parentheses
+    if name == "optional":
+        return "optional() can only wrap the type of an attribute in object({ ... }).", node.name_range
+    if name not in _ONE_ARGUMENT:
+        return f"The type {quoted(name)} does not exist. Use list, set, map, object or tuple.", node.range
+    if len(node.arguments) == 1:
+        return _WRONG_ARGUMENT[name], node.arguments[0].range
+    surplus = node.arguments[1:]
+    return _ONE_ARGUMENT[name], surplus[0].range.to(surplus[-1].range) if surplus else parentheses

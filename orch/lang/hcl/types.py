@@ -56,6 +56,22 @@ class Type(msgspec.Struct, frozen=True, gc=False):
         assert self.element is not None, "only collections have an element type"
         return self.element
 
+    def parts(self) -> dict[str | int | None, Type]:
+        """The types one level down: by attribute name, by tuple position, or under None for a collection."""
+        if self.element is not None:
+            return {None: self.element}
+        parts: dict[str | int | None, Type] = dict(self.attributes)
+        parts.update(enumerate(self.items))
+        return parts
+
+    def with_parts(self, parts: Iterable[Type]) -> Type:
+        """A type of the same shape, with these types in the order of `parts()`."""
+        if self.kind is Kind.OBJECT:
+            return object_of(dict(zip(dict(self.attributes), parts, strict=True)))
+        if self.kind is Kind.TUPLE:
+            return tuple_of(parts)
+        return Type(self.kind, next(iter(parts))) if self.is_collection else self
+
     def name(self, *, constraint: bool = False) -> str:
         """The type's name in messages. As a constraint, the dynamic type is `any type`."""
         if self.kind is Kind.DYNAMIC:

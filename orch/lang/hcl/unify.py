@@ -8,9 +8,18 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import combinations, permutations
 from typing import Final
 
-from orch.lang.hcl.types import DYNAMIC, STRING, Kind, Type, list_of, map_of
+from orch.lang.hcl.types import DYNAMIC, Kind, Type, list_of, map_of
 
-_SEQUENCES: Final = (Kind.LIST, Kind.SET)
+_SAFE: Final = frozenset({
+    *((kind, kind) for kind in Kind),
+    (Kind.NUMBER, Kind.STRING), (Kind.BOOL, Kind.STRING),
+    (Kind.TUPLE, Kind.LIST), (Kind.TUPLE, Kind.SET), (Kind.SET, Kind.LIST), (Kind.OBJECT, Kind.MAP),
+})  # fmt: skip
+"""Pairs of kinds in which the first converts to the second if its parts do."""
+_UNSAFE: Final = frozenset(
+    {(Kind.STRING, Kind.NUMBER), (Kind.STRING, Kind.BOOL), (Kind.LIST, Kind.SET), (Kind.MAP, Kind.OBJECT)}
+)
+"""Further pairs, whose conversion may fail on the value or lose its order."""
 _BETTER: Final = frozenset({
     *combinations((Kind.LIST, Kind.TUPLE, Kind.SET), 2),
     (Kind.MAP, Kind.OBJECT), (Kind.STRING, Kind.NUMBER), (Kind.STRING, Kind.BOOL),
@@ -25,53 +34,32 @@ def is_convertible(given: Type, wanted: Type, *, unsafe: bool) -> bool:
         return True
     if given.kind is Kind.DYNAMIC:
         return unsafe
-    if given.is_primitive or wanted.is_primitive:
-        if not (given.is_primitive and wanted.is_primitive):
-            return False
-        return wanted == STRING or (unsafe and given == STRING)
-    if wanted.kind in _SEQUENCES:
-        return _to_sequence(given, wanted, unsafe=unsafe)
-    if wanted.kind is Kind.MAP:
-        if given.kind is Kind.MAP:
-            return is_convertible(given.of, wanted.of, unsafe=unsafe)
-        return given.kind is Kind.OBJECT and _all_fit([one for _, one in given.attributes], wanted.of, unsafe=unsafe)
-    if wanted.kind is Kind.TUPLE:
-        return (
-            given.kind is Kind.TUPLE
-            and len(given.items) == len(wanted.items)
-            and all(map(lambda one, to: is_convertible(one, to, unsafe=unsafe), given.items, wanted.items))
-        )
-    return _to_object(given, wanted, unsafe=unsafe)
-
-
-def _to_sequence(given: Type, wanted: Type, *, unsafe: bool) -> bool:
-    if given.kind is Kind.TUPLE:
-        return _all_fit(given.items, wanted.of, unsafe=unsafe)
-    if given.kind not in _SEQUENCES:
+    kinds = (given.kind, wanted.kind)
+    if kinds not in _SAFE and not (unsafe and kinds in _UNSAFE):
         return False
-    if given.kind is Kind.LIST and wanted.kind is Kind.SET and not unsafe:
-        return False  # a set loses order and duplicates
-    return is_convertible(given.of, wanted.of, unsafe=unsafe)
-
-
-def _all_fit(types: Iterable[Type], element: Type, *, unsafe: bool) -> bool:
-    """Whether all types convert to one element type, which is unified here if it is `any`."""
-    held = tuple(types)
-    if held and element.kind is Kind.DYNAMIC:
-        found = unify(held, unsafe=unsafe)
-        if found is None or (found.kind is Kind.DYNAMIC and any(one.kind is not Kind.DYNAMIC for one in held)):
+    if wanted.element == DYNAMIC and given.parts():
+        types = tuple(given.parts().values())
+        element = unify(types, unsafe=unsafe)
+        if element is None or (element == DYNAMIC and set(types) != {DYNAMIC}):
             return False
-        element = found
-    return all(is_convertible(one, element, unsafe=unsafe) for one in held)
-
-
-def _to_object(given: Type, wanted: Type, *, unsafe: bool) -> bool:
-    if given.kind is Kind.MAP:
-        return unsafe and all(is_convertible(given.of, to, unsafe=True) for _, to in wanted.attributes)
-    if given.kind is not Kind.OBJECT:
+        wanted = wanted.with_parts([element])
+    if wanted.kind is Kind.TUPLE and len(given.items) != len(wanted.items):
         return False
-    have = dict(given.attributes)
-    return all(name in have and is_convertible(have[name], to, unsafe=unsafe) for name, to in wanted.attributes)
+    pairs = paired_parts(given, wanted).values()
+    return all(part is not None and is_convertible(part, target, unsafe=unsafe) for part, target in pairs)
+
+
+def paired_parts(given: Type, wanted: Type) -> dict[str | int | None, tuple[Type | None, Type]]:
+    """Each part that a conversion needs: its given type, or None if it is missing, and its wanted type."""
+    parts = given.parts()
+    if wanted.is_collection:
+        return {key: (part, wanted.of) for key, part in parts.items()}
+    return {key: (parts.get(key, given.element), target) for key, target in wanted.parts().items()}
+
+
+def kinds_fit(given: Type, wanted: Type) -> bool:
+    """Whether a conversion depends only on the parts and on the value."""
+    return (given.kind, wanted.kind) in _SAFE | _UNSAFE
 
 
 def unify(types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
@@ -84,7 +72,7 @@ def unify(types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
     kinds = {one.kind for one in types}
     known = kinds - {Kind.DYNAMIC}
     if len(known) == 1 and not known <= {Kind.STRING, Kind.NUMBER, Kind.BOOL}:
-        return _unify_same_kind(next(iter(known)), types, unsafe=unsafe) if known == kinds else DYNAMIC
+        return _unify_same_kind(types, unsafe=unsafe) if known == kinds else DYNAMIC
     for collection, literal in ((Kind.MAP, Kind.OBJECT), (Kind.LIST, Kind.TUPLE)):
         if known == {collection, literal}:
             found = _unify_mixed(collection, literal, types, unsafe=unsafe)
@@ -98,29 +86,13 @@ def unify(types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
     return None
 
 
-def _unify_same_kind(kind: Kind, types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
+def _unify_same_kind(types: tuple[Type, ...], *, unsafe: bool) -> Type | None:
     """Unify types of the same kind, such as all lists or all objects, by their parts."""
-    if all(one == types[0] for one in types):
-        return types[0]
-    if types[0].is_collection:
-        element = unify(tuple(one.of for one in types), unsafe=unsafe)
-        return None if element is None else Type(kind, element)
-    if kind is Kind.TUPLE:
-        if any(len(one.items) != len(types[0].items) for one in types):
-            return _as_collection(types, unsafe=unsafe)
-        columns = [unify(column, unsafe=unsafe) for column in zip(*(one.items for one in types), strict=True)]
-        found = [one for one in columns if one is not None]
-        return Type(Kind.TUPLE, items=tuple(found)) if len(found) == len(columns) else None
-    names = [tuple(name for name, _ in one.attributes) for one in types]
-    if any(one != names[0] for one in names):
+    rows = [whole.parts() for whole in types]
+    if any(row.keys() != rows[0].keys() for row in rows):
         return _as_collection(types, unsafe=unsafe)
-    attributes: list[tuple[str, Type]] = []
-    for i, name in enumerate(names[0]):
-        common = unify(tuple(one.attributes[i][1] for one in types), unsafe=unsafe)
-        if common is None:
-            return None
-        attributes.append((name, common))
-    return Type(Kind.OBJECT, attributes=tuple(attributes))
+    columns = [unify(tuple(row[key] for row in rows), unsafe=unsafe) for key in rows[0]]
+    return types[0].with_parts(filter(None, columns)) if all(columns) else None
 
 
 def _as_collection(types: Iterable[Type], *, unsafe: bool) -> Type | None:
@@ -160,12 +132,8 @@ def _preference(first: Type, second: Type) -> int:
     """1 if `first` is the better common type, -1 if `second` is, or 0. Parts that disagree cancel out."""
     if first.kind is not second.kind:
         return ((first.kind, second.kind) in _BETTER) - ((second.kind, first.kind) in _BETTER)
-    own = _parts(first)
-    other = _parts(second)
+    own = first.parts()
+    other = second.parts()
     if own.keys() != other.keys():
         return 0
     return sum({_preference(part, other[key]) for key, part in own.items()})
-
-
-def _parts(whole: Type) -> dict[object, Type]:
-    return {None: whole.of} if whole.is_collection else dict((*enumerate(whole.items), *whole.attributes))

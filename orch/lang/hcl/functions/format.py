@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from orch.lang.hcl.arguments import SEQUENCES, list_like, takes
+from orch.lang.hcl.arguments import list_like, takes
 from orch.lang.hcl.calls import Function, FunctionError, Parameter
 from orch.lang.hcl.convert import ConversionError, convert
 from orch.lang.hcl.numbers import number_text
@@ -229,21 +229,15 @@ def _format(host: Host, form: Value, *values: Value) -> Value:
 
 def _formatlist(host: Host, form: Value, *values: Value) -> Value:
     """One string for each element. Scalar arguments are repeated for every element."""
-    length, chooser = -1, 0
-    for position, one in enumerate(values, 1):
-        if one.type.kind not in SEQUENCES or one.is_null:
-            continue
-        size = len(one.raw)
-        if length < 0:
-            length, chooser = size, position
-        elif size != length:
-            other = f"argument {chooser} has {length}"
-            raise FunctionError(
-                f"the lists differ in length: argument {position} has {size} elements, and {other}", position
-            )
+    lists = {position: value.raw for position, value in enumerate(values, 1) if isinstance(value.raw, tuple)}
+    first = min(lists, default=0)
+    length = len(lists[first]) if lists else 1
+    if odd := next((position for position, items in lists.items() if len(items) != length), 0):
+        sizes = f"argument {odd} has {len(lists[odd])} elements, and argument {first} has {length}"
+        raise FunctionError(f"the lists differ in length: {sizes}", odd)
     strings: list[Value] = []
-    for index in range(1 if length < 0 else length):
-        row = tuple(one.raw[index] if one.type.kind in SEQUENCES and not one.is_null else one for one in values)
+    for index in range(length):
+        row = tuple(value.raw[index] if position in lists else value for position, value in enumerate(values, 1))
         try:
             strings.append(string(format_values(form.raw, row)))
         except FunctionError as error:
