@@ -3,15 +3,15 @@
     template = parse(source, functions, left="{{", right="}}")     # TemplateError gives the line and the reason
     text = execute(template, functions)
 
-`lex.py` is the lexer, `parse.py` builds the tree of `nodes.py`, and `execute.py` evaluates it. `values.py` maps Go's
-types to Python values, `signature.py` types functions, and `printing.py` is Go's `fmt`. Functions are in `builtin.py`
-(the language's), `functions/` (consul-template's) and `sprig/` (`sprig_*`); serialization is in `formats/`, and
-`errors.py` has the building blocks of error messages.
+`lex.py` is the lexer, `parse.py` builds the tree of `nodes.py`, and `execute.py` runs it; pipelines are in
+`parse_pipeline.py` and `evaluate.py`. `values.py` maps Go's types to Python values, `signature.py` types functions, and
+`printing.py` is Go's `fmt`. Functions are in `builtin.py` (the language's), `functions/` (consul-template's) and
+`sprig/` (`sprig_*`); serialization is in `formats/`, and `errors.py` has the building blocks of error messages.
 
 The output, and which templates fail, match consul-template 0.41.1, with these differences:
 
 - Error messages are orch's own. An error that a function returns as its value is output, and keeps Go's text.
-- Work and sizes are limited (`values.py`, `execute.py`), and template calls nest at most 200 deep.
+- Work and sizes are limited (`values.py`, `execute.py`, `evaluate.py`), and template calls nest at most 200 deep.
 - There are no complex numbers, and no functions that generate keys or certificates.
 - Maps are sorted wherever Go's order is random (`sprig_keys`, `sprig_values`, `spew_*`).
 - `spew_*` print no addresses, and print a slice's length as its capacity.

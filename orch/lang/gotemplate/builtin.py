@@ -134,21 +134,20 @@ def equal(first: Any, *others: Any) -> bool:
     return any(_same(first, other) for other in others)
 
 
+def _family(value: Any) -> str:
+    """Only values of one family can be compared. Integers of every size and sign are one family."""
+    return basic(value).removeprefix("u") or kind(value)
+
+
 def _same(left: Any, right: Any) -> bool:
-    kinds = basic(left), basic(right)
-    if kinds[0] != kinds[1] and set(kinds) != {"int", "uint"}:
-        if left is not None and right is not None:
-            raise _incomparable(left, right)
-        return False
-    if kinds[0]:
-        return bool(left == right)
-    if left is not None and right is not None and kind(left) != kind(right):
+    families = {_family(value) for value in (left, right) if value is not None}
+    if len(families) > 1:
         raise _incomparable(left, right)
     if is_nil(left) or is_nil(right):
-        return is_nil(left) == is_nil(right)
-    if kind(right) in ("slice", "map"):
+        return is_nil(left) and is_nil(right)
+    if families & {"slice", "map"}:
         raise PublicError("cannot compare lists or maps; use sprig_deepEqual")
-    return left is right
+    return bool(left == right) if basic(left) else left is right
 
 
 def _incomparable(left: Any, right: Any) -> TemplateError:
@@ -158,14 +157,14 @@ def _incomparable(left: Any, right: Any) -> TemplateError:
 
 def less(left: Any, right: Any) -> bool:
     """`lt`."""
-    kinds = basic(left), basic(right)
-    if not all(kinds):
-        raise ArgumentError("numbers or strings", right if kinds[0] else left)
-    if kinds[0] != kinds[1] and set(kinds) != {"int", "uint"}:
-        raise _incomparable(left, right)
-    if kinds[0] == "bool":
-        raise ArgumentError("numbers or strings", left)
-    return to_bytes(left) < to_bytes(right) if kinds[0] == "string" else bool(left < right)
+    match _family(left), _family(right):
+        case "string", "string":
+            return to_bytes(left) < to_bytes(right)
+        case ("int", "int") | ("float", "float"):
+            return bool(left < right)
+        case first, second if first != second and basic(left) and basic(right):
+            raise _incomparable(left, right)
+    raise ArgumentError("numbers or strings", right if basic(left) else left)
 
 
 def _script(*values: Any) -> str:

@@ -16,7 +16,13 @@ from orch.lang.gotemplate.signature import Function, go
 from orch.lang.gotemplate.values import type_name
 from orch.lang.quoting import quoted
 
-_SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
+_URL: Final = re.compile(
+    r"""(?:(?P<scheme>[A-Za-z][A-Za-z0-9+.-]*):)?
+    (?:(?<=:)(?P<opaque>[^/?\#][^?\#]*)|(?:(?!^///)//(?P<authority>[^/?\#]*))?(?P<path>[^?\#]*))
+    (?:\?(?P<query>[^\#]*))?(?:\#(?P<fragment>.*))?""",
+    re.VERBOSE,
+)
+"""The components of RFC 3986. After a scheme, a path without a leading slash is opaque."""
 _SAFE: Final = "$&+,/:;=@!'()*~"
 _KEYS: Final = ("scheme", "userinfo", "host", "path", "query", "opaque", "fragment")
 
@@ -56,26 +62,21 @@ def _plain(text: str, whole: str) -> str:
 
 def parse_address(text: str) -> dict[str, Any]:
     """The parts of a URL by name. Raises: TemplateError."""
-    if re.search(r"[\x00-\x1f\x7f]", text):
+    match = _URL.fullmatch(text)
+    if match is None or re.search(r"[\x00-\x1f\x7f]", text):
         raise _reject(text, "a URL cannot contain a control character")
-    rest, _, fragment = text.partition("#")
-    found = dict.fromkeys((*_KEYS, "hostname"), "")
-    found["fragment"] = _plain(fragment, text)
-    if split := _SCHEME.fullmatch(rest):
-        found["scheme"], rest = split[1].lower(), split[2]
-    elif rest.startswith(":"):
+    parts = match.groupdict("")
+    if text.startswith(":"):
         raise _reject(text, "there is no scheme, such as https, before the colon")
-    rest, _, found["query"] = rest.partition("?")
-    if found["scheme"] and not rest.startswith("/"):
-        return {**found, "opaque": rest}
-    if not found["scheme"] and ":" in rest.partition("/")[0]:
+    if _looks_like_scheme(parts["path"]):
         raise _reject(text, "the part before the first colon is not a valid scheme")
-    if rest.startswith("//") and (found["scheme"] or not rest.startswith("///")):
-        authority, slash, path = rest[2:].partition("/")
-        found |= _authority(authority, text)
-        rest = slash + path
-    found["path"] = _plain(rest, text)
-    return found
+    authority = _authority(parts.pop("authority"), text)
+    decoded = {name: _plain(parts[name], text) for name in ("fragment", "path")}
+    return {**parts, **authority, **decoded, "scheme": parts["scheme"].lower()}
+
+
+def _looks_like_scheme(path: str) -> bool:
+    return ":" in path.partition("/")[0]
 
 
 def _authority(text: str, whole: str) -> dict[str, str]:
@@ -102,20 +103,23 @@ def join_address(parts: Mapping[str, Any]) -> str:
         if key in parts and type_name(parts[key]) != "string":
             raise ArgumentError(f"a string under the key {quoted(key)}", parts[key])
     scheme, user, host, path, query, opaque, fragment = (str(parts.get(key, "")) for key in _KEYS)
-    text = f"{scheme}:" if scheme else ""
-    if opaque:
-        text += opaque
-    else:
-        if scheme or host or user:
-            text += ("//" if host or path or user else "") + (f"{_user(user, user)}@" if user else "") + host
-        if path and path[0] != "/" and host:
-            text += "/"
-        if not text and ":" in path.partition("/")[0]:
-            text += "./"
-        text += escape(to_bytes(path), safe=_SAFE)
-    return (
-        text + (f"?{query}" if query else "") + (f"#{escape(to_bytes(fragment), safe=_SAFE + '?')}" if fragment else "")
+    components = (
+        ("{}:", scheme),
+        ("{}", opaque or _hierarchy(user, host, escape(to_bytes(path), safe=_SAFE), has_scheme=bool(scheme))),
+        ("?{}", query),
+        ("#{}", escape(to_bytes(fragment), safe=f"{_SAFE}?")),
     )
+    return "".join(form.format(value) for form, value in components if value)
+
+
+def _hierarchy(user: str, host: str, path: str, *, has_scheme: bool) -> str:
+    """The authority and the path."""
+    authority = f"{_user(user, user)}@{host}" if user else host
+    if host and path:
+        return f"//{authority}/{path.removeprefix('/')}"
+    if authority or (has_scheme and path):
+        return f"//{authority}{path}"
+    return f"./{path}" if _looks_like_scheme(path) else path
 
 
 PATHS: Final[Mapping[str, Function]] = {

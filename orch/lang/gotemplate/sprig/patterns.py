@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from orch.lang.gotemplate.functions.text import replace_pattern
@@ -35,18 +35,10 @@ def _replace_plainly(pattern: str, text: str, by: str) -> str:
 def _split(pattern: str, text: str, most: int) -> list[str] | None:
     if most == 0:
         return None
-    if pattern and not text:
-        return [""]
-    parts: list[str] = []
-    at = last = 0
-    for start, end in compile_pattern(pattern).spans(text):
-        if 0 < most == len(parts) + 1:
-            break
-        last = start
-        if end:
-            parts.append(text[at:start])
-        at = end
-    return parts if last == len(text) and parts else [*parts, text[at:]]
+    # An empty match at either end of the text separates nothing.
+    spans = (span for span in compile_pattern(pattern).spans(text) if span not in ((0, 0), (len(text), len(text))))
+    edges = [0, *chain.from_iterable(islice(spans, most - 1 if most > 0 else None)), len(text)]
+    return [text[start:end] for start, end in zip(edges[::2], edges[1::2], strict=True)]
 
 
 def _matches(pattern: str, text: str) -> bool:
