@@ -111,7 +111,7 @@ class Evaluator:
             scope[name] = value
 
     def _scope_of(self, name: str) -> dict[str, Any]:
-        for scope in reversed(self.scopes):
+        for scope in self.scopes[::-1]:
             if name in scope:
                 return scope
         raise Fault(f"the variable {name} is not declared; declare it with :=")

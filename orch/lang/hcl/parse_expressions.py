@@ -247,6 +247,10 @@ def _bracketed(cursor: Cursor) -> _Suffix:
         return _Star(opening.to(cursor.expect("]", e.SPLAT_BRACKET)))
     cursor.enter()
     key = expression(cursor)
+    if cursor.kind != "]":
+        while cursor.kind not in ("]", t.END):  # HCL places this error where the index does end
+            cursor.take()
+        raise Malformed(e.INDEX_BRACKET, cursor.here)
     whole = opening.to(cursor.leave("]", e.INDEX_BRACKET))
     return n.GetIndex(whole, key.value) if isinstance(key, n.Literal) else _Key(whole, key)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -61,6 +62,27 @@ def test_several_mistakes_are_all_reported_in_one_run() -> None:
         (4, "Malformed one-line block"),
         (5, "Wrong escape"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ("a {\n  b = [1 2,\n    3]\n  c = 1 +\n}\n", [(2, 10, "No separator"), (4, 10, "Wrong expression")]),
+        ("a {\n  b = [1\n}\nc = 1 +\n", [(3, 1, "No separator")]),
+        ('job "a"\n{\n  b = 1\n}\n', [(1, 8, "Malformed block")]),
+        ("a = 1;\nb = 2;\n", [(1, 6, "Stray character"), (1, 6, "Text after an attribute")]),
+        ('{"a": 1 "b": {"c": 2}}', [(1, 9, "No comma")]),
+        ("{a: 1}", [(1, 2, "Wrong JSON key")]),
+    ],
+)
+def test_a_syntax_error_has_no_follow_on_errors(source: str, expected: list[tuple[int, int, str]]) -> None:
+    _, problems = parse_hcl(source.encode(), "job.hcl")
+    assert [(*problem.subject.start[:2], problem.summary) for problem in problems if problem.subject] == expected
+
+
+@given(st.lists(st.sampled_from([*'{}[],:"\\-', '"a"', '"a":', "1", "null", "x"]), max_size=20).map("".join))
+def test_arbitrary_pieces_of_json_never_raise(source: str) -> None:
+    read_all(b'{"locals":' + source.encode())
 
 
 def test_columns_count_what_a_reader_calls_characters_and_bytes_count_bytes() -> None:
