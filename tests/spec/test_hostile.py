@@ -33,7 +33,7 @@ CASES: Final = {
     "deep blocks": ('job "x" {\n' + "a {\n" * 50_000, TOO_DEEP),
     "deep templates": (TASK % ("user = " + '"${' * 50_000), TOO_DEEP),
     "deep JSON": ('{"job":' * 50_000, TOO_DEEP),
-    "10 MB of braces": ("{" * 10_000_000, TOO_DEEP),
+    "10 MB of braces": ("{" * 10_000_000, "Put the key in double quotes"),
     "10 MB of quotes": ('"' * 10_000_000, TOO_LONG),
     "10 MB of text": (TASK % f"user = <<E\n{('x' * 99 + chr(10)) * 100_000}E\n", TOO_LARGE),
     "a list of 100,000": (TASK % f"config {{\n a = [{'1,' * 100_000}]\n}}", READ),

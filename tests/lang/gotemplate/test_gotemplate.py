@@ -5,6 +5,8 @@ from __future__ import annotations
 from importlib import import_module
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from orch.lang.gotemplate import TemplateError, execute, parse
 from orch.lang.gotemplate.functions import FUNCTIONS
@@ -197,3 +199,17 @@ def test_other_delimiters_leave_the_usual_ones_alone() -> None:
 def test_a_template_that_includes_itself_ends() -> None:
     with pytest.raises(TemplateError, match="check for infinite recursion"):
         render('{{ define "t" }}{{ template "t" . }}{{ end }}{{ template "t" . }}')
+
+
+KEYWORDS = ["", "if ", "with ", "range ", "else", "else if ", "end", "break", "define ", "block ", "template "]
+WORDS = [*"()|,.$=\"'`:-\n ", ":=", "$x", ".ports", ".deep", " 1", '"t"', " nil", "print ", "and ", "/*", "*/", "é"]
+ACTIONS = st.tuples(st.sampled_from(KEYWORDS), st.lists(st.sampled_from(WORDS), max_size=6).map("".join))
+
+
+@given(st.lists(ACTIONS, max_size=5), st.integers(0, 2))
+def test_arbitrary_actions_render_or_fail_with_their_line(actions: list[tuple[str, str]], cut: int) -> None:
+    source = "".join("{{" + keyword + words + "}}" for keyword, words in actions)
+    try:
+        render(source[: len(source) - cut])
+    except TemplateError as error:
+        assert str(error).startswith("line ")
