@@ -91,7 +91,7 @@ def _read_item(field: Field, value: Any, at: str, *, into: Faults) -> Any:
         return field.absent if field.shape == "one" else _ZERO.get(field.item, 0)
 
 
-_ZERO: Final = {"text": "", "bool": False, "any": None, "texts": None}
+_ZERO: Final = {"text": "", "bool": False, "any": None, "texts": ()}
 
 
 def _read_integer(kind: str, value: Any) -> int:

@@ -195,3 +195,9 @@ def test_tasks_take_cpus_gpus_and_sizes():
     ):
         with pytest.raises(TypeError, match=message):
             built(**wrong)
+
+
+def test_a_null_header_of_a_check_has_no_values() -> None:
+    service = orch.Service("web", port="http", checks=[orch.HTTPCheck(header={"Accept": None})])
+    group = orch.Group("g", orch.Task("t", orch.exec("true")), ports=[orch.Port("http")], services=[service])
+    assert orch.Job("web", group).checked().task_groups[0].services[0].checks[0].header == {"Accept": ()}
