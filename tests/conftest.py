@@ -24,6 +24,7 @@ os.environ.update(
     GCE_METADATA_HOST=_METADATA,
     GCE_METADATA_IP=_METADATA,
     ORCH_CONSUL_ADDR=refusing_address(),
+    ORCH_CONTEXT="none",  # nor the cluster of the developer's own context
 )
 
 # No per-example deadline, so that a busy machine fails no test (pytest's timeout covers the whole test).

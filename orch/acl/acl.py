@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple
 
 from orch.acl.capabilities import DENY
 from orch.acl.globs import closest
@@ -61,7 +61,6 @@ def _strongest(rules: Iterable[Rule]) -> tuple[str, frozenset[str]]:
     return level, frozenset({DENY}) if DENY in every else every
 
 
-@final
 class ACL:
     """Decides whether an operation is allowed; without policies nothing is."""
 

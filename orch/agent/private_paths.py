@@ -9,6 +9,7 @@ from typing import Final
 
 from orch.agent.config.loader import HOST_DIRECTORY, host_paths
 from orch.agent.options import NODE_OPTIONS
+from orch.client.contexts import Contexts
 from orch.options.integrations import plain_name
 from orch.options.server import OPTIONS
 
@@ -23,6 +24,7 @@ def named_by(options: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def of_this_host() -> tuple[str, ...]:
-    """The host's configuration files and Ray's secrets."""
+    """The host's configuration files, Ray's secrets and the contexts of the agent's user."""
     ray = (os.path.expanduser("~/.ray"), *(os.environ.get(name, "") for name in _VARIABLES))  # noqa: PTH111
-    return tuple(str(Path(path).absolute()) for path in (HOST_DIRECTORY, *host_paths(), *ray) if path)
+    paths = (HOST_DIRECTORY, *host_paths(), *ray, Contexts(os.environ).directory)
+    return tuple(str(Path(path).absolute()) for path in paths if path)

@@ -7,7 +7,8 @@ import shlex
 from orch.cli.command import Call
 from orch.cli.flags import nearest
 from orch.client import api
-from orch.model.errors import Forbidden, NotFound, OrchError
+from orch.client.base import NEEDS_TLS
+from orch.model.errors import Forbidden, NotFound, OrchError, SystemFailure
 
 
 def is_wanted(call: Call) -> bool:
@@ -21,37 +22,52 @@ def for_error(call: Call, error: OrchError) -> str:
     if not is_wanted(call) or "client" not in vars(call):
         return ""
     if isinstance(cause, Forbidden) and call.name != "login":
-        return _for_token(call)
+        return _for_token(call, cause.missing) + _for_bypassed_context(call)
+    if "no server responds at" in str(cause) and call.settings.context:
+        return f'The address is that of the context "{call.settings.context}": see `{call.program} context list`.'
     if "no server responds at" in str(cause):
         return f"`{call.program} dev` starts a cluster on this machine. For another cluster, set ORCH_ADDR."
-    return ""
+    return _for_bypassed_context(call).lstrip() if type(cause) is SystemFailure or cause.status == NEEDS_TLS else ""
 
 
-def _for_token(call: Call) -> str:
-    suggestion = f"Set ORCH_TOKEN to the secret ID of a token, or get a token with `{call.program} login`."
+def _for_bypassed_context(call: Call) -> str:
+    name = call.settings.bypassed_context
+    return f'\nThe context "{name}" was not used, because a flag or a variable names another address.' if name else ""
+
+
+def _for_token(call: Call, missing: str) -> str:
+    suggestion = (
+        f"Set ORCH_TOKEN to the secret ID of a token, store an invitation with `{call.program} context add`, "
+        f"or get a token with `{call.program} login`."
+    )
     if not call.client.token:
         return f"No ACL token was sent. {suggestion}"
     try:
         token = call.send(api.get_acl_token_self())
     except (Forbidden, NotFound):
+        if call.settings.context and not (call.text("token") or call.variable("TOKEN")):
+            return f'The token of the context "{call.settings.context}" was revoked: ask for a new invitation.'
         return f"The ACL token is unknown or has expired. {suggestion}"
-    except OrchError:
-        return ""
+    except OrchError as error:
+        return f"The ACL token has expired. {suggestion}" if "token expired" in str(error) else ""
     if token.get("Type") != "client":
         return ""
     denied = f"The ACL token is valid, but does not permit this. `{call.program} acl token self` lists its policies."
+    if missing:
+        denied += f"\nThe request needs {missing}."
     return denied + _for_namespace(call)
 
 
 def _for_namespace(call: Call) -> str:
-    """A line break and the token's namespaces, if the command used the default namespace and that is not among them."""
+    """A line break and the token's namespaces, if the command's namespace is not among them."""
     try:
-        names = [] if call.client.namespace else [one["Name"] for one in call.send(api.get_namespaces())]
+        names = [namespace["Name"] for namespace in call.send(api.get_namespaces())]
     except OrchError:
         return ""
-    if not names or "default" in names:
+    used = call.client.namespace or "default"
+    if not names or used in (*names, "*"):
         return ""
-    return f'\nThe token has no access to the namespace "default": add -namespace {" or ".join(names[:5])}'
+    return f'\nThe token has no access to the namespace "{used}": add -namespace {" or ".join(names[:5])}'
 
 
 def for_missing_job(call: Call, name: str) -> str:

@@ -30,6 +30,7 @@ from orch.model.errors import OrchError
 
 if TYPE_CHECKING:
     from orch.client.request import Request
+    from orch.client.settings import Settings
     from orch.client.sync_client import Client
 
 T = TypeVar("T")
@@ -112,6 +113,7 @@ def ignored(name: str, reason: str, default: str | bool = False) -> Flag:
 JSON: Final = switch("json", "Print the result as JSON.")
 TEMPLATE: Final = option("t", "Format the result with this Go template.", value="template")
 VERBOSE: Final = switch("verbose", "Print full IDs and more detail.")
+DRY_RUN: Final = switch("dry-run", "Print what would change, and change nothing.")
 POLICY_OVERRIDE: Final = ignored("policy-override", "orch has no Sentinel policies to override.")
 
 
@@ -159,10 +161,10 @@ class Call:
     # --- the cluster ---------------------------------------------------------------------------------------------
 
     @cached_property
-    def client(self) -> Client:
-        """The API client, configured by the general options and the environment."""
-        from orch.client.base import tls_of
-        from orch.client.sync_client import DEFAULT_ADDRESS, TLS, Client
+    def settings(self) -> Settings:
+        """The client settings from the general options, the environment and the current context."""
+        from orch.client.base import TLS, tls_of
+        from orch.client.settings import Settings, resolve
 
         flags, usual = self.parsed.flags, tls_of(self.environment)
         tls = TLS(
@@ -173,18 +175,24 @@ class Call:
             server_name=flags["tls-server-name"] or usual.server_name,
             verify=usual.verify and not (flags["tls-skip-verify"] or flags["insecure"]),
         )
-        return Client(
-            flags["address"] or self.variable("ADDR") or DEFAULT_ADDRESS,
-            token=flags["token"] or self.variable("TOKEN"),
-            namespace=self.namespace,
-            region=flags["region"] or self.variable("REGION"),
+        given = Settings(
+            address=flags["address"],
+            token=flags["token"],
+            namespace=flags["namespace"],
+            region=flags["region"],
             tls=tls,
         )
+        return resolve(given, self.environment)
+
+    @cached_property
+    def client(self) -> Client:
+        """The API client."""
+        return self.settings.client()
 
     @cached_property
     def namespace(self) -> str:
         """The requested namespace; empty for the default namespace."""
-        return self.text("namespace") or self.variable("NAMESPACE")
+        return self.settings.namespace
 
     def send(self, request: Request[T]) -> T:
         """The response to a request, as the server sent it."""

@@ -37,7 +37,7 @@ class WebSocket:
                 redirect_limit=0,  # a redirect would take the token to another host
             )
         except websocket.WebSocketBadStatusException as error:
-            raise error_of(error.status_code, error.resp_body or b"") from None
+            raise error_of(error.status_code, error.resp_body or b"", error.resp_headers) from None
         except (OSError, ValueError, websocket.WebSocketException) as error:
             self._connection.close()
             raise client.broken(error) from error

@@ -64,7 +64,7 @@ class AsyncClient(Caller, AwaitedCalls):
         try:
             async with await self._send("GET", self._url_of(path, params), None, self.headers(), timeout) as response:
                 if response.status >= 300:
-                    raise error_of(response.status, await response.read())
+                    raise error_of(response.status, await response.read(), response.headers)
                 async for part in response.content.iter_any():
                     yield part
         except (OSError, aiohttp.ClientError) as error:

@@ -44,6 +44,7 @@ RESPONSE_SECONDS: Final = 30
 NEEDS_TLS: Final = 426
 """The status of a response to plain HTTP on a TLS port."""
 TOO_MANY_REQUESTS: Final = 429
+MISSING_HEADER: Final = "X-Orch-Missing-Permission"
 BUSY_SECONDS: Final = 1.0
 """The pause of a wait after status 429, as the servers' `Retry-After` asks."""
 
@@ -227,7 +228,7 @@ class Headers(Protocol):
 def read_reply(status: int, headers: Headers, body: bytes) -> Reply:
     """Decode a response. Raises: OrchError with the server's error message."""
     if status >= 300:
-        raise error_of(status, body)
+        raise error_of(status, body, headers)
     is_json = "json" in (headers.get("Content-Type") or "")
     data = None if not body else json.loads(body) if is_json else body.decode("utf-8", "replace")
     least = 0 if headers.get("X-Nomad-KnownLeader") is None else 1  # a query with index=0 would not block
@@ -242,13 +243,15 @@ def read_reply(status: int, headers: Headers, body: bytes) -> Reply:
     )
 
 
-def error_of(status: int, body: bytes) -> OrchError:
+def error_of(status: int, body: bytes, headers: Headers | None = None) -> OrchError:
     """The error for a response's status and text."""
     text = body.decode("utf-8", "replace").strip() or responses.get(status, f"status {status}")
     if text == "No cluster leader":
         return NoLeader(text)
     error = _ERRORS.get(status, OrchError)(text)
     error.status = status
+    if isinstance(error, Forbidden) and headers is not None:
+        error.missing = urllib.parse.unquote(headers.get(MISSING_HEADER.lower()) or "")
     return error
 
 

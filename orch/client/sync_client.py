@@ -69,7 +69,7 @@ class Client(Caller, Calls):
         response, connection = self._send("GET", path, None, params, timeout=None)
         try:
             if response.status >= 300:
-                raise error_of(response.status, response.read())
+                raise error_of(response.status, response.read(), response.headers)
             while part := response.read1(CHUNK):
                 yield part
         except (OSError, http.client.HTTPException) as error:

@@ -130,6 +130,8 @@ class Forbidden(UserError):
     """The ACL token does not permit the request."""
 
     status = 403
+    missing = ""
+    """The permission that the request needs, in words; empty if the server named none."""
 
 
 class SystemFailure(OrchError):

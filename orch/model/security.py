@@ -58,6 +58,7 @@ class NamespacePolicy(Record):
     required_meta: tuple[str, ...] = ()
     idle_gpu: IdleGPURule | None = msgspec.field(default=None, name="IdleGPU")
     max_stored_bytes: int = 0
+    default_network: str = ""
 
 
 NO_POLICY: Final = NamespacePolicy()

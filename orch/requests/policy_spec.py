@@ -53,7 +53,10 @@ def read_policy(data: object, key: str = "Policy") -> NamespacePolicy:
         required_meta=_names(fields["required_meta"]),
         idle_gpu=None if fields["idle_gpu"].value is None else _idle_rule(fields["idle_gpu"]),
         max_stored_bytes=_size(fields["max_stored_bytes"]),
+        default_network=_text(fields["default_network"]),
     )
+    if policy.default_network not in ("", "bridge", "host"):
+        raise fields["default_network"].error('must be "bridge" or "host"')
     if 0 < policy.max_run_duration < policy.default_run_duration:
         most = format_duration(policy.max_run_duration)
         raise fields["default_run_duration"].error(f"must not be longer than max_run_duration, which is {most}")

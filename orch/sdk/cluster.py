@@ -9,13 +9,14 @@ import sys
 import warnings
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 from orch.client import api
-from orch.client.base import DEFAULT_ADDRESS, NEEDS_TLS, TLS, tls_of
+from orch.client.base import NEEDS_TLS, TLS
 from orch.client.environment import variable
+from orch.client.settings import Settings, resolve
 from orch.client.sync_client import Client
 from orch.jobfiles import host_at, read_text
 from orch.model.errors import BadRequest, JobFileError, OrchError, UserError
@@ -125,17 +126,11 @@ def connect(
 
     `region` sends every request to that federated region; the default is `NOMAD_REGION`, or the server's region.
     For an address with `https` the certificates are those of `tls`, else of the environment, as for the command line.
+    The current context (`orch context`) fills in what arguments and variables omit, unless they name another address.
     Raises: OrchError when no server responds there.
     """
-    cluster = Cluster(
-        Client(
-            address or _address(),
-            token=token or variable(os.environ, "TOKEN"),
-            namespace=namespace or variable(os.environ, "NAMESPACE"),
-            region=region or variable(os.environ, "REGION"),
-            tls=tls or tls_of(os.environ),
-        )
-    )
+    settings = resolve(Settings(address=address, token=token, namespace=namespace, region=region, tls=tls), os.environ)
+    cluster = Cluster(replace(settings, address=settings.address or _through_ray()).client())
     _greet(cluster.client)
     _chosen[:] = [cluster]
     return cluster
@@ -145,10 +140,6 @@ def _greet(client: Client) -> None:
     """Raises: SystemFailure when no server responds."""
     with suppress(UserError):  # a denial is a response too
         api.get_status_leader().send(client)
-
-
-def _address() -> str:
-    return variable(os.environ, "ADDR") or _through_ray() or DEFAULT_ADDRESS
 
 
 def _through_ray() -> str:

@@ -17,6 +17,7 @@ from typing import Final, TypeAlias
 
 from pathspec import GitIgnoreSpec
 
+from orch.client.contexts import INVITATION_BEGIN
 from orch.model.errors import BadRequest
 from orch.sdk.run_inputs import inside
 from orch.sdk.transfers import KEPT, PARTIAL, listed, parents
@@ -97,6 +98,13 @@ class Tree:
 def _has_private_key(path: Path) -> bool:
     with path.open("rb") as file:
         return b"PRIVATE KEY" in file.read(_KEY_BYTES)
+
+
+def _is_invitation(path: str, name: str) -> bool:
+    if not (name.endswith(".orch") or name.startswith("invit")):
+        return False
+    with Path(path).open("rb") as file:
+        return INVITATION_BEGIN.encode() in file.read(_KEY_BYTES).replace(b"\0", b"")  # also in UTF-16
 
 
 def files_of(root: Path) -> list[Path]:
@@ -200,6 +208,8 @@ def _add_directory(prefix: str, ignored: _Ignored | None, *, into: Tree) -> None
             into.skipped[name] = "virtual environments"
         elif ignored is not None and ignored.has(prefix, child, is_directory):
             into.skipped[name] = _IGNORED
+        elif stat.S_ISREG(status.st_mode) and _is_invitation(path, child):
+            into.skipped[name] = "invitations, which hold a token"
         elif stat.S_ISREG(status.st_mode):
             into.files[name] = stamp_of(status)
         elif is_directory:

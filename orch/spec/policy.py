@@ -20,6 +20,7 @@ from orch.spec.canonicalize import DEFAULT_PRIORITY
 from orch.spec.durations import format_duration
 from orch.spec.faults import Faults
 from orch.spec.gpus import has_whole_gpus
+from orch.spec.networks import BRIDGE, with_own_networks
 
 
 def admitted(job: Job, namespace: Namespace | None) -> Job:
@@ -42,12 +43,14 @@ def breaks_policy(job: Job, namespace: Namespace | None) -> bool:
 
 
 def with_defaults(job: Job, policy: NamespacePolicy) -> Job:
-    """The job with the policy's time limit and `idle_gpu` block wherever it has none.
+    """The job with the policy's time limit, network and `idle_gpu` block wherever it has none.
 
     Clients fill in the default priority, so a job that has that priority counts as having none.
     """
     if 0 < policy.max_priority < job.priority == DEFAULT_PRIORITY:
         job = job.changed(priority=policy.max_priority)
+    if policy.default_network == BRIDGE:
+        job = with_own_networks(job)
     limit = (policy.default_run_duration or policy.max_run_duration) if job.type in (BATCH, SYSBATCH) else 0
     if not limit and policy.idle_gpu is None:
         return job

@@ -110,6 +110,7 @@ def check_doctor_and_wrong_token(hosts: Hosts) -> None:
 
 
 def check_new_settings(hosts: Hosts) -> None:
+    hosts.run("a", "orch up -raw-exec")
     hosts.write("b", "/etc/orch/host.hcl", HOST_FILE)
     assert re.findall("restarting (\\S+)", hosts.run("a", "orch up")) == [f"node-{hosts.net.address('b')}"]
     shown = hosts.run("a", f"orch config show -host {hosts.net.address('b')}")

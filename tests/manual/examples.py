@@ -87,6 +87,7 @@ NOT_RUN: Final = {
     ("scripts.md", "orch run -gpus"): "needs GPUs: tests/sdk/test_runs.py runs each flag",
     ("scripts.md", "orch job outputs"): "names a job of the reader: tests/sdk/test_runs.py downloads outputs",
     ("scripts.md", "orch run -checkpoint"): "needs torch: tests/cluster/test_frameworks.py runs this command",
+    ("teams.md", "ray start"): RAY,
     ("tutorial.md", "ray start"): RAY,
     ("storage.md", 'job "storage"'): "needs the image of a storage vendor's CSI plugin",
     ("storage.md", "capacity_min"): "needs that CSI plugin",

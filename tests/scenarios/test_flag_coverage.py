@@ -67,6 +67,16 @@ NAMED: Final = {
     "cli/test_outcomes.py::test_logs_are_raw_and_missing_logs_are_one_error": "job logs -task",
     "cli/test_warnings.py::test_an_unchanged_batch_job_says_how_to_run_again": "job run -wait",
     "api/test_login.py::test_login_opens_the_browser_and_gives_a_token": "login -oidc-callback-addr",
+    "cli/test_teams.py::test_a_team_is_planned_created_and_changed": (
+        "team create -gpus -cpu -memory -volume -network -dry-run"
+    ),
+    "cli/test_teams.py::test_an_invitation_is_repeated_replaced_and_revoked": (
+        "team invite -ttl -api-address -dry-run, team revoke -dry-run"
+    ),
+    "cli/test_contexts.py::test_contexts_are_added_chosen_and_removed": (
+        "context add -name -dry-run, context use -dry-run, context remove -force -dry-run"
+    ),
+    "cluster/test_teams_guide.py::test_the_guide_leads_to_the_runs_of_two_teams": "up -secure, team invite -ca-key",
     "cluster/test_start_flags.py::test_a_dev_agent_takes_the_flags_of_an_agent": "agent -dev",
     "cluster/test_start_flags.py::test_dev": (
         "dev -http-port -config -data-dir -fake-nodes -region -authoritative-region -retry-join -option -server-option"

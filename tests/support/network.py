@@ -58,6 +58,10 @@ class Network:
         """The command prefix that runs a program on a host."""
         return ("ip", "netns", "exec", self._space(host))
 
+    def path(self, host: str) -> str:
+        """The file of a host's network namespace."""
+        return f"/run/netns/{self._space(host)}"
+
     def pids(self, host: str) -> list[int]:
         """The processes in a host's namespace. Only this test can have started them."""
         listed = subprocess.run(["ip", "netns", "pids", self._space(host)], capture_output=True, check=True)

@@ -6,6 +6,7 @@ import ast
 import re
 import shlex
 from collections.abc import Iterator
+from itertools import groupby, takewhile
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -126,8 +127,9 @@ def command_lines() -> Iterator[tuple[str, tuple[str, ...]]]:
             words = shlex.split(shown[1] if shown else line, comments=True)
             while words and re.match(r"\w+=", words[0]):
                 words = words[1:]
-            if words:
-                yield block.place, tuple(words)
+            for is_separator, command in groupby(words, lambda word: word == "&&"):
+                if not is_separator:
+                    yield block.place, tuple(takewhile(lambda word: word != ">", command))
 
 
 def mentions() -> Iterator[tuple[str, tuple[str, ...]]]:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache, partial
 from io import BytesIO
 from typing import Any, Final
+from urllib.parse import quote
 
 import msgspec
 from aiohttp import web
@@ -15,7 +16,8 @@ from aiohttp.payload import BytesIOPayload
 
 from orch.api.encoding.large import indented
 from orch.api.server import callers
-from orch.model.errors import OrchError
+from orch.client.base import MISSING_HEADER
+from orch.model.errors import Forbidden, OrchError
 
 JSON: Final = "application/json"
 TEXT: Final = "text/plain; charset=utf-8"
@@ -69,8 +71,11 @@ def text_response(request: web.Request, text: str, headers: Mapping[str, str], s
 
 
 def error_response(request: web.Request, error: OrchError) -> web.Response:
-    """An error response with its status code."""
-    return text_response(request, str(error), {}, error.status)
+    """An error response with its status code. Clients match the body of a denial, so its reason is a header."""
+    headers = {}
+    if isinstance(error, Forbidden) and error.missing:
+        headers[MISSING_HEADER] = quote(error.missing[:500], safe=' ",={}/*', errors="replace")
+    return text_response(request, str(error), headers, error.status)
 
 
 def empty_response(request: web.Request, headers: Mapping[str, str], status: int) -> web.Response:

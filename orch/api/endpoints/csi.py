@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from operator import methodcaller
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -165,7 +166,7 @@ def _defined(server: Server, query: Query, *, is_new: bool) -> list[CSIVolume]:
         namespace = query.text("namespace") or one.namespace or "default"
         if query.text("namespace") and one.namespace not in ("", namespace):
             raise BadRequest(f'volume "{one.id}" is for namespace "{one.namespace}", the request for "{namespace}"')
-        query.demand(query.principal.acl.allows(namespace, "csi-write-volume"))
+        query.require(methodcaller("allows", namespace, "csi-write-volume"), namespace)
         fields = {name: getattr(one, name) for name in one.__struct_fields__}
         volume = with_known_secrets(
             server.state(), CSIVolume(**{**fields, "namespace": namespace, "name": one.name or one.id})

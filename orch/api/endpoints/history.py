@@ -146,7 +146,7 @@ async def stored_logs(
     found = [one for one in (row.logs if row else ()) if holds(one, alloc_id)]
     if row is None or not found or (alloc is not None and task not in alloc.task_states):
         return None
-    query.demand(query.principal.acl.allows(row.namespace, "read-logs", "read-fs"))
+    query.require(lambda acl: acl.allows(row.namespace, "read-logs", "read-fs"))
     piece = found[-1]
     tails = await pieces_of(server).read(row, piece, list[LogTail]) if piece.name else []
     if tails is None:

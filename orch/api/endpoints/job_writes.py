@@ -82,7 +82,7 @@ def job_document(server: Server, query: Query, job: Any, capability: str) -> dic
     rest = {key: value for key, value in _with_merged_maps(job).items() if key.lower() not in DECIDED}
     namespace = query.text("namespace") or known.get("namespace") or DEFAULT_NAMESPACE
     if not query.principal.acl.is_management:
-        query.demand(may_submit(query.principal.acl, str(namespace), job, capability))
+        query.require(lambda acl: may_submit(acl, str(namespace), job, capability), str(namespace))
     return {**rest, "ID": known["id"], "Region": own, "Namespace": namespace}
 
 
@@ -318,9 +318,7 @@ async def revert(server: Server, query: Query) -> ApiResponse:
         old = server.state().job_version(query.namespace, request.job_id, request.job_version)
         if old is not None:
             document = await asyncio.to_thread(old.to_json)
-            query.demand(
-                await asyncio.to_thread(may_submit, query.principal.acl, query.namespace, document, "revert-job")
-            )
+            await asyncio.to_thread(query.require, lambda acl: may_submit(acl, query.namespace, document, "revert-job"))
     reply = await ask(server, RevertJob(request.job_version, request.enforce_prior_version, **scope_of(query)))
     return ApiResponse(reply, headers={"X-Nomad-KnownLeader": "false", "X-Nomad-LastContact": "0"})
 

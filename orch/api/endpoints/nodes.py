@@ -262,7 +262,7 @@ async def upsert_pool(server: Server, query: Query) -> ApiResponse:
     sent, name = query.read(PoolRequest), query.path.get("name")
     if name and sent.name != name:
         raise BadRequest("Name in the body differs from the path: make them equal")
-    query.demand(query.principal.acl.allows_pool(sent.name, "write"))
+    query.require(lambda acl: acl.allows_pool(sent.name, "write"))
     return written(await ask(server, UpsertNodePools((NodePool(**asdict(sent)),))))
 
 

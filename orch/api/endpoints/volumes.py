@@ -122,7 +122,7 @@ def _wanted(server: Server, query: Query, capability: str) -> HostVolume:
     if volume is None:
         raise Rejected("missing volume definition: set Volume in the body")
     namespace = query.text("namespace") or volume.namespace or "default"
-    query.demand(query.principal.acl.allows(namespace, capability))
+    query.require(lambda acl: acl.allows(namespace, capability), namespace)
     with as_rejection():
         return pending_volume(server.state(), replace(volume, namespace=namespace), server.ids, server.clock.now())
 

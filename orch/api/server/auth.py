@@ -15,6 +15,7 @@ from typing import Any, Final, final
 from aiohttp import web
 
 from orch.acl.acl import ACL
+from orch.acl.denials import DENIED, require
 from orch.acl.principals import Expired, Principal, is_on, principal_of_claims, principal_of_secret
 from orch.acl.visible import VisibleState
 from orch.actors.server import Server
@@ -35,7 +36,6 @@ ON: Final = ("acl", "auth_methods", "login")
 OFF: Final = ("unsupported",)
 """Route modules: those in `ON` need ACLs enabled; the `/v1/acl/` routes of `OFF` exist only with ACLs disabled."""
 NOBODY: Final = Principal(ACL())
-DENIED: Final = "Permission denied"
 
 
 def authorizer_of(server: Server) -> Authorizer | None:
@@ -131,8 +131,7 @@ class Authorizer:
             raise Forbidden(DENIED) from error
         if (entry := audit.current.get()) is not None:
             entry.identify(principal)
-        if not need.check(principal.acl, state, query):
-            raise Forbidden(DENIED)
+        require(lambda acl: need.check(acl, state, query), principal.acl, query.namespace)
         return principal
 
     async def _check(self, need: Need, query: Query) -> Principal:

@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
+from orch.acl.acl import ACL
+from orch.acl.denials import DENIED, require
 from orch.acl.principals import Principal
 from orch.actors.secrets import Secrets
 from orch.api.encoding.bodies import read_body
@@ -64,7 +66,11 @@ class Query:
     def demand(self, is_allowed: bool) -> None:
         """Raises: Forbidden unless the request is allowed."""
         if not is_allowed:
-            raise Forbidden("Permission denied")
+            raise Forbidden(DENIED)
+
+    def require(self, check: Callable[[ACL], bool], namespace: str = "") -> None:
+        """As `demand`, and the error says what the caller lacks. `namespace` is the one that the body names."""
+        require(check, self.principal.acl, namespace or self.namespace)
 
     def read(self, kind: type[R], *, optional: bool = False) -> R:
         """The body as a record; with `optional`, an empty body gives the defaults.

@@ -17,8 +17,11 @@ from orch.agent.config.joins import RETRY_JOIN, with_region_joins
 from orch.agent.config.layers import ACL, META, OPTION, SERVER_OPTION, is_agent_only, to_settings
 from orch.agent.settings import DEFAULT_DATA_DIR, FakeNodeSettings
 from orch.cli.command import Call, command, option, switch
+from orch.cli.commands.contexts import warn_of_overrides
 from orch.cli.failure import Failure
 from orch.cli.render import table
+from orch.client.contexts import Contexts
+from orch.cluster import securing
 from orch.cluster.planning import check_changes
 from orch.model.errors import UserError
 from orch.spec.durations import parse_duration
@@ -61,6 +64,7 @@ _MAPS: Final = {"meta": META, "option": OPTION, "server-option": SERVER_OPTION}
     option("schedulers", "Number of schedulers per server.", 1, "n"),
     option("keyring-file", "File on each server's host with the key that encrypts the root keys.", "", "path"),
     option("raft-multiplier", "Factor from 1 to 10 for Raft's timeouts, for slow networks.", 1, "n"),
+    switch("secure", "Enable ACLs and mutual TLS, open the API to other hosts, and store your credentials."),
     switch("acl", "Enable ACLs; `orch acl bootstrap` creates the first token. Only -acl=false disables them."),
     switch("raw-exec", "Enable the raw_exec driver, which runs tasks without isolation."),
     switch("new", "Create a new, empty cluster even if hosts have data of a cluster whose servers are missing."),
@@ -75,7 +79,7 @@ def up(call: Call) -> None:
     override settings in /etc/orch/*.hcl or with Ray labels.
 
     Example:
-      $ orch up -servers 3 -acl
+      $ orch up -servers 3 -secure
       $ orch up -config cluster.hcl
       $ orch up -unset meta.rack
     """
@@ -86,16 +90,27 @@ def up(call: Call) -> None:
         is_new=call.on("new"),
         skips_invalid_hosts=call.on("skip-invalid-hosts"),
     )
+    if call.has("secure") and not call.on("secure"):
+        raise Failure("-secure=false turns nothing off: use -acl=false or -server-option tls.http=0")
     check_changes(changes)
     cluster.connect(call.text("address"))
     signal.signal(signal.SIGTERM, signal.SIG_DFL)  # Ray's handler prints a stack trace
+    context = ""
+    if call.on("secure"):
+        _say(call, "issuing certificates")
+        changes, context = securing.prepare(changes, call.environment)
     running = cluster.up(changes=changes, progress=partial(_say, call), warn=partial(_warn, call))
     call.say(f"{len(running.servers)} server(s), {len(running.nodes)} node(s)")
     call.say(f"API: {running.address}")
     call.say(f"ACLs: {'on' if running.has_acl else 'off (-acl enables them)'}")
     call.say(f"raw_exec: {'on' if running.has_raw_exec else 'off (-raw-exec enables it)'}")
     call.say(f"Data: {running.data_dir}")
-    if running.has_acl and call.on("acl") and call.is_terminal:
+    if context:
+        securing.finish(context, running.address, call.environment)
+        directory = Contexts(call.environment).directory / context
+        call.say(f"Context: {context}. Back up {directory}: it has the management token and the CA's key")
+        warn_of_overrides(call)
+    elif running.has_acl and call.on("acl") and call.is_terminal:
         call.say(f"If the cluster has no management token yet, `{call.program} acl bootstrap` creates the first.")
 
 
@@ -211,6 +226,8 @@ def dev(call: Call) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: stop.set())
         call.say(f"ready after {time.monotonic() - started:.1f} s: {running.address}")
+        if context := Contexts(call.environment).current():
+            _warn(call, f'commands use the context "{context}": for this cluster, set ORCH_ADDR={running.address}')
         call.say("press Ctrl-C to stop it" + ("; tasks keep running" if data_dir else " with all its tasks"))
         while not stop.wait(1.0):  # signals are handled only between waits
             continue

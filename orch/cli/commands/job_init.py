@@ -17,11 +17,10 @@ SHORT: Final = """job "example" {
     }
 
     task "web" {
-      driver = "raw_exec"
+      driver = "python"
 
       config {
-        command = "/usr/bin/python3"
-        args    = ["-m", "http.server", "${NOMAD_PORT_http}"]
+        args = ["-m", "http.server", "${NOMAD_PORT_http}"]
       }
     }
   }
@@ -68,12 +67,11 @@ job "example" {
     }
 
     task "web" {
-      # "docker" runs containers, "exec" isolated processes, "raw_exec" processes without isolation.
-      driver = "raw_exec"
+      # "python" runs the node's Python, "docker" containers, and "exec" isolated processes.
+      driver = "python"
 
       config {
-        command = "/usr/bin/python3"
-        args    = ["-m", "http.server", "${NOMAD_PORT_http}"]
+        args = ["-m", "http.server", "${NOMAD_PORT_http}"]
       }
 
       # Reserved for the task: CPU in MHz, memory in MiB.

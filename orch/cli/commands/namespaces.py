@@ -108,6 +108,7 @@ def _policy_facts(policy: objects.NamespacePolicy) -> list[tuple[str, object]]:
     facts = (
         ("Max Priority", policy["MaxPriority"]),
         *((title, time and go_duration(time)) for title, time in durations.items()),
+        ("Default Network", policy.get("DefaultNetwork")),
         ("Images", ",".join(policy["Images"] or ())),
         ("Required Meta", ",".join(policy["RequiredMeta"] or ())),
         ("Idle GPU", idle and f"{idle['Action'] or 'fail'} after {go_duration(idle['After'])} below {idle['Below']}%"),

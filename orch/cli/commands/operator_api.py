@@ -81,20 +81,18 @@ def _header(text: str) -> tuple[str, str]:
 
 
 def _as_curl(call: Call, method: str, target: str, *, has_body: bool) -> str:
-    """The request as a curl command. A token from the environment is referenced, not printed."""
+    """The request as a curl command. A token from the environment or a context is referenced, not printed."""
     parts = ["curl"]
     parts += ["--verbose"] if call.on("verbose") else []
     parts += [f"-X {method}"] if method != "GET" else []
     parts += ["--data-binary @-"] if has_body else []
-    files = {"ca-cert": "CACERT", "ca-path": "CAPATH", "client-cert": "CLIENT_CERT", "client-key": "CLIENT_KEY"}
-    names = {"ca-cert": "cacert", "ca-path": "capath", "client-cert": "cert", "client-key": "key"}
-    for flag, variable in files.items():
-        value = call.text(flag) or call.variable(variable)
-        parts += [f'--{names[flag]} "{value}"'] if value else []
+    tls = call.client.tls
+    files = {"cacert": tls.ca, "capath": tls.ca_folder, "cert": tls.cert, "key": tls.key}
+    parts += [f'--{name} "{path}"' for name, path in files.items() if path]
     parts += [f"-H '{one}'" for one in call.texts("H")]
     if call.text("token"):
         parts.append(f"-H 'X-Nomad-Token: {call.text('token')}'")
-    elif call.variable("TOKEN"):
+    elif call.client.token:
         parts.append('-H "X-Nomad-Token: ${NOMAD_TOKEN}"')
     return " \\\n  ".join([*parts, call.client.address + target])
 

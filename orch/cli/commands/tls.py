@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import datetime
 import ipaddress
 import os
-from collections.abc import Mapping
 from pathlib import Path
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final
 
 from orch.cli.command import Call, command, option, switch
@@ -17,7 +14,6 @@ from orch.platform import disk
 
 if TYPE_CHECKING:
     from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric import ec
 
 ROLES = ("server", "client", "cli")
 OWNER: Final = {
@@ -33,7 +29,7 @@ OWNER: Final = {
 DOMAIN = option("domain", "Domain used in certificate names and file names.", "nomad", "name")
 
 
-def _write(call: Call, name: str, data: bytes, *, is_secret: bool, is_ca: bool = False) -> None:
+def _write(call: Call, name: str, text: str, *, is_secret: bool, is_ca: bool = False) -> None:
     try:
         handle = disk.open_file(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if is_secret else 0o644)
     except FileExistsError:
@@ -41,38 +37,16 @@ def _write(call: Call, name: str, data: bytes, *, is_secret: bool, is_ca: bool =
     except OSError as error:
         raise Failure(f"cannot write {name}: {error.strerror}") from None
     with os.fdopen(handle, "wb") as file:
-        file.write(data)
+        file.write(text.encode())
     what = ("CA certificate" if is_ca else "Certificate") + (" key" if is_secret else "")
     call.say(f"==> {what} saved to: {name}")
 
 
-def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    from cryptography.hazmat.primitives import serialization as s
-
-    return key.private_bytes(s.Encoding.PEM, s.PrivateFormat.PKCS8, s.NoEncryption())
-
-
-def _certificate(
-    name: str, issuer: x509.Name | None, key: Any, days: int, more: Mapping[str, str] = MappingProxyType({})
-) -> x509.CertificateBuilder:
-    """An unsigned certificate for a common name; `more` has further subject attributes, keyed like `OWNER`."""
-    from cryptography import x509
-    from cryptography.x509.oid import NameOID
-
+def _days(call: Call) -> int:
+    days = call.number("days")
     if days < 0:
         raise Failure(f"-days must be 0 or more, not {days}")
-    parts = [x509.NameAttribute(getattr(NameOID, OWNER[part]), value) for part, value in more.items() if value]
-    subject = x509.Name([*parts, x509.NameAttribute(NameOID.COMMON_NAME, name)])
-    now = datetime.datetime.now(datetime.UTC)
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer or subject)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - datetime.timedelta(minutes=1))
-        .not_valid_after(now + datetime.timedelta(days=days))
-    )
+    return days
 
 
 def _read(name: str, what: str) -> x509.Certificate:
@@ -107,27 +81,16 @@ def ca_create(call: Call) -> None:
 
     The files are written to the current directory.
     """
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
+    from orch.platform.certificates import new_ca
 
-    key = ec.generate_private_key(ec.SECP256R1())
-    usage = x509.KeyUsage(True, False, False, False, False, True, True, False, False)
     if len(call.text("country")) not in (0, 2):
         raise Failure(f'-country takes two letters, such as DE, not "{call.text("country")}"')
-    owner = {part: call.text(part) for part in OWNER}
-    builder = _certificate(call.text("common-name"), None, key, call.number("days"), owner)
-    if call.on("name-constraint"):
-        allowed = [x509.DNSName(one) for one in (call.text("domain"), "localhost", *call.texts("additional-domain"))]
-        builder = builder.add_extension(x509.NameConstraints(allowed, None), critical=True)
-    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-    builder = builder.add_extension(usage, critical=True)
-    builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-    certificate = builder.sign(key, hashes.SHA256())
+    subject = [(oid, call.text(part)) for part, oid in OWNER.items() if call.text(part)]
+    domains = (call.text("domain"), "localhost", *call.texts("additional-domain")) if call.on("name-constraint") else ()
+    ca = new_ca(call.text("common-name"), _days(call), subject=subject, domains=domains)
     name = f"{call.text('domain')}-agent-ca"
-    text = certificate.public_bytes(serialization.Encoding.PEM)
-    _write(call, f"{name}.pem", text, is_secret=False, is_ca=True)
-    _write(call, f"{name}-key.pem", _pem(key), is_secret=True, is_ca=True)
+    _write(call, f"{name}.pem", ca.certificate, is_secret=False, is_ca=True)
+    _write(call, f"{name}-key.pem", ca.key, is_secret=True, is_ca=True)
 
 
 @command(
@@ -149,10 +112,9 @@ def cert_create(call: Call) -> None:
 
     The certificate and its key are written to the current directory.
     """
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.x509.oid import ExtendedKeyUsageOID
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    from orch.platform.certificates import KeyPair, issue, new_key, public_key_of
 
     roles = [role for role in ROLES if call.on(role)]
     if len(roles) != 1:
@@ -162,22 +124,19 @@ def cert_create(call: Call) -> None:
     ca, signer = _read(ca_file, "CA"), _signing_key(key_file)
     if signer.public_key() != ca.public_key():
         raise Failure(f"Error: {key_file} is not the key of the CA in {ca_file}: pass -ca and -key of the same CA")
-    key = ec.generate_private_key(ec.SECP256R1())
-    name = f"{roles[0]}.{region}.{domain}"
-    names: list[x509.GeneralName] = [
-        x509.DNSName(one) for one in (name, "localhost", *call.texts("additional-dnsname"))
-    ]
-    names += [x509.IPAddress(_address(one)) for one in ("127.0.0.1", *call.texts("additional-ipaddress"))]
-    uses = [ExtendedKeyUsageOID.CLIENT_AUTH] + ([] if roles[0] == "cli" else [ExtendedKeyUsageOID.SERVER_AUTH])
-    builder = _certificate(name, ca.subject, key, call.number("days"))
-    builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    builder = builder.add_extension(x509.ExtendedKeyUsage(uses), critical=False)
-    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # for strict clients
-    builder = builder.add_extension(issuer, critical=False)
-    certificate = builder.sign(signer, hashes.SHA256())
+    ca_key = signer.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    key = new_key()
+    certificate = issue(
+        KeyPair(ca.public_bytes(Encoding.PEM).decode(), ca_key.decode()),
+        public_key_of(key),
+        (f"{roles[0]}.{region}.{domain}", "localhost", *call.texts("additional-dnsname")),
+        _days(call),
+        addresses=[str(_address(text)) for text in ("127.0.0.1", *call.texts("additional-ipaddress"))],
+        is_server=roles[0] != "cli",
+    )
     file = f"{region}-{roles[0]}-{domain}"
-    _write(call, f"{file}.pem", certificate.public_bytes(serialization.Encoding.PEM), is_secret=False)
-    _write(call, f"{file}-key.pem", _pem(key), is_secret=True)
+    _write(call, f"{file}.pem", certificate, is_secret=False)
+    _write(call, f"{file}-key.pem", key, is_secret=True)
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:

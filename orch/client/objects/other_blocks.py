@@ -485,3 +485,4 @@ class NamespacePolicy(TypedDict, total=False):
     RequiredMeta: list[str] | None
     IdleGPU: IdleGPURule | None
     MaxStoredBytes: int
+    DefaultNetwork: str

@@ -182,8 +182,13 @@ CHANGES: Final[Mapping[str, tuple[str, Apply]]] = {
     "constraint ${attr.vault.version} ": (
         "give the node a Vault server (vault.address) whose version meets {}", _any_version("${attr.vault.version}"),
     ),
+    "constraint ${attr.driver.python.isolated} ": (
+        "let the node isolate Python tasks (root, cgroups, and runc or crun)",
+        _any_version("${attr.driver.python.isolated}"),
+    ),
     "constraint ": ("drop the constraint {}", _no_constraint),
     "missing driver raw_exec": ("enable driver raw_exec (orch up -raw-exec)", _DRIVER),
+    "missing driver python": ("enable driver python (`orch node status -verbose NODE` says why it is off)", _DRIVER),
     "missing driver mock_driver": ("enable driver mock_driver (orch up -option driver.mock_driver.enable=1)", _DRIVER),
     "missing driver docker": (
         "start Docker on the node, or give its address (orch up -option docker.endpoint=URL)", _DRIVER,

@@ -1,0 +1,228 @@
+"""The requests that turn the objects that exist into the objects of a team. A finished team needs no request."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from orch.acl.acl import ACL
+from orch.acl.policy import read_policy
+from orch.client import api
+from orch.client.request import Request
+from orch.model.errors import BadRequest
+from orch.model.values import DEFAULT_NODE_POOL
+from orch.requests.quota_spec import read_quota
+from orch.spec.canonicalize import DEFAULT_PRIORITY
+
+Document: TypeAlias = Mapping[str, Any]
+
+GPU: Final = "gpu"
+ACCESS_MODES: Final = ("single-node-writer", "single-node-multi-writer", "single-node-reader-only")
+RULES: Final = """namespace "%s" {
+  policy       = "write"
+  capabilities = ["host-volume-delete"]
+
+  variables {
+    path "*" { capabilities = ["write", "read", "destroy", "list"] }
+    path "nomad/jobs/*" { capabilities = ["write", "destroy", "list"] }
+  }
+}
+"""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Team:
+    """What the operator named. Every other setting keeps its value, or gets its default."""
+
+    name: str
+    gpus: float | None = None
+    limits: Mapping[str, int] = field(default_factory=dict)
+    """Fields of the quota's `RegionLimit`."""
+    network: str = ""
+    volumes: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each volume is read-only."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Present:
+    """The cluster's objects that concern a team, as the API returns them."""
+
+    region: str
+    namespace: Document | None = None
+    quota: Document | None = None
+    policy: Document | None = None
+    tokens: Sequence[Document] = ()
+    dynamic_volumes: Sequence[Document] = ()
+    """Of all namespaces."""
+    node_volumes: frozenset[str] = frozenset()
+    """The names of all volumes that nodes offer, static or dynamic."""
+
+
+class Step(NamedTuple):
+    """What happens to one object. The action `keep` has no request."""
+
+    action: str
+    subject: str
+    request: Request[Any] | None = None
+
+
+def policy_name(team: str) -> str:
+    return f"team-{team}"
+
+
+def token_name(team: str, member: str) -> str:
+    return f"{team}/{member}"
+
+
+def quota_name(team: str, namespace: Document | None) -> str:
+    """A namespace keeps the quota that it has."""
+    return (namespace or {}).get("Quota") or team
+
+
+def invitations(team: str, tokens: Sequence[Document], member: str = "") -> list[Document]:
+    """The tokens that `team invite` made for one member, or for all members."""
+    own = [token for token in tokens if policy_name(team) in (token["Policies"] or ())]
+    if member:
+        return [token for token in own if token["Name"] == token_name(team, member)]
+    return [token for token in own if token["Name"].startswith(token_name(team, ""))]
+
+
+def revocations(tokens: Sequence[Document]) -> list[Step]:
+    return [
+        Step("delete", f'ACL token "{token["Name"]}"', api.delete_acl_token(token["AccessorID"])) for token in tokens
+    ]
+
+
+def plan_team(team: Team, present: Present) -> list[Step]:
+    """The steps in an order that is safe to interrupt: access is granted after the limits exist. Raises: BadRequest."""
+    steps = []
+    if not exists(
+        team.name, present.namespace, present.policy
+    ):  # the members of a deleted namesake must not get access
+        steps += revocations(invitations(team.name, present.tokens))
+    quota = _quota(team, present)
+    read_quota(quota)
+    namespace = _namespace(team, present)
+    policy = _policy(team, present)
+    return [
+        *steps,
+        _step("quota", quota, present.quota, api.put_quota(quota)),
+        _step("namespace", namespace, present.namespace, api.put_namespace(namespace)),
+        _step("ACL policy", policy, present.policy, api.put_acl_policy(policy["Name"], policy)),
+        *_volumes(team, present),
+    ]
+
+
+def exists(team: str, namespace: Document | None, policy: Document | None) -> bool:
+    """Whether the team has its namespace, and a policy that is not left over from a deleted namesake."""
+    return namespace is not None and policy is not None and team not in (policy.get("DeletedNamespaces") or ())
+
+
+def _step(kind: str, wanted: Document, existing: Document | None, request: Request[Any]) -> Step:
+    subject = f'{kind} "{wanted["Name"]}"'
+    if wanted == existing:
+        return Step("keep", subject)
+    return Step("create" if existing is None else "update", subject, request)
+
+
+def _quota(team: Team, present: Present) -> Document:
+    quota = present.quota or {"Name": team.name, "Description": f"Team {team.name}", "Limits": None}
+    if team.gpus is None and not team.limits:
+        return quota
+    limits = {limit["Region"]: limit for limit in quota["Limits"] or ()}
+    limit = limits.get(present.region, {"Region": present.region, "RegionLimit": {}})
+    amounts = {**limit["RegionLimit"], **team.limits}
+    devices = {device["Name"]: device for device in amounts.get("Devices") or ()}
+    if team.gpus is not None and devices.get(GPU, {}).get("ExactCount") != team.gpus:
+        devices[GPU] = {"Name": GPU, "Count": team.gpus}
+        amounts["Devices"] = list(devices.values())
+    limits[present.region] = {**limit, "RegionLimit": amounts}
+    wanted = {**quota, "Limits": list(limits.values())}
+    if wanted != quota and quota["Name"] != team.name:
+        raise BadRequest(
+            f'namespace "{team.name}" has the quota "{quota["Name"]}", which other namespaces may share: '
+            "change its limits with `orch quota apply`"
+        )
+    return wanted
+
+
+def _namespace(team: Team, present: Present) -> Document:
+    """The defaults apply once, so that a repeated command keeps what an operator has changed since."""
+    namespace = dict(present.namespace or {"Name": team.name, "Description": f"Team {team.name}"})
+    namespace["Quota"] = quota_name(team.name, present.namespace)
+    policy = dict(namespace.get("Policy") or {})
+    if not exists(team.name, present.namespace, present.policy):
+        capabilities = namespace.get("Capabilities") or {}
+        disabled = sorted({"raw_exec", *(capabilities.get("DisabledTaskDrivers") or ())})
+        namespace["Capabilities"] = {**capabilities, "DisabledTaskDrivers": disabled}
+        policy["MaxPriority"] = policy.get("MaxPriority") or DEFAULT_PRIORITY
+        policy["DefaultNetwork"] = policy.get("DefaultNetwork") or "bridge"
+    if team.network:
+        policy["DefaultNetwork"] = team.network
+    if policy:
+        namespace["Policy"] = policy
+    return namespace
+
+
+def _policy(team: Team, present: Present) -> Document:
+    name = policy_name(team.name)
+    policy: Document = {"Name": name, "Description": f"Members of team {team.name}", "Rules": RULES % team.name}
+    if present.policy is not None:
+        if all(rule.name != team.name for rule in read_policy(present.policy["Rules"]).named["namespace"]):
+            raise BadRequest(
+                f'the ACL policy "{name}" exists, and has no rule for namespace "{team.name}": '
+                "delete the policy, or choose another name for the team"
+            )
+        if team.name not in (present.policy.get("DeletedNamespaces") or ()):
+            policy = present.policy
+    rules = policy["Rules"]
+    for volume, is_read_only in team.volumes.items():
+        rules = _with_volume(rules, volume, is_read_only=is_read_only)
+    return {**policy, "Rules": rules}
+
+
+def _with_volume(rules: str, volume: str, *, is_read_only: bool) -> str:
+    def is_as_wanted(text: str) -> bool:
+        acl = ACL([read_policy(text)])
+        return (
+            acl.allows_volume(volume, "mount-readonly") and acl.allows_volume(volume, "mount-readwrite") != is_read_only
+        )
+
+    if is_as_wanted(rules):
+        return rules
+    read, write = (f'\nhost_volume "{volume}" {{ policy = "{level}" }}\n' for level in ("read", "write"))
+    rules = rules.replace(read, "").replace(write, "") + (read if is_read_only else write)
+    if rules.lstrip().startswith("{") or not is_as_wanted(rules):
+        raise BadRequest(
+            f'the ACL policy of the team was edited: set its rule for "{volume}" with `orch acl policy apply`'
+        )
+    return rules
+
+
+def _volumes(team: Team, present: Present) -> Iterator[Step]:
+    pools = (present.namespace or {}).get("NodePoolConfiguration") or {}
+    for name, is_read_only in team.volumes.items():
+        subject = f'host volume "{name}"'
+        owners = {volume["Namespace"] for volume in present.dynamic_volumes if volume["Name"] == name}
+        if team.name in owners:
+            yield Step("keep", subject)
+        elif owners:
+            raise BadRequest(
+                f'the {subject} belongs to namespace "{min(owners)}": choose another name, such as {team.name}-{name}'
+            )
+        elif name in present.node_volumes:
+            yield Step("keep", f"{subject} of the hosts' configuration")
+        elif is_read_only:
+            raise BadRequest(f"no node has the {subject}: check the name, or omit :ro to create an empty volume")
+        else:
+            volume = {
+                "Name": name,
+                "PluginID": "mkdir",
+                "NodePool": pools.get("Default") or DEFAULT_NODE_POOL,
+                "Parameters": {"mode": "0777"},  # the user of a task depends on its driver and its image
+                "RequestedCapabilities": [
+                    {"AccessMode": mode, "AttachmentMode": "file-system"} for mode in ACCESS_MODES
+                ],
+            }
+            yield Step("create", subject, api.put_volume_host_create({"Volume": volume}, namespace=team.name))

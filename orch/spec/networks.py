@@ -1,0 +1,65 @@
+"""The networks that a group's tasks end up in, and a namespace's default network."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from orch.model.job import BATCH, Job, Task, TaskGroup
+from orch.model.resources import NetworkResource
+from orch.spec.implied import add_implied_constraints
+
+HOST: Final = "host"
+BRIDGE: Final = "bridge"
+CONTAINER_DRIVERS: Final = ("docker", "podman")
+
+
+def effective_modes(group: TaskGroup) -> Iterator[tuple[str, str]]:
+    """Each network mode that the group uses, with the path of the field that causes the mode."""
+    for at, network in enumerate(group.networks):
+        yield network.mode or HOST, f"Networks[{at}].Mode"
+    for at, task in enumerate(group.tasks):
+        if task.driver not in CONTAINER_DRIVERS:
+            if not group.networks:
+                yield HOST, "Networks"
+        elif _may_join_host(task):
+            yield HOST, f"Tasks[{at}].Config.network_mode"
+
+
+def _may_join_host(container: Task) -> bool:
+    """A value that the node interpolates, or the network of another container or process, may be the host's."""
+    mode = str(container.config.get("network_mode") or "").lower()
+    return mode == HOST or "${" in mode or mode.startswith(("container:", "ns:")) or "allow_host_loopback" in mode
+
+
+def with_own_networks(job: Job) -> Job:
+    """The job with a bridge network for each batch group that would use the host's network without asking for it.
+
+    The members of a gang and a Ray driver must be reachable from other hosts on any port, so they stay as they are.
+    """
+    if job.type != BATCH or job.is_gang:
+        return job
+    return job.changed(
+        task_groups=tuple(_bridged(group) if _is_undecided(group) else group for group in job.task_groups)
+    )
+
+
+def _is_undecided(group: TaskGroup) -> bool:
+    if any(network.mode for network in group.networks):
+        return False
+    for task in group.tasks:
+        if task.config.get("network_mode") or (task.orch is not None and task.orch.ray_driver):
+            return False
+    return any(mode == HOST for mode, _ in effective_modes(group))
+
+
+def _bridged(group: TaskGroup) -> TaskGroup:
+    """A run's `-port 8888` has its number as its label. Only the run's own network needs that port to be free."""
+    network, *others = group.networks or (NetworkResource.trusted({}),)
+    inner = [port for port in network.reserved_ports if port.label == str(port.value) and not port.to]
+    if inner:
+        network = network.changed(
+            reserved_ports=tuple(port for port in network.reserved_ports if port not in inner),
+            dynamic_ports=(*network.dynamic_ports, *(port.changed(value=0, to=port.value) for port in inner)),
+        )
+    return add_implied_constraints(group.changed(networks=(network.changed(mode=BRIDGE), *others)))

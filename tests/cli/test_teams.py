@@ -1,0 +1,150 @@
+"""`orch team` against a cluster with ACLs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from orch.cli.teams.invitation import read_invitation
+from orch.client.contexts import Context
+from orch.client.sync_client import Client
+from orch.model.errors import Forbidden
+from tests.cli.conftest import Run
+from tests.cli.test_advice import use_terminal
+from tests.manual.shell import cluster_shell
+from tests.support.secured import job_of, shell_task
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
+    with cluster_shell(tmp_path_factory.mktemp("teams"), server_options={"acl_enabled": "1"}) as shell:
+        address = shell.cluster.address
+        yield Client(address, Client(address).put("/v1/acl/bootstrap", {}).data["SecretID"])
+
+
+@pytest.fixture
+def team(run: Run, root: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Runs `orch team` as the operator; `run` acts as a member."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setenv("ORCH_ADDR", root.address)
+    monkeypatch.delenv("ORCH_CONTEXT")
+    return lambda *words: run("team", *words, "-token", root.token)
+
+
+def invited(team: Run, *words: str) -> Context:
+    ran = team("invite", *words)
+    assert ran.code == 0, ran.err
+    return read_invitation(ran.out.encode(), "output", now=0)
+
+
+def actions(team: Run, *words: str) -> list[str]:
+    ran = team("create", *words)
+    assert ran.code == 0, ran.err
+    return [line.split()[0] for line in ran.out.splitlines()]
+
+
+def test_a_team_is_planned_created_and_changed(team: Run, root: Client) -> None:
+    flags = ("vision", "-gpus", "1.5", "-cpu", "900", "-memory", "2GiB", "-volume", "data")
+    assert actions(team, *flags, "-dry-run") == ["Would"] * 4
+    assert actions(team, *flags) == ["Created"] * 4
+    assert actions(team, *flags) == ["Kept"] * 4
+    namespace = root.get("/v1/namespace/vision").data
+    assert namespace["Capabilities"]["DisabledTaskDrivers"] == ["raw_exec"]
+    assert (namespace["Policy"]["MaxPriority"], namespace["Policy"]["DefaultNetwork"]) == (50, "bridge")
+
+    root.put("/v1/namespace", {**namespace, "Policy": {"MaxPriority": 70}})
+    assert actions(team, "vision") == ["Kept"] * 3
+    assert actions(team, "vision", "-gpus", "0", "-network", "host", "-volume", "data:ro") == ["Updated"] * 3 + ["Kept"]
+    limit = root.get("/v1/quota/vision").data["Limits"][0]["RegionLimit"]
+    assert (limit["CPU"], limit["MemoryMB"], limit["Devices"][0]["Count"]) == (900, 2048, 0)
+    policy = root.get("/v1/namespace/vision").data["Policy"]
+    assert (policy["MaxPriority"], policy["DefaultNetwork"]) == (70, "host")
+    assert (
+        root.get("/v1/acl/policy/team-vision").data["Rules"].endswith('\n}\n\nhost_volume "data" { policy = "read" }\n')
+    )
+    assert "such as other-data" in team("create", "other", "-volume", "data").err
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("create a*", "cannot be named"),
+        ("create a -gpus nan", "-gpus must be"),
+        ("create a -memory much", "-memory must be"),
+        ("create a -volume *", "cannot be named"),
+        ("create a -volume absent:ro", "no node has"),
+        ("invite a b", 'no team "a"'),
+        ("invite a b -ttl 999h", "-ttl must be from"),
+        ("revoke a b", 'no team "a"'),
+    ],
+)
+def test_bad_arguments_change_nothing(team: Run, root: Client, line: str, error: str) -> None:
+    ran = team(*line.split())
+    assert (ran.code, ran.out) == (1, "")
+    assert error in ran.err
+    assert not root.get("/v1/quotas", prefix="a").data
+
+
+def test_teams_need_acls(run: Run, address: str) -> None:
+    assert "`orch up -secure`" in run("team", "create", "vision", "-address", address).err
+
+
+def test_an_invitation_is_repeated_replaced_and_revoked(team: Run, run: Run, root: Client, tmp_path: Path) -> None:
+    actions(team, "speech")
+    assert team("invite", "speech", "m", "-dry-run").out == ""
+    assert "Nothing was revoked" in team("revoke", "speech", "m").err
+    first = invited(team, "speech", "m")
+    assert invited(team, "speech", "m") == first
+    second = invited(team, "speech", "m", "-ttl", "1h", "-api-address", "gateway:1")
+    assert second.expires < first.expires
+    assert second.address == "http://gateway:1"
+    with pytest.raises(Forbidden):
+        Client(root.address, first.token, "speech").get("/v1/jobs")
+
+    file = tmp_path / "invite.orch"
+    file.write_text(team("invite", "speech", "m").out)
+    assert run("context", "add", str(file)).code == 0
+    assert "Permission denied" in run("team", "invite", "speech", "friend").err
+    assert "Permission denied" in run("team", "revoke", "speech", "m").err
+    team("revoke", "speech", "m", "-dry-run")
+    assert run("job", "status").code == 0
+    team("revoke", "speech", "m")
+    assert "Permission denied" in run("job", "status").err
+    assert "was revoked" in run("context", "add", str(file)).err
+
+
+def test_a_namesake_does_not_get_the_members_of_a_deleted_team(team: Run, root: Client) -> None:
+    actions(team, "reused")
+    member = Client(root.address, invited(team, "reused", "m").token, "reused")
+    root.delete("/v1/namespace/reused")
+    actions(team, "reused")
+    with pytest.raises(Forbidden):
+        member.get("/v1/jobs")
+    assert Client(root.address, invited(team, "reused", "m").token, "reused").get("/v1/jobs").data == []
+
+
+def test_a_denial_names_what_is_missing(team: Run, run: Run, root: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    actions(team, "denied")
+    member = Client(root.address, invited(team, "denied", "m").token, "denied")
+    job = job_of("j", shell_task("true"), group={"Volumes": {"v": {"Type": "host", "Source": "é\n"}}})
+    with pytest.raises(Forbidden, match=r"^Permission denied$") as denial:
+        member.put("/v1/jobs", {"Job": job})
+    assert denial.value.missing == 'the capability mount-readwrite on host_volume "é\n"'
+    evaluation = root.put("/v1/jobs", {"Job": job}).data["EvalID"]
+    with pytest.raises(Forbidden) as denial:
+        member.get(f"/v1/evaluation/{evaluation}/explain")
+    assert denial.value.missing == "the capability read-job in the namespace of its object"
+
+    monkeypatch.setenv("ORCH_TOKEN", member.token)
+    use_terminal(monkeypatch)
+    for line, hint in {
+        "job status -namespace other": 'list-jobs in namespace "other".\nThe token has no access',
+        "node status": 'needs the rule node { policy = "read" }',
+        "team create own": "needs a management token",
+        "var get -namespace denied nomad/jobs/j": 'read on the variable "nomad/jobs/j"',
+    }.items():
+        assert hint in run(*line.split()).err
