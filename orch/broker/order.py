@@ -17,7 +17,7 @@ from orch.model.bundle import EvalBundle
 from orch.model.evaluation import Evaluation
 from orch.model.holds import array_limit
 from orch.model.job import BATCH, SERVICE, Job
-from orch.model.waiting import NO_CAPACITY, RESERVED, RESOURCES, QueueTerms, Reservation, Waiting
+from orch.model.waiting import NO_CAPACITY, RESERVED, QueueTerms, Reservation
 from orch.state.holds import held_jobs
 from orch.state.quotas import share_of
 from orch.state.snapshot import Snapshot
@@ -186,11 +186,11 @@ def _explain(
     """The reason and message of the job's last evaluation, corrected for the reservations that exist now."""
     waiting = evaluation.waiting
     if waiting is None or (waiting.reason == RESERVED and not has_reservations):
-        waiting = Waiting(reason=RESOURCES, message=NO_CAPACITY)
+        waiting = NO_CAPACITY
     if reservation is not None:
         nodes = "1 node" if len(reservation.claims) == 1 else f"{len(reservation.claims)} nodes"
         return waiting.reason, f"{waiting.message}; capacity is reserved for this job on {nodes}"
-    if is_behind and waiting.message == NO_CAPACITY:
+    if is_behind and waiting.lacks_only_capacity:
         return waiting.reason, f"{waiting.message}; a job ahead in the queue has a reservation"
     return waiting.reason, waiting.message
 

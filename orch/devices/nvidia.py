@@ -29,6 +29,12 @@ LOCK_TIMEOUT: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
+class _Problem:
+    description: str
+    is_unreadable: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class _Device:
     """A whole GPU or a MIG instance."""
 
@@ -38,8 +44,10 @@ class _Device:
     minor: int | None = None
     capabilities: tuple[str, ...] = ()
 
-    def unhealthy(self, reason: str) -> _Device:
-        instance = replace(self.instance, healthy=False, health_description=reason)
+    def unhealthy(self, problem: _Problem) -> _Device:
+        instance = replace(
+            self.instance, healthy=False, health_description=problem.description, is_unreadable=problem.is_unreadable
+        )
         return _Device(instance, self.model, self.attributes, self.minor, self.capabilities)
 
 
@@ -165,7 +173,7 @@ class NvidiaDevice:
     def _scan(self) -> list[_Device]:
         """Every device, including those of cards that have failed or disappeared."""
         handles: dict[str, tuple[int, Any]] = {}
-        problems: dict[int, str] = {}
+        problems: dict[int, _Problem] = {}
         for index in range(pynvml.nvmlDeviceGetCount()):
             try:
                 handle = pynvml.nvmlDeviceGetHandleByIndex(index)
@@ -187,17 +195,20 @@ class NvidiaDevice:
                 continue
             index = handles[uuid][0] if uuid in handles else card.index
             explained.add(index)
-            found += [device.unhealthy(problems.get(index, nvml.HARDWARE_ERRORS[28])) for device in card.devices]
+            problem = problems.get(index, _Problem(nvml.HARDWARE_ERRORS[28]))
+            found += [device.unhealthy(problem) for device in card.devices]
         for index in sorted(problems.keys() - explained):
-            instance = DeviceInstance(id=f"{UNIDENTIFIED}{index}", health_description=problems[index])
-            found.append(_Device(instance, "unknown", {}))
+            instance = DeviceInstance(id=f"{UNIDENTIFIED}{index}")
+            found.append(_Device(instance, "unknown", {}).unhealthy(problems[index]))
         return found
 
 
-def _problem(error: Any) -> str:
+def _problem(error: Any) -> _Problem:
     reason = nvml.HARDWARE_ERRORS.get(error.value)
     name = nvml.error_name(error)
-    return f"{reason} ({name})" if reason else f"{STATE_UNKNOWN}NVML failed with {name}"
+    if reason:
+        return _Problem(f"{reason} ({name})")
+    return _Problem(f"{STATE_UNKNOWN}NVML failed with {name}", is_unreadable=True)
 
 
 def _read_card(uuid: str, handles: Mapping[str, tuple[int, Any]]) -> tuple[_Device, ...]:

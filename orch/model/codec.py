@@ -15,10 +15,11 @@ import msgspec
 from msgspec.structs import replace
 
 from orch.model.blocks import from_blocks, to_blocks
-from orch.model.command import CODES, ApplyPlanResults, Command, JobRegister, Together
+from orch.model.command import CODES, ApplyPlanResults, Command, EvalUpdate, JobRegister, Together
 from orch.model.document import Document
 from orch.model.errors import StorageError
 from orch.model.job import Job, Task, TaskGroup
+from orch.model.legacy import upgraded_evaluation
 from orch.model.packed_metric import PackedMetric
 from orch.model.task_states import PackedStates
 
@@ -182,6 +183,8 @@ def decode_command(data: bytes) -> Command:
     command = unpack(data[2:], CODES[number])
     if isinstance(command, ApplyPlanResults) and command.placed:
         return replace(command, allocs_updated=tuple(from_blocks(command.placed)), placed=())
+    if version <= 3 and isinstance(command, EvalUpdate):
+        return replace(command, evals=tuple(map(upgraded_evaluation, command.evals)))
     return command
 
 

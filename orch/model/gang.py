@@ -15,8 +15,7 @@ from orch.model.termination import Reason, quarantine_cause, reason_of
 PORT_LABEL: Final = "gang"
 """Label of the port that becomes `MASTER_PORT`."""
 UNRECOVERABLE: Final = "Error was unrecoverable"
-"""Restart reason of a task that a restart would not help."""
-RESTART_LATER: Final = "created for delayed gang restart"
+"""Restart reason of a task that a restart would not help. A code like the event's type: stored, and never reworded."""
 
 
 def gang_size(job: Job) -> int:

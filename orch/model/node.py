@@ -12,8 +12,6 @@ from orch.model.resources import AllocatedNetwork
 from orch.model.values import Json
 from orch.model.volume import ClientHostVolume, CSIInfo
 
-RESTORED: Final = "restored from a snapshot; waiting for a heartbeat"
-"""The status description of an initializing node that was ready in the snapshot."""
 INITIALIZING: Final = "initializing"
 READY: Final = "ready"
 DOWN: Final = "down"
@@ -23,7 +21,7 @@ ELIGIBLE: Final = "eligible"
 INELIGIBLE: Final = "ineligible"
 
 STATE_UNKNOWN: Final = "state unknown: "
-"""Prefix of the health description of a device that cannot be queried. It gets no new tasks, but keeps its tasks."""
+"""Prefix of the health description of a device that cannot be queried."""
 UNIDENTIFIED: Final = "unidentified-"
 """Prefix of the ID of a device whose real ID cannot be read."""
 
@@ -69,11 +67,15 @@ class DeviceInstance(Record):
     healthy: bool = False
     health_description: str = ""
     locality: Json | None = None
+    is_unreadable: bool = False
+    """The device cannot be queried. It gets no new tasks, but keeps its tasks."""
+    is_quarantined: bool = False
+    """The device is unhealthy only because of its quarantine."""
 
     @property
     def has_failed(self) -> bool:
         """Whether the device is known to be broken, rather than impossible to query."""
-        return not self.healthy and not self.health_description.startswith(STATE_UNKNOWN)
+        return not self.healthy and not self.is_unreadable
 
 
 class DeviceAttribute(Record, gc=False):
@@ -227,6 +229,7 @@ class NodeEvent(Record):
     details: Mapping[str, str] = {}
     timestamp: int = 0
     create_index: int = 0
+    sets_eligibility: bool = False
 
 
 class NodeFault(Record):
@@ -302,6 +305,8 @@ class Node(Record):
     """In the state, the quarantines in force. In a registration, the faults that the node has newly found."""
     failing_checks: Mapping[str, str] = {}
     """The messages of the health checks that fail now, by name."""
+    is_restored: bool = False
+    """The node was ready in a restored snapshot, and is initializing until its first heartbeat."""
 
     @property
     def is_quarantined(self) -> bool:

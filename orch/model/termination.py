@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from orch.model import legacy
 from orch.model.alloc import COMPLETE, EVICT, FAILED, LOST, Allocation, TaskEvent, TaskState
 from orch.model.record import Record
 
@@ -71,8 +72,6 @@ EVENT_REASONS: Final[Mapping[str, Reason]] = {
 
 LIMITS: Final = (Reason.TIME_LIMIT, Reason.IDLE_GPU)
 """The reasons for which a node stops an allocation whose client status may then be `complete`."""
-OVER_TIME_LIMIT: Final = "allocation exceeded max_run_duration"
-"""The client description at a time limit. The records of release 0.1.0 have no other trace of the limit."""
 TIMED_OUT: Final = 124
 """The exit code for an exceeded time limit, as with timeout(1)."""
 
@@ -142,7 +141,7 @@ def _derive(alloc: Allocation, unexplained_stop: Reason) -> Reason:
         return Reason.TASK_FAILURE if cause is None else cause.reason
     if (cause := _cause(alloc)) is not None:
         return cause.reason
-    if alloc.client_description == OVER_TIME_LIMIT:
+    if legacy.has_exceeded_time_limit(alloc):
         return Reason.TIME_LIMIT
     states = alloc.task_states.values()
     if alloc.client_status == COMPLETE and not any(map(_was_cut_short, states)):

@@ -16,8 +16,6 @@ INFEASIBLE: Final = "infeasible"
 QUOTA: Final = "quota"
 """The job would exceed its namespace's quota."""
 
-NO_CAPACITY: Final = "waiting for free capacity"
-
 QUOTA_KEY: Final = "quota:"
 """The prefix of a quota's name in `Waiting.keys`."""
 
@@ -68,6 +66,11 @@ class Waiting(Record):
     reservation: Reservation | None = None
     headroom: Headroom | None = None
     retry_at: int = 0
+    lacks_only_capacity: bool = False
+    """The scheduler knows no more specific cause."""
+
+
+NO_CAPACITY: Final = Waiting(reason=RESOURCES, message="waiting for free capacity", lacks_only_capacity=True)
 
 
 class QueueTerms(Record):

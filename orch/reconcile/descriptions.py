@@ -13,6 +13,7 @@ NODE_DISCONNECTED: Final = "alloc is unknown since its node is disconnected"
 RESCHEDULED: Final = "alloc was rescheduled because it failed"
 CLIENT_BACK: Final = "alloc not needed due to disconnected client reconnect"
 
+RESTART_LATER: Final = "created for delayed gang restart"
 RESCHEDULE_LATER: Final = "created for delayed rescheduling"
 DISCONNECT_TIMEOUT: Final = "created for delayed disconnect timeout"
 

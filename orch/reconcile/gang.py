@@ -15,7 +15,6 @@ from orch.model.alloc import FAILED, LOST, RUN, Allocation, GangAttempt, Resched
 from orch.model.evaluation import ALLOC_FAILURE, PENDING, Evaluation
 from orch.model.exit_rules import REQUEUE, requeue_time, rule_of
 from orch.model.gang import (
-    RESTART_LATER,
     UNRECOVERABLE,
     gang_size,
     has_timed_out,
@@ -205,6 +204,6 @@ def _followup(view: ClusterReconcileInput, job: Job, due: int) -> Evaluation:
         job_id=job.id,
         job_modify_index=job.modify_index,
         status=PENDING,
-        status_description=RESTART_LATER,
+        status_description=descriptions.RESTART_LATER,
         wait_until=due,
     )

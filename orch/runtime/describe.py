@@ -182,5 +182,8 @@ def _device_result(plugin: Device, probe: Future[tuple[DeviceGroup, ...] | str])
 
 
 def _unknown(group: DeviceGroup, reason: str) -> DeviceGroup:
-    instances = (replace(item, healthy=False, health_description=STATE_UNKNOWN + reason) for item in group.instances)
+    instances = (
+        replace(item, healthy=False, health_description=STATE_UNKNOWN + reason, is_unreadable=True)
+        for item in group.instances
+    )
     return replace(group, instances=tuple(instances))

@@ -46,17 +46,17 @@ def _reason(attempt: Attempt, bundle: EvalBundle, job: Job, view: ClusterView, n
     steps = _alternatives(job, attempt)
     possible = [needs for needs in steps if fits_empty_cluster(bundle, job, view, needs, attempt.placers)]
     if not possible and attempt.failed_stable is not None:  # the current version may be waiting too
-        return Waiting(reason=RESOURCES, message=NO_CAPACITY)
+        return NO_CAPACITY
     if not possible:
         exhausted = (name for metric in attempt.failed.values() for name in metric.dimension_exhausted)
         if any(name.endswith(HELD_BY_RAY) for name in exhausted):  # Ray's share is missing from a node's capacity
             return Waiting(reason=RESOURCES, message=BEHIND_RAY)
         return Waiting(reason=INFEASIBLE, message=NO_NODE)
     if attempt.new_ids or not bundle.terms.may_reserve:  # a job that made progress gives the next job a turn
-        return Waiting(reason=RESOURCES, message=NO_CAPACITY)
+        return NO_CAPACITY
     reservation = next(filter(None, (reserve(bundle, job, view, needs, now) for needs in possible)), None)
     if reservation is not None:
-        return Waiting(reason=RESOURCES, message=NO_CAPACITY, reservation=reservation)
+        return replace(NO_CAPACITY, reservation=reservation)
     return Waiting(
         reason=RESOURCES, message=BEHIND_ENDLESS if has_given_up(bundle, job, view, now) else BEHIND_SERVICES
     )

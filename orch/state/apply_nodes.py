@@ -73,6 +73,7 @@ def _register_again(node: Node, existing: Node, index: int) -> Node:
         scheduling_eligibility=existing.scheduling_eligibility,
         drain_strategy=existing.drain_strategy,
         last_drain=existing.last_drain,
+        is_restored=existing.is_restored and node.status == states.INITIALIZING,
         last_missed_heartbeat_index=missed,
         last_alloc_update_index=max(node.last_alloc_update_index, existing.last_alloc_update_index),
         create_index=existing.create_index,
@@ -120,7 +121,8 @@ def update_status(command: NodeUpdateStatus, view: Snapshot, *, into: Tables) ->
         replace(
             existing,
             status=command.status,
-            status_description=existing.status_description.removeprefix(states.RESTORED),
+            status_description="" if existing.is_restored else existing.status_description,
+            is_restored=False,
             status_updated_at=command.updated_at,
             events=_with_events(existing, _one(command.node_event), view.index),
             last_missed_heartbeat_index=missed,
@@ -210,6 +212,8 @@ def write_eligibility(
         raise Conflict("a draining node cannot become eligible: cancel the drain first")
     if eligibility == states.ELIGIBLE:
         existing = with_quarantine(existing, ())
+    if event is not None and event.subsystem == CLUSTER:
+        event = replace(event, sets_eligibility=True)
     into.nodes.put(
         replace(
             existing,

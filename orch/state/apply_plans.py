@@ -17,7 +17,6 @@ from orch.model.errors import Conflict, NotFound, UserError
 from orch.model.job import RUNNING, Job
 from orch.model.node import INELIGIBLE, NodeEvent
 from orch.model.packed_metric import packed_metric
-from orch.model.quota import RECLAIMED
 from orch.model.termination import Reason, with_reason
 from orch.model.values import SECOND
 from orch.state.apply_allocs import drop_services
@@ -94,11 +93,10 @@ def _stop(change: Allocation, view: Snapshot) -> Allocation:
 def _evict(change: Allocation, view: Snapshot) -> Allocation:
     """A stored allocation, marked as preempted."""
     existing = _planned(change, view)
-    why = RECLAIMED if change.desired_description.endswith(RECLAIMED) else ""
     return replace(
         existing,
         desired_status=states.EVICT,
-        desired_description=f"Preempted by alloc ID {change.preempted_by_allocation}{why}",
+        desired_description=change.desired_description or f"Preempted by alloc ID {change.preempted_by_allocation}",
         preempted_by_allocation=change.preempted_by_allocation,
         modify_time=change.modify_time or existing.modify_time,
     )

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from orch.model.evaluation import PENDING
-from orch.model.gang import RESTART_LATER, gang_size, is_on_node
+from orch.model.evaluation import ALLOC_FAILURE, PENDING
+from orch.model.gang import gang_size, is_on_node
 from orch.model.holds import JobHold, array_limit, children_limit, dependencies_of
 from orch.model.job import BATCH, DEAD, SYSBATCH, Job
 from orch.model.record import Record
@@ -82,7 +82,8 @@ def _of_gang(view: Snapshot, job: Job) -> Held | None:
     if view.blocked_evals_by_job(*key):
         within = f" within one value of {job.orch.gang_within}" if job.orch and job.orch.gang_within else ""
         return Held(kind=GANG, message=f"waiting until all {gang_size(job)} gang members fit at once{within}")
-    if any(one.status == PENDING and one.status_description == RESTART_LATER for one in view.evals_by_job(*key)):
+    pending = (evaluation for evaluation in view.evals_by_job(*key) if evaluation.status == PENDING)
+    if any(evaluation.triggered_by == ALLOC_FAILURE and evaluation.wait_until for evaluation in pending):
         return Held(kind=GANG, message="a gang member failed; waiting for the delay before the gang restarts")
     return None
 

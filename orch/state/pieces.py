@@ -30,6 +30,7 @@ from orch.model.holds import JobDependency, JobHold
 from orch.model.job import Job
 from orch.model.job_history import JobHistory
 from orch.model.job_policies import ScalingPolicy
+from orch.model.legacy import upgraded_evaluation, upgraded_node
 from orch.model.multiregion import Offer, Overflow, RegionRollout, RolloutPart
 from orch.model.node import Node, NodePool
 from orch.model.packed_metric import packed_metric
@@ -170,7 +171,9 @@ def without_keys(parts: Iterable[bytes]) -> Iterator[bytes]:
 def _rows(piece: Piece) -> Iterable[Any]:
     rows: tuple[Any, ...] = unpack(bytes(piece.rows), ROWS[piece.table])
     if piece.table == "nodes":
-        return [replace(node, attributes=interned_strings(node.attributes)) for node in rows]
+        return [replace(upgraded_node(node), attributes=interned_strings(node.attributes)) for node in rows]
+    if piece.table == "evals":
+        return map(upgraded_evaluation, rows)
     if not piece.uses:
         return rows
     names: dict[str, str] = {}

@@ -21,8 +21,6 @@ from orch.state.transitions import write_transition
 
 POOL_SHARE: Final = 10
 """Health checks quarantine at most one node in this many."""
-QUARANTINED: Final = "quarantined: "
-"""Prefix of the health description of a card that is unhealthy only because of its quarantine."""
 
 
 def admitted(reported: Node, known: Node | None, view: Snapshot) -> tuple[NodeFault, ...]:
@@ -54,12 +52,12 @@ def with_quarantine(node: Node, faults: tuple[NodeFault, ...]) -> Node:
         return node
 
     def marked(card: DeviceInstance) -> DeviceInstance:
-        if card.health_description.startswith(QUARANTINED):
-            card = replace(card, healthy=True, health_description="")
+        if card.is_quarantined:
+            card = replace(card, healthy=True, health_description="", is_quarantined=False)
         fault = next((fault for fault in faults if _is_part(card, fault)), None)
         if fault is None or not card.healthy:
             return card
-        return replace(card, healthy=False, health_description=QUARANTINED + fault.cause)
+        return replace(card, healthy=False, health_description=f"quarantined: {fault.cause}", is_quarantined=True)
 
     groups = tuple(replace(one, instances=tuple(map(marked, one.instances))) for one in node.node_resources.devices)
     node = replace(node, quarantine=faults, node_resources=replace(node.node_resources, devices=groups))

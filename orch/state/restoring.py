@@ -21,7 +21,7 @@ from orch.model.command_base import IdempotencyRecord
 from orch.model.command_restore import RestorePartUpload, StateRestore
 from orch.model.errors import NotFound, OrchError, UserError
 from orch.model.history import RestorePart
-from orch.model.node import INITIALIZING, READY, RESTORED, Node
+from orch.model.node import INITIALIZING, READY, Node
 from orch.state.apply_stored import carry_over
 from orch.state.backup import unpack_snapshot
 from orch.state.pieces import read_pieces
@@ -88,7 +88,8 @@ def _awaiting_heartbeat(node: Node, view: Snapshot) -> Node:
     present = view.node(node.id)
     if node.status != READY or (present is not None and present.status == READY):
         return node
-    return replace(node, status=INITIALIZING, status_description=RESTORED)
+    description = "restored from a snapshot; waiting for a heartbeat"
+    return replace(node, status=INITIALIZING, status_description=description, is_restored=True)
 
 
 def _idempotency_records(command: StateRestore, view: Snapshot, index: int) -> list[IdempotencyRecord]:

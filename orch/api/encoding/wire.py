@@ -18,7 +18,16 @@ from orch.model.alloc import Allocation, AllocDeploymentStatus, AllocMetric, Des
 from orch.model.deployment import GroupDeployment
 from orch.model.document import Document
 from orch.model.evaluation import Evaluation, PlanAnnotations
-from orch.model.node import DrainMetadata, DrainStrategy, DriverInfo, Node, NodeEvent, NodeFault, NodeReserved
+from orch.model.node import (
+    DeviceInstance,
+    DrainMetadata,
+    DrainStrategy,
+    DriverInfo,
+    Node,
+    NodeEvent,
+    NodeFault,
+    NodeReserved,
+)
 from orch.model.packed_metric import PackedMetric
 from orch.model.resources import AllocatedDevice, AllocatedNetwork, AllocatedPort, PortMapping, Resources
 from orch.model.security import NamespaceCapabilities
@@ -74,7 +83,10 @@ OMITTED: Final[Mapping[type, frozenset[str]]] = {
 HIDDEN: Final[Mapping[type, frozenset[str]]] = {
     Allocation: frozenset({"JobVersion", "JobCreateIndex", "TerminationReason"}),
     DesiredTransition: frozenset({"Reason", "Cause"}),
+    DeviceInstance: frozenset({"IsUnreadable", "IsQuarantined"}),
     Evaluation: frozenset({"Waiting"}),
+    Node: frozenset({"IsRestored"}),
+    NodeEvent: frozenset({"SetsEligibility"}),
     TaskState: frozenset({"TaskHandle"}),
     CSIVolume: frozenset({"PastClaims"}),
 }

@@ -51,4 +51,4 @@ def with_retry(waiting: Waiting | None, bundle: EvalBundle, view: ClusterView, n
         return waiting
     end_time = datetime.fromtimestamp(waiting.retry_at // SECOND, UTC)
     note = f"min_run_duration protects work that the job could preempt until {end_time:%Y-%m-%d %H:%M:%S} UTC"
-    return replace(waiting, message=f"{waiting.message}; {note}")
+    return replace(waiting, message=f"{waiting.message}; {note}", lacks_only_capacity=False)
