@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from orch.model.alloc import Allocation
 from orch.model.job import SYSBATCH, SYSTEM, Job, TaskGroup
 from orch.model.termination import Reason
+from orch.model.values import SECOND
 
 Slot: TypeAlias = tuple[str, str]
 """An allocation name, and a node ID that is empty except in system and sysbatch jobs."""
+SYSTEM_RETRY_DELAY: Final = 30 * SECOND
+"""How long a system job's slot stays empty after a failure: the default reschedule delay of a service."""
 
 
 def slot_of(alloc: Allocation, job: Job) -> Slot:

@@ -1,19 +1,20 @@
 """Which slots a rollout admits to the current job version, and the stable version that fills the others.
 
-All job types ask here (R-250, R-254, R-269). Nothing in this module decides whether an empty slot is filled: repair
-fills every empty slot, and only takes the version from `Admission`. A job without deployments admits every slot.
+All job types ask here (R-250, R-254, R-269). Repair fills every empty slot, and takes the number of slots and their
+versions from `Admission`. A job without deployments admits every slot.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from orch.model import alloc as alloc_status
 from orch.model.alloc import Allocation
 from orch.model.deployment import FAILED, PAUSED, Deployment, GroupDeployment
 from orch.model.job import Job, TaskGroup
 from orch.model.record import Record
-from orch.model.slots import Slot, holders
-from orch.reconcile.facts import health_of, is_older
+from orch.model.slots import SYSTEM_RETRY_DELAY, Slot, holders
+from orch.reconcile.facts import health_of, indexes_of, is_older
 from orch.reconcile.rollout import is_held, is_rolling
 from orch.reconcile.view import VersionKey
 
@@ -50,8 +51,14 @@ class Admission(Record):
 
     @property
     def slot_count(self) -> int:
-        """How many slots repair fills. A new count is part of the version that canaries try out."""
-        return self.earlier_count if self.is_canarying and self.earlier_count else self.group.count
+        """How many slots repair fills. An unpromoted or failed version adds no slot by its higher count."""
+        if self.is_canarying and self.earlier_count:
+            return self.earlier_count
+        if self.deployment is None or self.status != FAILED or self.stable is None:
+            return self.group.count
+        added = [alloc for alloc in self.holders.values() if alloc.create_index >= self.deployment.create_index]
+        reached = max(indexes_of(added), default=-1) + 1
+        return min(self.group.count, max(self.earlier_count, reached))
 
     @property
     def admits_in_place(self) -> bool:
@@ -72,6 +79,12 @@ class Admission(Record):
             return True
         is_stalled = self.state.unhealthy_allocs > self.state.healthy_allocs
         return self.status != PAUSED and not is_stalled
+
+    def system_repair_time(self, previous: Allocation | None) -> int:
+        """When the stable version takes a system job's slot in which the new version has crashed; otherwise 0."""
+        if previous is None or self.stable is None or self.status != FAILED or is_older(previous, self.job):
+            return 0
+        return previous.modify_time + SYSTEM_RETRY_DELAY if previous.client_status == alloc_status.FAILED else 0
 
     def update_limit(self, max_parallel: int, allocs: Iterable[Allocation]) -> int:
         """How many occupied slots are admitted now, canaries apart (R-250). `allocs` hold the group's slots.

@@ -119,9 +119,10 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     updates = update_outdated(kept.untainted, view, admission, into=changes)
     if progress.is_canarying:
         kept = replace(kept, untainted=kept.untainted - canaries)
-    if needs_canaries(admission, progress, canaries, updates.destructive):
+    if needs_canaries(admission, progress, canaries, updates.destructive or updates.pinned_destructive):
         progress = progress.wanting(group)
-        kept = place_canaries(group, canaries, updates.destructive, kept, rollout, into=changes)
+        if updates.destructive or not updates.pinned_destructive:  # a canary would be a second copy
+            kept = place_canaries(group, canaries, updates.destructive, kept, rollout, into=changes)
     if progress.is_canarying:
         admission = replace(admission, is_canarying=True)
 
@@ -132,11 +133,12 @@ def reconcile_group(view: GroupView, rollout: Rollout, *, explain: bool = False)
     migrate(kept.migrating, view, admission, into=changes)
 
     changed = len(updates.in_place) + len(updates.destructive)
-    after_promotion = max(0, group.count - admission.slot_count)
-    progress = progress.joining_with(min(changed + len(missing) + after_promotion, group.count))
+    postponed = max(0, group.count - admission.slot_count)
+    postponed += len(updates.pinned_in_place) + len(updates.pinned_destructive)
+    progress = progress.joining_with(min(changed + len(missing) + postponed, group.count))
     rollout = joined(view, progress, allocs, rollout, is_updating=changed > 0)
     result = changes.freeze(place_at_most=placement_limit(admission))
-    is_settled = not (changed or result.places or kept.migrating or classified.due or classified.waiting)
+    is_settled = not (changed or postponed or result.places or kept.migrating or classified.due or classified.waiting)
     return GroupOutcome(
         result=result,
         rollout=rollout,

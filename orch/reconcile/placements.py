@@ -9,7 +9,7 @@ from orch.model.node import is_unreachable
 from orch.model.slots import is_pinned
 from orch.reconcile import descriptions
 from orch.reconcile.admission import Admission
-from orch.reconcile.allocs import AllocSet
+from orch.reconcile.allocs import NOTHING, AllocSet
 from orch.reconcile.changes import Changes, Placement, Replacement
 from orch.reconcile.facts import in_order, indexes_of, is_substituted
 from orch.reconcile.group import GroupView
@@ -43,7 +43,14 @@ def without_unreachable(updates: UpdateDecisions, view: GroupView) -> UpdateDeci
         and not alloc.is_terminal
         and (is_substituted(alloc) or is_pinned(alloc, view.group_of(alloc)))
     ]
-    return UpdateDecisions(in_place=updates.in_place - waiting, destructive=updates.destructive - waiting)
+    pinned = frozenset(alloc.id for alloc in waiting if is_pinned(alloc, view.group_of(alloc)))
+    is_proven = view.job is not None and view.job.stable
+    return UpdateDecisions(
+        in_place=updates.in_place - waiting,
+        destructive=updates.destructive - waiting,
+        pinned_in_place=NOTHING if is_proven else updates.in_place & pinned,
+        pinned_destructive=NOTHING if is_proven else updates.destructive & pinned,
+    )
 
 
 def needs_canaries(admission: Admission, progress: Progress, canaries: AllocSet, destructive: AllocSet) -> bool:

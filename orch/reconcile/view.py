@@ -28,6 +28,9 @@ class UpdateDecisions(Record):
     """The *updated* allocations, ready for the plan."""
     destructive: AllocSet = NOTHING
     """The allocations that must be replaced, unmodified."""
+    pinned_in_place: AllocSet = NOTHING
+    pinned_destructive: AllocSet = NOTHING
+    """The updates that the deployment waits for, because their allocations are pinned to unreachable nodes (R-144)."""
 
 
 NO_UPDATES: Final = UpdateDecisions()

@@ -286,8 +286,14 @@ class _Run:
 
     def repair(self, quota: QuotaGate) -> None:
         """Fill each empty slot with its target version, or else with the stable version (R-254)."""
+        later: list[int] = []
         for item in self.result.places:
             name = item.group.name
+            due = self.result.admissions[name].system_repair_time(item.previous)
+            if due > max(self.draft.now, self.bundle.eval.wait_until):
+                later.append(due)
+                self.progress[name].unfinished += 1
+                continue
             version = self.versions.of(item)
             is_placed = self._place(item, version, quota)
             if not is_placed and (fallback := self.versions.fallback(item)) is not None:
@@ -296,6 +302,8 @@ class _Run:
                 self.progress[name].unfinished += 1
             elif self.is_system or self._is_filtered(item, version):
                 self.counts[name]["place"] -= 1
+        if later:
+            self._evaluate_after(min(later) - self.draft.now, NODE_UPDATE)
 
     def _may_fall_back(self, item: Placement) -> bool:
         """Whether the node keeps its slot, although the current version cannot run there."""

@@ -212,7 +212,7 @@ def write_eligibility(
         raise Conflict("a draining node cannot become eligible: cancel the drain first")
     if eligibility == states.ELIGIBLE:
         existing = with_quarantine(existing, ())
-    if event is not None and event.subsystem == CLUSTER:
+    if event is not None and event.subsystem != "Quarantine":
         event = replace(event, sets_eligibility=True)
     into.nodes.put(
         replace(

@@ -22,6 +22,7 @@ leader that is still to be applied would be decided a second time.
 - `rollout.py`: its stateless rules
 - `deployment_calls.py`: operators' actions on a deployment
 - `clients.py`: allocation status updates from nodes
+- `system_retries.py`: when a system job's failed allocation is replaced
 - `periodic.py`: periodic launches
 - `dispatch.py`: dispatch of parameterized jobs
 - `root_keys.py`: the activation of prepublished root keys

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from orch.model import deployment as deployments
 from orch.model import evaluation as words
 from orch.model.alloc import COMPLETE, FAILED, NETWORK_FAILURE, UNKNOWN, Allocation, AllocDeploymentStatus
 from orch.model.command import AllocClientUpdate
@@ -17,6 +16,7 @@ from orch.model.job import SERVICE, SYSTEM, Job
 from orch.model.node import DISCONNECTED, DOWN
 from orch.state.snapshot import Snapshot
 from orch.watch.rollout import has_attempt_left
+from orch.watch.system_retries import retry_time
 
 
 def update_allocs(
@@ -46,16 +46,14 @@ def update_allocs(
     ]
     if not own:
         return ()
-    triggers: dict[tuple[str, str], Evaluation] = {}
+    triggers: list[Evaluation] = []
     for update, stored in own:
-        for evaluation in _evaluation(snapshot, update, stored, now, ids):
-            triggers.setdefault((stored.namespace, stored.job_id), evaluation)
+        triggers.extend(_evaluation(snapshot, update, stored, now, ids))
         if after_restore and update.is_client_terminal and not stored.is_terminal:
             job = snapshot.job(stored.namespace, stored.job_id)
-            ended = _make(stored, job, words.NODE_UPDATE, now, ids)
-            triggers.setdefault((stored.namespace, stored.job_id), ended)
+            triggers.append(_make(stored, job, words.NODE_UPDATE, now, ids))
     allocs = tuple(_to_write(update, stored, now) for update, stored in own)
-    return (AllocClientUpdate(alloc=allocs, evals=tuple(triggers.values())),)
+    return (AllocClientUpdate(alloc=allocs, evals=_earliest_by_job(triggers)),)
 
 
 def without_undone_stops(snapshot: Snapshot, updates: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
@@ -102,11 +100,16 @@ def merge(updates: Sequence[AllocClientUpdate]) -> tuple[AllocClientUpdate, ...]
     """Merge the nodes' allocation updates into one command with one evaluation per job; empty without updates."""
     if len(updates) <= 1:
         return tuple(updates)
-    evals: dict[tuple[str, str], Evaluation] = {}
-    for evaluation in (found for update in updates for found in update.evals):
-        evals.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
+    evals = _earliest_by_job(evaluation for update in updates for evaluation in update.evals)
     allocs = tuple([alloc for update in updates for alloc in update.alloc])
-    return (AllocClientUpdate(alloc=allocs, evals=tuple(evals.values())),)
+    return (AllocClientUpdate(alloc=allocs, evals=evals),)
+
+
+def _earliest_by_job(evaluations: Iterable[Evaluation]) -> tuple[Evaluation, ...]:
+    earliest: dict[tuple[str, str], Evaluation] = {}
+    for evaluation in sorted(evaluations, key=lambda evaluation: evaluation.wait_until):
+        earliest.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
+    return tuple(earliest.values())
 
 
 def _evaluation(
@@ -123,8 +126,6 @@ def _evaluation(
         if stored.client_status in (COMPLETE, FAILED):  # a repeated report; an evaluation would revive a dead job
             return
         trigger = words.ALLOC_FAILURE if update.client_status == FAILED else words.QUEUED_ALLOCS
-    elif update.client_status == FAILED and job.type == SYSTEM and _is_of_failed_rollout(snapshot, stored, job):
-        trigger = words.NODE_UPDATE
     elif update.client_status == FAILED and not stored.followup_eval_id:
         group = (snapshot.job_of(stored) or job).group(stored.task_group)
         if group is not None and has_attempt_left(
@@ -135,18 +136,21 @@ def _evaluation(
         trigger = words.NODE_UPDATE
     if stored.client_status == UNKNOWN:
         trigger = words.RECONNECT
-    elif job is not None and job.type == SYSTEM and _lost_its_network(update):  # no reschedule policy replaces it
+    elif job is not None and job.type == SYSTEM and _lost_its_network(update):  # the host's fault, so no delay
         trigger = words.NODE_UPDATE
     if trigger:
         yield _make(stored, job, trigger, now, ids)
+    elif job is not None and job.type == SYSTEM and update.client_status == FAILED:
+        yield from _system_retry(snapshot, stored, job, now, ids)
 
 
-def _is_of_failed_rollout(snapshot: Snapshot, stored: Allocation, job: Job) -> bool:
-    """Whether the stable version is due in the allocation's slot. The successor has no deployment, so cannot loop."""
-    deployment = snapshot.deployment(stored.deployment_id)
-    if deployment is None or stored.is_terminal or job.stop:
-        return False
-    return deployment.status == deployments.FAILED
+def _system_retry(
+    snapshot: Snapshot, stored: Allocation, job: Job, now: int, ids: Callable[[], str]
+) -> Iterator[Evaluation]:
+    if not (job.stop or stored.is_client_terminal or stored.next_allocation):
+        due = retry_time(snapshot, stored, now=now)
+        if due is not None:
+            yield replace(_make(stored, job, words.NODE_UPDATE, now, ids), wait_until=due)
 
 
 def _leaves_slot_empty(snapshot: Snapshot, stored: Allocation, job: Job) -> bool:

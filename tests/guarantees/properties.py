@@ -23,9 +23,10 @@ def check_state(world: World) -> None:
     plain = world.copy()
     plain.is_busy = False
     plain.settle()
-    _replace_crashed_system_allocs(plain)
     disturbed = plain.copy()
-    before = _decisions(plain)
+    if _awaits_system_retry(disturbed):
+        _evaluate(disturbed)
+    before = _decisions(disturbed)
     for name, disturb in (
         ("a second evaluation", disturbed.settle),
         ("garbage collection and an election", lambda: play(disturbed, "collect", "elect")),
@@ -50,7 +51,6 @@ def heal(world: World, phase: str = "once faults stop") -> None:
     last = fingerprint(world)
     for _ in range(HEALING_TICKS):
         world.tick()
-        _replace_crashed_system_allocs(world)
         current = fingerprint(world)
         if current == last:
             break
@@ -65,11 +65,11 @@ def _evaluate(world: World) -> None:
     world.settle()
 
 
-def _replace_crashed_system_allocs(world: World) -> None:
-    """A system job has no reschedule policy: its next evaluation replaces a failed allocation."""
-    failed = (alloc for alloc in world.allocs() if alloc.client_status == FAILED and not alloc.next_allocation)
-    if world.scope.kind == "system" and any(failed):
-        _evaluate(world)
+def _awaits_system_retry(world: World) -> bool:
+    """Whether the first evaluation after a system allocation's crash is still delayed."""
+    has_crashed = any(alloc.client_status == FAILED and not alloc.next_allocation for alloc in world.allocs())
+    is_delayed = any(evaluation.wait_until > world.now for evaluation in world.state.evals())
+    return world.scope.kind == "system" and has_crashed and is_delayed
 
 
 def _restore_nodes(world: World) -> bool:
@@ -119,11 +119,18 @@ def _problem(world: World, group: TaskGroup) -> str:
 
 
 def _count_in_force(world: World, group: TaskGroup, stable: TaskGroup) -> int:
-    """A version's higher count applies once the version is past its canaries, and can run."""
+    """A version's higher count applies once the version is past its canaries and can run, and until it fails."""
     progress = world.deployment.task_groups.get(group.name) if world.deployment else None
     is_unpromoted = progress is not None and progress.desired_canaries and not progress.promoted
     is_large = release_in(world.job, group.name).startswith(("large", "nowhere"))
-    return min(group.count, stable.count) if is_unpromoted or is_large else group.count
+    if is_unpromoted or is_large:
+        return min(group.count, stable.count)
+    deployment = world.deployment
+    if deployment is None or deployment.status != "failed" or deployment.job_version != world.job.version:
+        return group.count
+    own = [alloc for alloc in world.allocs() if alloc.task_group == group.name and not alloc.is_canary]
+    reached = [int(alloc.name[-2]) + 1 for alloc in own if alloc.create_index >= deployment.create_index]
+    return min(group.count, max([stable.count, *reached]))
 
 
 def _fills_slot(world: World, alloc: Allocation) -> bool:

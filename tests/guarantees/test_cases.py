@@ -54,7 +54,10 @@ def change_node(world: World, **fields: Any) -> None:
         (SYSTEM, "submit nowhere, wait", [0, 0, 0]),
         (SYSTEM, "close 1, submit good, wait", [0, 1, 1]),
         (SYSTEM, "close 1, submit good, wait, collect, open 1", [1, 1, 1]),
-        (SYSTEM, "submit bad, fail, tick", [0, 0, 0]),
+        (SYSTEM, "submit bad, fail, tick, tick", [0, 0, 0]),
+        (SYSTEM, "submit bad, tick, elect", [0, 0]),
+        (SYSTEM, "crash a[0], tick", [0, 0]),
+        (SYSTEM, "crash a[0], tick, tick", [0, 0, 0]),
         (SCOPES["system"], "close 1, close 2, submit good, wait, open 1, open 2, wait", [1, 1]),
         (SYSTEM, "stop a[0]", [0, 0, 0]),
         (SCOPES["system-canary"], "down 2, close 1, disconnect 1, submit bad, wait, reconnect 2, wait", [0, 1]),
@@ -202,3 +205,40 @@ def test_a_canary_that_is_lost_with_all_old_allocations_returns_within_the_count
     scope = Scope(nodes=1, count=1, canary=1, disconnect=WAITS if loss.startswith("disconnect") else None)
     world = run(scope, f"tick, submit good, tick, join, {loss}, tick, tick, promote, tick")
     assert {alloc.name for alloc in world.state.allocs()} == {f"{JOB}.a[0]"}
+
+
+def test_crashing_system_job_is_retried_with_backoff() -> None:
+    world = started(Scope(kind="system", count=1))
+    delays = []
+    for _ in range(5):
+        play(world, "crash a[0]", "crash a[0]")
+        (retry,) = [evaluation for evaluation in world.state.evals() if evaluation.status == "pending"]
+        delays.append((retry.wait_until - world.now) // SECOND)
+        assert versions(play(world, "wait", "wait", "wait")) == [0, 0]
+    assert delays == [30, 60, 120, 240, 240]
+
+
+def test_failed_version_keeps_the_slots_that_it_added_and_gains_none() -> None:
+    world = play(submit(started(Scope(nodes=1, count=1)), group={"Count": 3}), "wait", "join", "join", "wait")
+    assert (world.deployment.status, len(world.running()), health(world)) == ("failed", 2, "degraded")
+    assert len(play(world, "down 1", "collect", "crash a[1]", "wait").running()) == 2
+    check_state(world)
+    world.ask("job.scale", JobID=JOB, Group="a", Count=3)
+    assert len(play(world, "wait").running()) == 3
+
+
+@pytest.mark.parametrize("canary", [0, 1])
+@pytest.mark.parametrize("release", ["reconnect 1", "stop a[0]"])
+def test_deployment_waits_for_an_unknown_single_copy(canary: int, release: str) -> None:
+    scope = Scope(nodes=1, count=1, canary=canary, is_automatic=True, disconnect=SINGLE)
+    world = run(scope, "join, disconnect 1, submit good, wait")
+    assert (world.deployment.job_version, world.deployment.status, versions(world)) == (1, "running", [])
+    play(world, release, "wait")
+    assert (world.deployment.status, versions(world)) == ("successful", [1])
+
+
+def test_version_is_not_stable_while_a_slot_is_unknown() -> None:
+    world = run(Scope(cpu=3000, disconnect=SINGLE), "disconnect 1, submit good, tick")
+    assert (world.deployment.status, world.job.stable) == ("running", False)
+    assert play(world.copy(), "wait").deployment.status == "failed"
+    assert play(world, "reconnect 1", "wait").deployment.status == "successful"
