@@ -146,7 +146,7 @@ class AllocRunner:
         self.recovery.confirm()
 
     def refresh_services(self) -> None:
-        """The node's address has changed, which services without a port of their own advertise."""
+        """The node's address has changed, which services advertise."""
         if self._hooks.is_set_up:
             self._hooks.services.refresh()
 

@@ -22,6 +22,7 @@ from orch.runtime.csi.volumes import MountedVolume
 from orch.runtime.fs.alloc_dir import AllocDir
 from orch.runtime.fs.confined import Confined
 from orch.runtime.fs.files import SHARED
+from orch.runtime.networking.ports import readdressed
 from orch.runtime.vault.session import VaultSessions
 from orch.spec.task_env import TaskDirs, TaskEnvironment, Tokens, Workload, build
 
@@ -65,13 +66,20 @@ class AllocContext:
     cancellation: threading.Event = field(default_factory=threading.Event)
     """Set when the allocation is being stopped."""
     redactor: Redactor = field(default_factory=Redactor)
+    new_addresses: Mapping[str, str] = field(default_factory=dict)
+    """The host addresses that have replaced those of a batch allocation's ports, by old address."""
+
+    @property
+    def addressed_alloc(self) -> Allocation:
+        """The allocation with the host addresses that its ports have now."""
+        return readdressed(self.alloc, self.new_addresses)
 
     def workload(self, task: Task | None) -> Workload:
         """The inputs of an environment that do not depend on task hooks."""
         directories = TaskDirs(alloc=str(self.directories.shared))
         return Workload(
             node=self.shared.node(),
-            alloc=self.alloc,
+            alloc=self.addressed_alloc,
             job=self.job,
             group=self.group,
             task=task,

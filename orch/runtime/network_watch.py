@@ -13,6 +13,7 @@ from orch.runtime.config import Shared
 from orch.runtime.describe import node_networks
 from orch.runtime.networking.host_networks import local_addresses, reachable_addresses
 from orch.runtime.networking.network import Repair
+from orch.runtime.port_watch import PortWatch
 
 log: Final = logging.getLogger("orch.runtime")
 NETWORK_PERIOD: Final = 10 * SECOND
@@ -33,6 +34,7 @@ class NetworkWatch:
         self._runners = runners
         self._measure = measure
         self._changed = changed
+        self._ports = PortWatch(shared.networks.host_ports)
         self._addresses: set[str] = set()
         """The node record's addresses at the previous check."""
 
@@ -41,17 +43,16 @@ class NetworkWatch:
         node = self._shared.node()
         recorded = reachable_addresses(node.node_resources.node_networks)
         repair = self._repair()
-        for runner in self._runners():
-            if runner.state.is_terminal:
-                continue
+        runners = [runner for runner in self._runners() if not runner.state.is_terminal]
+        for runner in runners:
             if runner.alloc.id in repair.restored:
                 runner.network.add_event("Restored the allocation's iptables rules, which had been deleted")
-            if problem := runner.network.lost_address():
-                runner.network.report_unreachable(problem)
-            elif runner.alloc.id in repair.broken:
+            has_moved = runner.network.follow_address()
+            if runner.alloc.id in repair.broken:
                 runner.network.report_unreachable("the iptables rules of its CNI network were deleted")
-            elif recorded != self._addresses:
+            if has_moved or recorded != self._addresses:
                 runner.refresh_services()
+        self._ports.check(runners)
         self._addresses = recorded
         is_current = recorded and recorded <= local_addresses() and not self._shared.config.host_networks
         if node.attributes and not is_current:

@@ -142,7 +142,7 @@ def _network(context: TaskContext) -> NetworkSpec:
     network = context.alloc.network
     if not context.resources.networks:
         return network
-    ports = reversed(ports_of(context.alloc.alloc, context.name))
+    ports = reversed(ports_of(context.alloc.addressed_alloc, context.name))
     return replace(network, ports={one.label: (one.host_ip, one.value, max(one.to, 0) or one.value) for one in ports})
 
 

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, final
+
+from msgspec.structs import replace
 
 from orch.interfaces import MakesSandboxes
 from orch.lifecycle import events
 from orch.model.errors import DriverError
 from orch.model.job import BATCH, SYSBATCH
+from orch.model.resources import PortMapping
 from orch.runtime.alloc_hooks.base import AllocHook
 from orch.runtime.networking.host_networks import local_addresses, reachable_addresses
-from orch.runtime.networking.network import HOST_MODES, maker_of, wanted_network
+from orch.runtime.networking.network import HOST_MODES, maker_of, port_map, wanted_network
 from orch.runtime.networking.ports import prove_free
 from orch.runtime.networking.resolv import Resolver
 from orch.runtime.prepare_lock import give_way
@@ -29,6 +33,7 @@ class NetworkHook(AllocHook):
     """Checks that the host ports are free, and creates the group's network."""
 
     _reported = ""
+    _has_network = False
 
     @property
     def may_block(self) -> bool:
@@ -56,6 +61,9 @@ class NetworkHook(AllocHook):
             group = group.changed(networks=(fill_network(wanted, context.environment().replace),))
         made = shared.networks.create(context.alloc, group, self._maker, self._host_ip())
         context.network, context.network_status = made
+        if not self._is_replaceable:
+            self._move_ports()
+        self._has_network = True
         network = context.network
         if network.namespace and network.mode != "none" and not (context.has_run or self._has_name_server()):
             self.add_event(NO_NAME_SERVER)
@@ -75,6 +83,33 @@ class NetworkHook(AllocHook):
 
     def lost_address(self) -> str:
         """The problem, if the host has exchanged the address of one of the allocation's ports for another."""
+        for port, new in self._moved_ports():
+            return f'port "{port.label}" is at {port.host_ip}, but the host\'s address is now {new}'
+        return ""
+
+    def follow_address(self) -> bool:
+        """Move a batch allocation's ports to a new host address, and fail any other. Returns whether ports moved."""
+        if self._is_replaceable:
+            if problem := self.lost_address():
+                self.report_unreachable(problem)
+            return False
+        return self._has_network and self._move_ports()
+
+    def _move_ports(self) -> bool:
+        context = self.context
+        addresses = {port.host_ip: new for port, new in self._moved_ports()}
+        if addresses == context.new_addresses:
+            return False
+        context.new_addresses = addresses
+        context.network = replace(context.network, ports=port_map(context.addressed_alloc))
+        for old, new in addresses.items():
+            self.add_event(
+                f"The host's address is now {new}, and the allocation's ports and services have moved there. "
+                f"A task that listens only on {old} is unreachable until the task restarts"
+            )
+        return True
+
+    def _moved_ports(self) -> Iterator[tuple[PortMapping, str]]:
         context = self.context
         wanted = wanted_network(context.group)
         aliases = {port.label: port.host_network for port in (*wanted.reserved_ports, *wanted.dynamic_ports)}
@@ -86,8 +121,8 @@ class NetworkHook(AllocHook):
             alias = context.environment().replace(aliases.get(port.label) or "default")
             for new in sorted(reachable_addresses(networks, alias)):
                 if (":" in new) == (":" in old):
-                    return f'port "{port.label}" is at {old}, but the host\'s address is now {new}'
-        return ""
+                    yield port, new
+                    break
 
     def report_unreachable(self, problem: str) -> None:
         """Fail the running tasks, so that the allocation is replaced. Batch tasks only get an event."""
@@ -105,5 +140,6 @@ class NetworkHook(AllocHook):
     def postrun(self) -> None:
         """Remove the network."""
         context = self.context
+        context.shared.networks.host_ports.remove(context.alloc.id)
         if self.may_block or wanted_network(context.group).dns is not None:
             context.shared.networks.remove(context.alloc.id, self._maker)

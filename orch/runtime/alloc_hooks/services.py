@@ -96,7 +96,7 @@ class ServicesHook(AllocHook):
         driver = self._driver_network(owner)
         filled = self._filled(owner, driver)
         node, network = self.context.shared.node(), self.context.network_status
-        addresses = Addresses(self.context.alloc, owner, node, network, driver)
+        addresses = Addresses(self.context.addressed_alloc, owner, node, network, driver)
         with self._lock:
             if self.state.is_serving(owner):
                 self._owners.add(owner)

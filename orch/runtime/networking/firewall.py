@@ -25,6 +25,17 @@ def insert(rules: Sequence[Rule]) -> None:
         _iptables(table, "-I", *rule)
 
 
+def append(rules: Sequence[Rule]) -> None:
+    """Put rules last in their chains. Raises: OSError."""
+    for table, rule in rules:
+        _iptables(table, "-A", *rule)
+
+
+def listing() -> str:
+    """All NAT and filter rules, one on each line. Raises: OSError."""
+    return _iptables("nat", "-S") + _iptables("filter", "-S")
+
+
 def missing(rules: Sequence[Rule]) -> list[Rule]:
     """The rules that iptables does not confirm."""
     absent = []
@@ -44,7 +55,7 @@ def remove(alloc_id: str) -> None:
 
 def count_by_allocation() -> Counter[str]:
     """The number of rules of each allocation, those of CNI plugins included. Raises: OSError."""
-    return Counter(OWNER.findall(_iptables("nat", "-S") + _iptables("filter", "-S")))
+    return Counter(OWNER.findall(listing()))
 
 
 def bridge_rules(alloc_id: str, address: str, ports: PortMap, subnet: ipaddress.IPv4Network) -> Iterator[Rule]:

@@ -28,6 +28,7 @@ from orch.options.drivers import BRIDGE_NAME, BRIDGE_SUBNET, CNI_CONFIG_DIR, CNI
 from orch.platform import LINUX, users
 from orch.runtime.networking import firewall
 from orch.runtime.networking.cni import INTERFACE, MODE, CniNetworks, PortMap
+from orch.runtime.networking.host_ports import HostPorts
 from orch.runtime.networking.resolv import Resolver, host_resolver
 
 log: Final = logging.getLogger("orch.runtime")
@@ -86,6 +87,7 @@ class Networks:
         given = options or {}
         self.region = region
         self.cni = CniNetworks(directory / "cni", config_dir=CNI_CONFIG_DIR.of(given), plugin_dirs=CNI_PATH.of(given))
+        self.host_ports = HostPorts(directory / "ports")
         self._bridge = BRIDGE_NAME.of(given)
         self._subnet = BRIDGE_SUBNET.of(given)
         self._leases = directory / "leases"

@@ -9,13 +9,15 @@ import contextlib
 import errno
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import psutil
+from msgspec.structs import replace
 
+from orch.model.alloc import Allocation
 from orch.model.errors import DriverError
-from orch.model.resources import PortMapping
+from orch.model.resources import AllocatedNetwork, PortMapping
 from orch.platform import LINUX, sockets, users
 
 RELEASE_TIMEOUT: Final = 5.0
@@ -57,3 +59,18 @@ def _owner_of(port: int) -> str:
             if found.pid and found.status == psutil.CONN_LISTEN and found.laddr and found.laddr.port == port:
                 return f"{psutil.Process(found.pid).name()} (process {found.pid})"
     return "a process of another user" if LINUX and not users.is_root() else "a process"
+
+
+def readdressed(alloc: Allocation, addresses: Mapping[str, str]) -> Allocation:
+    """The allocation with its ports at other host addresses, which are given by old address."""
+    resources = alloc.allocated_resources
+    if not addresses or resources is None:
+        return alloc
+
+    def moved(networks: tuple[AllocatedNetwork, ...]) -> tuple[AllocatedNetwork, ...]:
+        return tuple(replace(network, ip=addresses.get(network.ip, network.ip)) for network in networks)
+
+    ports = tuple(replace(port, host_ip=addresses.get(port.host_ip, port.host_ip)) for port in resources.shared.ports)
+    shared = replace(resources.shared, ports=ports, networks=moved(resources.shared.networks))
+    tasks = {name: replace(task, networks=moved(task.networks)) for name, task in resources.tasks.items()}
+    return replace(alloc, allocated_resources=replace(resources, shared=shared, tasks=tasks))
