@@ -189,7 +189,8 @@ class Progress:
         if not may_replace and not is_rolling:
             for alloc in self.newest:
                 if (reason := failure_of(alloc)) and not (alloc["FollowupEvalID"] and self.may_place):
-                    return f"{alloc['Name']} will not be rescheduled: {reason}"
+                    fate = "has failed" if self.job["Type"] == "system" else "will not be rescheduled"
+                    return f"{alloc['Name']} {fate}: {reason}"
         if self.outcome is not None and self.outcome["Reason"]:
             return self.outcome["Message"]
         if self.job["Status"] == "dead" and not self.is_scheduling:

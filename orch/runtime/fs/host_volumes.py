@@ -21,6 +21,8 @@ from orch.runtime.fs.volume_plugins import HostVolumeRequest, VolumePlugins
 
 PLUGIN: Final = "mkdir"
 PARAMETERS: Final = ("mode", "uid", "gid")
+MAX_MODE: Final = 0o177777
+"""A mode as `stat` reports it may include the file's type, which chmod ignores."""
 MAX_ID: Final = 2**32 - 1
 
 
@@ -89,7 +91,7 @@ class HostVolumes:
             owner = int(request.parameters.get("uid", "-1")), int(request.parameters.get("gid", "-1"))
         except ValueError as error:
             raise UserError(f"mode must be octal, uid and gid must be numbers: {error}") from error
-        if not 0 <= mode <= 0o7777 or not all(-1 <= number <= MAX_ID for number in owner):
+        if not 0 <= mode <= MAX_MODE or not all(-1 <= number <= MAX_ID for number in owner):
             raise UserError(f"mode must be from 0 to 7777, and uid and gid from 0 to {MAX_ID}")
         path = self._directory / request.id
         try:
