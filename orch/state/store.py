@@ -275,7 +275,9 @@ class StateStore:
 
     def copy(self) -> StateStore:
         """An independent copy, for reading while this store is written."""
-        return StateStore.restore(*self.export(), offset=self.offset, restored=self.restored)
+        index, marks, tables = self.export()
+        written = {name: rows for name, rows in tables.items() if rows or marks[name]}
+        return StateStore.restore(index, marks, written, offset=self.offset, restored=self.restored)
 
     def export(self) -> tuple[int, dict[str, int], dict[str, list[Any]]]:
         """The index, the index of each table's last write, and the rows of each table as they are now."""

@@ -8,6 +8,7 @@ from typing import Final
 from orch.api.summaries.allocs import cause, health
 from orch.api.summaries.jobs import JobHealth, job_health
 from orch.model.alloc import PENDING, RUNNING, UNKNOWN
+from orch.model.deployment import FAILED
 from orch.model.job import BATCH, DEAD, SERVICE, Job
 from orch.model.node import is_unreachable
 from orch.model.record import Record
@@ -56,6 +57,7 @@ def health_of(state: Snapshot, job: Job, now: int) -> Steps[Health]:
         return Health(namespace=job.namespace, job_id=job.id, status=DEAD)
     found = yield from job_health(state, job, now)
     problems = (*_problems(found, now), *_unconfirmed_stops(state, job))
+    problems = problems or tuple(_withheld_slots(state, job))
     counts = found.tally.counts
     is_starting = job.status == PENDING or ((counts[PENDING] or found.unplaced) and not counts[RUNNING])
     return Health(
@@ -93,6 +95,19 @@ def _problems(found: JobHealth, now: int) -> Iterator[HealthProblem]:
         yield HealthProblem(kind=health(alloc, now), message=message, alloc_id=alloc.id, name=alloc.name, task=task)
     if found.missing:
         yield HealthProblem(kind=MISSING, message=f"{found.missing} allocation(s) cannot be placed")
+
+
+def _withheld_slots(state: Snapshot, job: Job) -> Iterator[HealthProblem]:
+    """The part of a higher count that a failed deployment did not reach, and that no evaluation will place (R-254)."""
+    if job.type != SERVICE or job.stable or state.live_eval_count(job.namespace, job.id):
+        return
+    deployment = state.latest_deployment(job.namespace, job.id)
+    if deployment is None or deployment.status != FAILED or deployment.job_version != job.version:
+        return
+    missing = sum(group.count for group in job.task_groups) - state.live_alloc_count(job.namespace, job.id)
+    if missing > 0:
+        message = f"{missing} allocation(s) are not placed, because the deployment has failed; scale or update the job"
+        yield HealthProblem(kind=MISSING, message=message)
 
 
 def _unconfirmed_stops(state: Snapshot, job: Job) -> Iterator[HealthProblem]:
