@@ -12,6 +12,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from orch.client.interruptible import take
 from orch.client.request import at
 from orch.model.errors import OrchError
+from orch.model.shares import (
+    CLOSED_EVENT,
+    OverShare,
+)
 
 if TYPE_CHECKING:
     from orch.client.objects import AllocationListStub
@@ -34,6 +38,8 @@ def log_chunks(client: Client, alloc_id: str, task: str, kind: str, **params: An
     for frame in client.stream(at("client", "fs", "logs", alloc_id), **params):
         if frame.get("Data"):
             yield base64.b64decode(frame["Data"])
+        elif frame.get("FileEvent", "").startswith(CLOSED_EVENT):
+            raise OverShare(frame["FileEvent"].removeprefix(CLOSED_EVENT))
 
 
 def lines_of(chunks: Iterable[bytes], ends: re.Pattern[bytes] = LINE_END) -> Iterator[bytes]:

@@ -35,6 +35,7 @@ from orch.model.node import NodeCPU, NodeNetwork, Processors
 from orch.model.resources import AllocatedNetwork
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.model.shares import OverShare, Owner
 from orch.raft.messages import Entry, HardState, SnapshotMeta
 from orch.rundata.core.protocol import Method, Q, R
 
@@ -153,7 +154,9 @@ class Servers(Protocol):
     def ask_store(self, method: Method[Q, R], request: Q, /) -> R:
         """Send a control message to the run data store. Raises: OrchError."""
 
-    def answer_api(self, listener: socket.socket) -> Callable[[], None]:
+    def answer_api(
+        self, listener: socket.socket, owner: Owner, tell: Callable[[OverShare], None]
+    ) -> Callable[[], None]:
         """Serve the HTTP API on a task's socket. The returned function closes the socket."""
 
 

@@ -93,6 +93,21 @@ def store_recovered(message: str) -> TaskEvent:
     return TaskEvent(type=STORE_RECOVERED, display_message=message)
 
 
+def over_share(reason: str) -> TaskEvent:
+    """The task's allocation has lost, or was denied, a connection or a stream."""
+    return TaskEvent(type="Over Share", display_message=reason)
+
+
+def disk_pressure(text: str) -> TaskEvent:
+    """The allocation must go before the node's disk is full, which fails the task."""
+    return TaskEvent(type="Disk Pressure", fails_task=True, display_message=text, details={"fails_task": "true"})
+
+
+def pid_pressure(text: str) -> TaskEvent:
+    """The allocation must go before the node is out of process IDs, which fails the task."""
+    return TaskEvent(type="PID Pressure", fails_task=True, display_message=text, details={"fails_task": "true"})
+
+
 def started() -> TaskEvent:
     """The task has started."""
     return TaskEvent(type="Started", display_message="The node started the task")

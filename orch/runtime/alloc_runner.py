@@ -52,9 +52,10 @@ class AllocRunner:
         self.tasks = tuple(task.name for task in group.tasks)
         self.is_blocked = False
         """Whether the allocation waits for the allocations that it replaces or preempts."""
-        self._shared = shared
+        self._shared = shared = shared.of(alloc.namespace)
         self._finished: Future[None] = Future()
         self._setup = setup = TaskSetup(alloc, job, group, self.folders, shared)
+        self.task_contexts = setup.tasks
         self.context = context = setup.context
         for name, state in known.states.items() if known else ():
             if state.started_at:

@@ -18,6 +18,10 @@ from orch.model.bundle import NodeAllocs
 from orch.model.errors import NotFound
 from orch.model.job import SYSTEM, Job, Task
 from orch.model.node import Node
+from orch.model.shares import (
+    NO_NAMESPACE,
+    Owner,
+)
 from orch.options.node import UPLOAD_CACHE_MB, VOLUME_PLUGIN_DIR
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import ClientConfig, ConsulCluster, Shared
@@ -161,7 +165,7 @@ class Client:
             storage=self.storage,
             volumes=self.storage_volumes,
             uploads=self.uploads,
-            workers=Workers(MAX_WORKERS, "worker"),
+            workers=Workers(MAX_WORKERS, "worker", spare=MAX_WORKERS // 4),
             starters=Workers(MAX_STARTERS, "starter"),
             timers=Timers(),
             servers=servers,
@@ -243,7 +247,7 @@ class Client:
         self._removing |= removed
         for alloc_id in removed:
             pool = self._shared.workers if self._is_unfinished(alloc_id) else self._removers  # a stop may take long
-            pool.submit(self._remove, alloc_id)
+            pool.of(self.owner(alloc_id).namespace).submit(self._remove, alloc_id)
         failed = 0
         # New allocations come last, since a replacement waits for its predecessor to stop.
         for alloc in sorted(wanted.allocs, key=lambda one: one.id not in self._runners):
@@ -425,6 +429,11 @@ class Client:
         if runner is None:
             raise NotFound(f'Unknown allocation "{alloc_id}"')
         return runner
+
+    def owner(self, alloc_id: str) -> Owner:
+        """Whose share a request about an allocation uses."""
+        runner = self._runners.get(alloc_id)
+        return Owner(runner.alloc.namespace if runner else NO_NAMESPACE, alloc_id)
 
     def files(self, alloc_id: str) -> AllocFiles:
         """Read access to the allocation directory. Raises: NotFound."""

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping
-from concurrent.futures import Executor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from orch.interfaces import Device, Driver, NodeStore, Servers
 from orch.model.job import Task
 from orch.model.node import MAX_DYNAMIC_PORT, MIN_DYNAMIC_PORT, HostNetwork, Node
+from orch.model.shares import (
+    NO_NAMESPACE,
+)
 from orch.model.volume import ClientHostVolume
 from orch.options.node import MAX_KILL_TIMEOUT
 from orch.runtime.consul.queries import Queries
@@ -22,6 +24,7 @@ from orch.runtime.run_data.cache import UploadCache
 from orch.runtime.task_counters import TaskCounters
 from orch.runtime.timers import Timers
 from orch.runtime.vault.host import VaultHost
+from orch.runtime.workers import Workers
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,9 +81,9 @@ class Shared:
     storage: StoragePlugins
     volumes: StorageVolumes
     uploads: UploadCache
-    workers: Executor
+    workers: Workers
     """Threads for work that may block on another system; the pool grows as needed."""
-    starters: Executor
+    starters: Workers
     """A small pool for local work, which limits contention."""
     timers: Timers
     servers: Servers
@@ -96,3 +99,10 @@ class Shared:
     counters: TaskCounters = field(default_factory=TaskCounters)
     task_env: Callable[[Task], Mapping[str, str]] = lambda task: {}
     """More variables for a task's environment. Raises: DriverError."""
+    namespace: str = NO_NAMESPACE
+
+    def of(self, namespace: str) -> Shared:
+        """The same objects, for work that uses the shares of a namespace."""
+        return replace(
+            self, namespace=namespace, workers=self.workers.of(namespace), starters=self.starters.of(namespace)
+        )

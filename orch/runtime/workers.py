@@ -6,9 +6,11 @@ import logging
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any, Final, final
+
+from orch.pools.threads import SharedThreads
 
 log: Final = logging.getLogger("orch.runtime")
 
@@ -62,7 +64,7 @@ def guarded(work: Callable[..., Any], *arguments: Any) -> Any:
 
 
 @final
-class Workers(ThreadPoolExecutor):
+class Workers(SharedThreads):
     """An executor that logs exceptions instead of leaving them in an unread future."""
 
     def submit(self, fn: Callable[..., Any], /, *arguments: Any, **named: Any) -> Future[Any]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from typing import Final, NamedTuple
 from orch.model.command_history import HistoryUpdate
 from orch.model.job_history import LOSS_SHOWN, HistoryKey, HistoryLoss, JobHistory
 from orch.model.security import policy_of
+from orch.model.shares import eviction_order
 from orch.options.server import ARCHIVE_RETENTION, HISTORY_LOG_KB, HISTORY_MAX_JOBS, HISTORY_MAX_MB, HISTORY_RETENTION
 from orch.state import stored
 from orch.state.job_history import histories, is_in_state
@@ -141,18 +141,14 @@ def _by_namespace(items: Iterable[Item]) -> dict[str, deque[Item]]:
 
 
 def _over(items: Sequence[Item], limit: int) -> list[Item]:
-    """What must go to meet a limit. Namespaces have equal shares, so the largest gives up its next item."""
-    queues = _by_namespace(items)
-    largest = sorted((-_total(queue), namespace) for namespace, queue in queues.items())
+    """What must go to meet a limit."""
     excess = _total(items) - limit
     chosen = []
-    while excess > 0 and largest:
-        negative_size, namespace = heapq.heappop(largest)
-        item = queues[namespace].popleft()
+    for item in eviction_order(items, lambda item: item.key[0], lambda item: item.size):
+        if excess <= 0:
+            break
         chosen.append(item)
         excess -= item.size
-        if queues[namespace]:
-            heapq.heappush(largest, (negative_size + item.size, namespace))
     return chosen
 
 

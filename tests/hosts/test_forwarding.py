@@ -24,7 +24,6 @@ import requests
 import websocket
 
 import orch
-from orch.actors.host import forwards
 from orch.model.errors import Conflict, Forbidden, NotFound
 from orch.sdk.forwarding import forward
 from orch.sdk.handle import JobHandle, register
@@ -154,7 +153,7 @@ def test_the_server_may_listen_on_loopback_or_on_its_address(tmp_path: Path) -> 
     subprocess.run(command, check=True, cwd=Path(__file__).parents[2], timeout=200)
 
 
-def test_bad_input_says_what_is_wrong(job: JobHandle, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bad_input_says_what_is_wrong(running: Running, job: JobHandle, monkeypatch: pytest.MonkeyPatch) -> None:
     alloc = job.client.get(f"/v1/allocation/{job.allocations()[0]['ID']}").data
     with pytest.raises(NotFound, match="its labels: echo, unused"), job.forward("127.0.0.1:22"):
         pass
@@ -166,7 +165,9 @@ def test_bad_input_says_what_is_wrong(job: JobHandle, monkeypatch: pytest.Monkey
             connection.recv(1)
         with pytest.raises(Conflict, match="choose another local port"), job.forward("echo", int(address[10:])):
             pass
-    monkeypatch.setattr(forwards, "MAX_PER_ALLOC", 0)
+    slots = running.local.nodes["n1"]._endpoint._forwards._slots
+    wait_until(lambda: not slots, "earlier connections to close")
+    monkeypatch.setattr(slots, "capacity", 0)
     with (
         forward(job.client, alloc, "echo", 0, errors.append) as address,
         pytest.raises(ConnectionResetError),

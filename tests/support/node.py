@@ -18,6 +18,7 @@ from orch.model.job import Job
 from orch.model.resources import AllocatedResources, CPUShare, MemoryShare, PortMapping, SharedResources, TaskResources
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.model.shares import OverShare, Owner
 from orch.rundata.core import protocol
 from orch.runtime.config import ClientConfig
 from orch.runtime.executor import Supervisors
@@ -74,7 +75,9 @@ class FakeServers:
         assert method is protocol.DESCRIBE
         return protocol.JobData()
 
-    def answer_api(self, listener: socket.socket) -> Callable[[], None]:
+    def answer_api(
+        self, listener: socket.socket, owner: Owner, tell: Callable[[OverShare], None]
+    ) -> Callable[[], None]:
         return listener.close
 
     def identity(self, alloc_id: str, task: str, name: str) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any, Final, final
 
 from orch.actors.host import streams
@@ -19,7 +19,12 @@ from orch.actors.rpc.streams import Flow, Streams
 from orch.interfaces import ExecSession
 from orch.model.codec import pack, to_json, unpack
 from orch.model.errors import NotFound, SystemFailure
-from orch.runtime import usage_history
+from orch.model.shares import (
+    NO_NAMESPACE,
+    OverShare,
+)
+from orch.pools.threads import SharedThreads
+from orch.runtime import giving_way, usage_history
 from orch.runtime.client import Client
 from orch.runtime.fs.spool import Spool
 from orch.runtime.fs.volume_plugins import HostVolumeRequest
@@ -92,9 +97,9 @@ class HostEndpoint:
         self._operations = Operations(client)
         self._changed = changed
         self._flows = Streams()
-        self._forwards = Forwards(client)
+        self._workers = SharedThreads(WORKERS, "host", spare=WORKERS)
+        self._forwards = Forwards(client, self._workers)
         self._sessions: dict[str, ExecSession] = {}
-        self._workers = ThreadPoolExecutor(WORKERS, "host")
         self._sampling = asyncio.create_task(self._sample_forever(ray_devices))
 
     async def _sample_forever(self, ray_devices: Callable[[], Sequence[str]]) -> None:
@@ -109,7 +114,7 @@ class HostEndpoint:
         cost = 0.0
         while True:
             await asyncio.sleep(max(usage_history.PERIOD, cost * usage_history.PAUSE_FACTOR))
-            cost = await self._work(sample)
+            cost = await self._work(NO_NAMESPACE, sample)
 
     def close(self) -> None:
         """Close all streams, and stop sampling."""
@@ -125,12 +130,13 @@ class HostEndpoint:
         arguments = unpack(payload, dict[str, Any])
         if method.startswith("forward."):
             return pack(await self._forwards.handle(method, arguments))
+        namespace = arguments.get("namespace") or self._client.owner(arguments.get("alloc_id", "")).namespace
         if method in CALLS:
-            return pack(await self._work(CALLS[method], self._operations, self._client, arguments))
+            return pack(await self._work(namespace, CALLS[method], self._operations, self._client, arguments))
         if method in STREAMS:
-            return pack(await self._flows.open(lambda: STREAMS[method](self._client, arguments)))
+            return pack(await self._open(arguments, lambda: STREAMS[method](self._client, arguments)))
         if method in CHANGES:
-            response = await self._work(CHANGES[method], self._operations, self._client, arguments)
+            response = await self._work(namespace, CHANGES[method], self._operations, self._client, arguments)
             self._changed()
             return pack(response)
         match method:
@@ -148,12 +154,19 @@ class HostEndpoint:
                 return pack(None)
         raise NotFound(f"unknown node RPC method {method!r}")
 
-    async def _work(self, function: Callable[..., Any], *arguments: Any) -> Any:
+    async def _work(self, namespace: str, function: Callable[..., Any], *arguments: Any) -> Any:
         try:
-            work = asyncio.get_running_loop().run_in_executor(self._workers, function, *arguments)
+            work = asyncio.get_running_loop().run_in_executor(self._workers.of(namespace), function, *arguments)
         except RuntimeError:  # the pool is shut down
             raise SystemFailure("the agent of this node is stopping") from None
         return await work
+
+    async def _open(self, arguments: Arguments, flow: Callable[[], Flow]) -> str:
+        def tell(reason: OverShare) -> None:
+            with suppress(NotFound):
+                giving_way.tell(self._client.runner(arguments["alloc_id"]), reason)
+
+        return await self._flows.open(flow, self._client.owner(arguments["alloc_id"]), tell)
 
     async def _exec(self, arguments: Arguments) -> str:
         started: list[ExecSession] = []
@@ -163,7 +176,7 @@ class HostEndpoint:
             started.append(session)
             return flow
 
-        flow_id = await self._flows.open(begin)
+        flow_id = await self._open(arguments, begin)
         self._sessions[flow_id] = started[0]
         return flow_id
 
@@ -171,4 +184,5 @@ class HostEndpoint:
         session = self._sessions.get(flow_id)
         if session is None:
             raise NotFound("this command has exited")
-        self._flows.flow(flow_id).inputs.submit(streams.take_input, session, text)
+        with suppress(RuntimeError):  # the stream was evicted, which its next read reports
+            self._flows.flow(flow_id).inputs.submit(streams.take_input, session, text)

@@ -9,12 +9,17 @@ from dataclasses import dataclass
 from typing import Any, Final, final
 
 from orch.model.errors import Conflict, NotFound, SystemFailure
+from orch.model.shares import (
+    OverShare,
+    Pool,
+)
 from orch.platform.reset import reset
+from orch.pools.slots import Slots
+from orch.pools.threads import SharedThreads
 from orch.runtime.client import Client
 from orch.runtime.dial import dial
 
 CHUNK: Final = 256 << 10
-MAX_PER_ALLOC: Final = 64
 MAX_PER_HOST: Final = 512
 WAIT: Final = 20.0
 """Seconds that one call waits for the task."""
@@ -26,7 +31,6 @@ IDLE_SECONDS: Final = 90.0
 class _Connection:
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
-    alloc_id: str
     timer: asyncio.TimerHandle | None = None
     has_eof: bool = False
 
@@ -35,7 +39,9 @@ class _Connection:
 class Forwards:
     """The forwarded connections of one host, by ID. Methods are named `forward.SOMETHING`."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, threads: SharedThreads) -> None:
+        self._threads = threads
+        self._slots: Slots[str] = Slots(Pool.FORWARDS, MAX_PER_HOST, self._evict)
         self._client = client
         self._connections: dict[str, _Connection] = {}
 
@@ -66,17 +72,26 @@ class Forwards:
         runner = self._client.runner(alloc_id)
         if runner.state.is_terminal:  # its port may belong to another allocation by now
             raise Conflict("the allocation has finished")
-        connected = await asyncio.to_thread(dial, runner.context.network, runner.context.group, label)
+        owner = self._client.owner(alloc_id)
+        threads = self._threads.of(owner.namespace)
+        connected = await asyncio.get_running_loop().run_in_executor(
+            threads, dial, runner.context.network, runner.context.group, label
+        )
         reader, writer = await asyncio.open_connection(sock=connected, limit=CHUNK)
-        own = sum(one.alloc_id == alloc_id for one in self._connections.values())
-        if own >= MAX_PER_ALLOC or len(self._connections) >= MAX_PER_HOST:
-            reset(writer)
-            limits = f"{MAX_PER_ALLOC} for an allocation and {MAX_PER_HOST} for a node"
-            raise Conflict(f"too many forwarded connections: the limits are {limits}; close some")
         key = secrets.token_hex(8)  # never that of an earlier agent
-        self._connections[key] = _Connection(reader, writer, alloc_id)
+        try:
+            self._slots.take(key, owner)
+        except OverShare as reason:
+            reset(writer)
+            raise Conflict(f"too many forwarded connections: {reason}") from None
+        self._connections[key] = _Connection(reader, writer)
         self._touch(key)
         return key
+
+    def _evict(self, key: str, reason: OverShare) -> None:
+        """The record stays until the server has read the reason."""
+        self._connections[key].reader.set_exception(reason)
+        reset(self._connections[key].writer)
 
     def _touch(self, key: str) -> _Connection:
         connection = self._connections.get(key)
@@ -88,6 +103,7 @@ class Forwards:
         return connection
 
     def _drop(self, key: str) -> None:
+        self._slots.release(key)
         if (connection := self._connections.pop(key, None)) is not None:
             if connection.timer is not None:
                 connection.timer.cancel()

@@ -22,13 +22,14 @@ from orch.actors.messages import (
 from orch.actors.rpc.ordering import OrderedWrites
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.streams import Parts
-from orch.actors.rpc.tunnels import TunnelListeners
+from orch.actors.rpc.tunnels import TASKS, TunnelListeners
 from orch.actors.transit import ENCRYPTED, EncryptedCall, EncryptedReply, KeyExchange, decrypt_reply
 from orch.model.codec import pack, unpack
 from orch.model.csi import VolumeGrant
 from orch.model.errors import NotFound
 from orch.model.security import StoredVariable
 from orch.model.service import ServiceRegistration
+from orch.model.shares import OverShare, Owner
 from orch.rundata.core.protocol import Method, Q, R
 
 T = TypeVar("T")
@@ -134,9 +135,11 @@ class ServersForTasks:
         work = self._servers.call_until(method.name, pack(request), within=BLOB_SECONDS, timeout=BLOB_SECONDS / 2)
         return unpack(self._run(work), method.response)
 
-    def answer_api(self, listener: socket.socket) -> Callable[[], None]:
+    def answer_api(
+        self, listener: socket.socket, owner: Owner, tell: Callable[[OverShare], None]
+    ) -> Callable[[], None]:
         """Proxy this socket's connections to a server's API. The returned function closes the socket."""
-        self._loop.call_soon_threadsafe(self._tunnel_listeners.open, listener)
+        self._loop.call_soon_threadsafe(self._tunnel_listeners.open, listener, TASKS, owner, tell)
 
         def close() -> None:
             if not self._loop.is_closed():

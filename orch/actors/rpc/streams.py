@@ -16,6 +16,12 @@ from typing import Final, final
 
 from orch.model.errors import NotFound, OrchError, SystemFailure
 from orch.model.record import Record
+from orch.model.shares import (
+    OverShare,
+    Owner,
+    Pool,
+)
+from orch.pools.slots import Slots
 
 MAX_FLOWS: Final = 256
 """Maximum concurrent streams on one host. Each stream uses a thread."""
@@ -49,6 +55,7 @@ class Flow:
         self._size = 0
         self._has_begun = self._is_over = self._is_closed = False
         self._error: OrchError | None = None
+        self._eviction: OverShare | None = None
         self.last_read = self._loop.time()
         self.inputs = ThreadPoolExecutor(1, "input")
         """Handles the reader's input, in order. May block."""
@@ -69,11 +76,13 @@ class Flow:
         """
         self.last_read = self._loop.time()
         self._changed.clear()
-        if not self._parts and not self._is_over:
+        if not (self._parts or self._is_over or self._eviction):
             try:
                 await asyncio.wait_for(self._changed.wait(), seconds)
             except TimeoutError:
                 return Parts()
+        if self._eviction is not None:
+            raise self._eviction
         with self._lock:
             taken, self._parts, self._size = tuple(self._parts), deque(), 0
             self._lock.notify()
@@ -81,6 +90,12 @@ class Flow:
         if self._error is not None and not taken:
             raise self._error
         return Parts(parts=taken, is_over=is_over and self._error is None)
+
+    def evict(self, reason: OverShare) -> None:
+        """Close the stream, and have the reader get the reason in place of further data."""
+        self._eviction = reason
+        self.close()
+        self._changed.set()
 
     def close(self) -> None:
         """Close the stream, whatever its thread is doing."""
@@ -130,26 +145,32 @@ class Streams:
 
     def __init__(self) -> None:
         self._flows: dict[str, Flow] = {}
+        self._slots: Slots[str] = Slots(Pool.STREAMS, MAX_FLOWS, self._evict)
+        self._tell: dict[str, Callable[[OverShare], None]] = {}
         self._next = 0
         self._timer: asyncio.TimerHandle | None = None
 
-    async def open(self, flow: Callable[[], Flow]) -> str:
-        """Open a stream and return its ID. Raises: the error of its source."""
+    async def open(
+        self, flow: Callable[[], Flow], owner: Owner, tell: Callable[[OverShare], None] = lambda _: None
+    ) -> str:
+        """Open a stream and return its ID. `tell` learns of an eviction. Raises: the error of its source, OverShare."""
         self._drop_abandoned()
-        if len(self._flows) >= MAX_FLOWS:
-            raise SystemFailure(
-                f"this host already serves {MAX_FLOWS} streams, which is the limit; close some, or wait"
-            )
-        opened = flow()
-        try:
-            await opened.begun()
-        except OrchError:
-            opened.close()
-            raise
         self._next += 1
-        self._flows[str(self._next)] = opened
+        flow_id = str(self._next)
+        self._slots.take(flow_id, owner)
+        self._tell[flow_id] = tell
+        try:
+            self._flows[flow_id] = flow()
+            await self._flows[flow_id].begun()
+        except BaseException:
+            self.close(flow_id)
+            raise
         self._drop_abandoned()
-        return str(self._next)
+        return flow_id
+
+    def _evict(self, flow_id: str, reason: OverShare) -> None:
+        self._flows[flow_id].evict(reason)
+        self._tell[flow_id](reason)
 
     def flow(self, flow_id: str) -> Flow:
         """The stream with this ID. Raises: NotFound if it is closed."""
@@ -160,6 +181,8 @@ class Streams:
 
     def close(self, flow_id: str) -> None:
         """Close a stream. Idempotent."""
+        self._slots.release(flow_id)
+        self._tell.pop(flow_id, None)
         flow = self._flows.pop(flow_id, None)
         if flow is not None:
             flow.close()

@@ -12,13 +12,19 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
 from orch.actors.rpc.server_pool import Servers
 from orch.actors.rpc.streams import Parts
 from orch.actors.transit import Channel, KeyExchange
 from orch.model.codec import pack, unpack
-from orch.model.errors import NoLeader, NotFound, OrchError, SystemFailure
+from orch.model.errors import NoLeader, NotFound, OrchError
+from orch.model.shares import (
+    OverShare,
+    Owner,
+    Pool,
+)
+from orch.pools.slots import Slots
 from orch.runtime.workers import fault
 
 TASKS, CLIENTS = "tasks", "clients"
@@ -26,12 +32,20 @@ TASKS, CLIENTS = "tasks", "clients"
 PIECE: Final = 256 << 10
 MAX_TUNNELS: Final = 1024
 """Maximum tunneled connections on one server."""
+MAX_CONNECTIONS: Final = 2048
+"""Maximum connections to the listeners of one node, which each take a file descriptor of the agent."""
 READ_SECONDS: Final = 20.0
 """How long one call waits for more of a response."""
 IDLE_SECONDS: Final = 60.0
 """A connection is closed after this time without a read from its node."""
 OPEN_SECONDS: Final = 20.0
 ACCEPT_RETRY_SECONDS: Final = 0.1
+
+
+class _Open(NamedTuple):
+    entry_point: str
+    node_key: bytes
+    owner: Owner = Owner()
 
 
 @dataclass
@@ -50,6 +64,7 @@ class TunnelEnds:
         self.entry_points: Mapping[str, Callable[[socket.socket], Awaitable[Any]]] = {}
         self._server = server
         self._tunnels: dict[str, _Tunnel] = {}
+        self._slots: Slots[str] = Slots(Pool.TUNNELS, MAX_TUNNELS, self._evict)
         self._next = 0
 
     @property
@@ -60,11 +75,10 @@ class TunnelEnds:
     async def handle(self, method: str, payload: bytes) -> bytes:
         """Serve a node's tunnel call. Raises: NotFound when the connection is closed."""
         if method == "tunnel.open":
-            entry_point, node_key = unpack(payload, tuple[str, bytes])
+            request = unpack(payload, _Open)
             exchange = KeyExchange()
-            return pack(
-                (self._server, await self._open(entry_point, exchange.server_channel(node_key)), exchange.public_key)
-            )
+            tunnel_id = await self._open(request, exchange.server_channel(request.node_key))
+            return pack((self._server, tunnel_id, exchange.public_key))
         tunnel_id, data = unpack(payload, tuple[str, bytes])
         if method == "tunnel.close":
             self._close(tunnel_id)
@@ -78,18 +92,28 @@ class TunnelEnds:
             return b""
         return pack(await self._read(tunnel_id, tunnel))
 
-    async def _open(self, entry_point: str, channel: Channel) -> str:
-        if entry_point not in self.entry_points:
+    async def _open(self, request: _Open, channel: Channel) -> str:
+        if request.entry_point not in self.entry_points:
             raise NoLeader("the API of this server is not listening: try another server")
-        if len(self._tunnels) >= MAX_TUNNELS:
-            raise SystemFailure(f"nodes have {MAX_TUNNELS} connections to this server already, which is the limit")
-        inner, outer = socket.socketpair()
-        await self.entry_points[entry_point](inner)
-        reader, writer = await asyncio.open_connection(sock=outer)
         self._next += 1
         tunnel_id = str(self._next)
-        self._tunnels[tunnel_id] = _Tunnel(reader, writer, self._end_later(tunnel_id), channel)
+        self._slots.take(tunnel_id, request.owner)
+        try:
+            inner, outer = socket.socketpair()
+            await self.entry_points[request.entry_point](inner)
+            reader, writer = await asyncio.open_connection(sock=outer)
+            self._tunnels[tunnel_id] = _Tunnel(reader, writer, self._end_later(tunnel_id), channel)
+            self._slots.take(tunnel_id, request.owner)  # the slot may have been lost meanwhile
+        except BaseException:
+            self._close(tunnel_id)
+            raise
         return tunnel_id
+
+    def _evict(self, tunnel_id: str, reason: OverShare) -> None:
+        """The record stays until the node has read the reason."""
+        if (tunnel := self._tunnels.get(tunnel_id)) is not None:
+            tunnel.reader.set_exception(reason)
+            tunnel.writer.transport.abort()
 
     async def _read(self, tunnel_id: str, tunnel: _Tunnel) -> Parts:
         tunnel.timer.cancel()
@@ -108,10 +132,19 @@ class TunnelEnds:
         return asyncio.get_running_loop().call_later(IDLE_SECONDS, self._close, tunnel_id)
 
     def _close(self, tunnel_id: str) -> None:
+        self._slots.release(tunnel_id)
         tunnel = self._tunnels.pop(tunnel_id, None)
         if tunnel is not None:
             tunnel.timer.cancel()
             tunnel.writer.close()
+
+
+class _Source(NamedTuple):
+    """Where a listener's connections go, and whose they are. Without an `owner`, each client address is an owner."""
+
+    entry_point: str
+    owner: Owner | None
+    tell: Callable[[OverShare], None]
 
 
 @final
@@ -121,12 +154,20 @@ class TunnelListeners:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._listeners: dict[socket.socket, asyncio.Task[None]] = {}
-        self._connections: set[asyncio.Task[None]] = set()
+        self._connections: dict[asyncio.Task[None], _Source] = {}
+        self._slots: Slots[asyncio.Task[None]] = Slots(Pool.NODE_CONNECTIONS, MAX_CONNECTIONS, self._evict)
 
-    def open(self, listener: socket.socket, entry_point: str = TASKS) -> None:
-        """Start accepting connections, and relay them to an entry point of the API."""
+    def open(
+        self,
+        listener: socket.socket,
+        entry_point: str = TASKS,
+        owner: Owner | None = None,
+        tell: Callable[[OverShare], None] = lambda _: None,
+    ) -> None:
+        """Relay a listener's connections to an entry point of the API. `tell` learns why a connection gave way."""
         listener.setblocking(False)
-        self._listeners[listener] = task = asyncio.create_task(self._accept(listener, entry_point))
+        task = asyncio.create_task(self._accept(listener, _Source(entry_point, owner, tell)))
+        self._listeners[listener] = task
         task.add_done_callback(lambda _: listener.close())
 
     def shut(self, listener: socket.socket) -> None:
@@ -148,26 +189,36 @@ class TunnelListeners:
         for connection in self._connections:
             connection.cancel()
 
-    async def _accept(self, listener: socket.socket, entry_point: str) -> None:
+    async def _accept(self, listener: socket.socket, source: _Source) -> None:
         while True:
             try:
-                await self._accept_one(listener, entry_point)
+                await self._accept_one(listener, source)
             except Exception as error:  # a bug must not close the listener
                 if not isinstance(error, OSError):  # an aborted connection, or too many open files
                     fault("agent", "the listener of the API")
                 await asyncio.sleep(ACCEPT_RETRY_SECONDS)
 
-    async def _accept_one(self, listener: socket.socket, entry_point: str) -> None:
-        connection, _ = await asyncio.get_running_loop().sock_accept(listener)
-        task = asyncio.create_task(self._serve(connection, entry_point))
-        self._connections.add(task)
-        task.add_done_callback(self._connections.discard)
+    async def _accept_one(self, listener: socket.socket, source: _Source) -> None:
+        connection, peer = await asyncio.get_running_loop().sock_accept(listener)
+        owner = source.owner or Owner(member=peer[0] if peer else "")
+        task = asyncio.create_task(self._serve(connection, source, owner))
+        self._connections[task] = source
+        task.add_done_callback(self._connections.pop)
+        await asyncio.sleep(0)  # `sock_accept` does not yield while connections keep coming
 
-    async def _serve(self, connection: socket.socket, entry_point: str) -> None:
+    def _evict(self, task: asyncio.Task[None], reason: OverShare) -> None:
+        task.cancel()
+        self._connections[task].tell(reason)
+
+    async def _serve(self, connection: socket.socket, source: _Source, owner: Owner) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
+        task = asyncio.current_task()
+        assert task is not None, "each connection has a task"
+        tunnel_id = ""
         try:
+            self._slots.take(task, owner)
             exchange = KeyExchange()
-            request = pack((entry_point, exchange.public_key))
+            request = pack(_Open(source.entry_point, exchange.public_key, owner))
             response = await self._servers.call_until("tunnel.open", request, within=OPEN_SECONDS)
             server, tunnel_id, server_key = unpack(response, tuple[str, str, bytes])
 
@@ -179,10 +230,21 @@ class TunnelListeners:
                 await _relay(reader, writer, ask, exchange.node_channel(server_key))
             finally:
                 await asyncio.shield(ask("tunnel.close"))
+        except OverShare as reason:
+            source.tell(reason)
+            if not tunnel_id:  # the status promises that nothing was executed
+                writer.write(_rejection(reason))
         except (OrchError, ConnectionError):
             return  # the task sees its connection close
         finally:
+            self._slots.release(task)
             writer.close()
+
+
+def _rejection(reason: OverShare) -> bytes:
+    body = str(reason).encode()
+    headers = b"Content-Type: text/plain\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: %d" % len(body)
+    return b"HTTP/1.1 429 Too Many Requests\r\n%b\r\n\r\n%b" % (headers, body)
 
 
 async def _relay(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from typing import Any, Final
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 import msgspec
 from msgspec.structs import replace
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.forecast_task import ForecastTask
+from orch.api.server import callers
 from orch.api.server.callers import TooManyRequests
 from orch.api.server.permissions import READ_JOB
 from orch.api.server.query import Query
@@ -21,13 +22,18 @@ from orch.api.server.worker_process import run_in_worker
 from orch.model.errors import BadRequest, Forbidden
 from orch.model.forecast import AddedNodes, Forecast, WhatIf
 from orch.model.record import Record
+from orch.model.shares import (
+    Pool,
+    why,
+)
+from orch.pools.turns import Turns
 from orch.requests.quota_spec import read_quota
 from orch.state.archive import dump
 
 MAX_ADDED_NODES: Final = 1000
 MAX_QUOTAS: Final = 100
 
-_busy: Final[WeakSet[Server]] = WeakSet()
+_turns: Final[WeakKeyDictionary[Server, Turns]] = WeakKeyDictionary()
 
 
 class ForecastRequest(Record):
@@ -43,16 +49,14 @@ async def forecast_queue(server: Server, query: Query) -> Any:
     what_if, namespace, acl = _what_if(query), query.namespaces, query.principal.acl
     if what_if != WhatIf() and not acl.allows_level("operator", "read"):
         raise Forbidden("Permission denied: a forecast with added nodes or changed quotas needs operator:read")
-    if server in _busy:
-        raise TooManyRequests("this server is computing another forecast: try again in a few seconds")
-    _busy.add(server)
-    try:
+    turns = _turns.setdefault(server, Turns(1))
+    if turns.count(team := callers.namespace()):
+        raise TooManyRequests(f"{why(Pool.FORECASTS, team)}: try again in a few seconds")
+    async with turns.turn(team):
         await server.replica.read_barrier()
         parts, now = dump(server.replica.store), time.time_ns()
         task = ForecastTask(what_if, now, server.settings["region"], await asyncio.to_thread(lambda: tuple(parts())))
         forecast = msgspec.json.decode(await run_in_worker("forecast", task), type=Forecast)
-    finally:
-        _busy.discard(server)
     names = {one.namespace for one in forecast.jobs or ()}
     readable = {name for name in names if namespace in (None, name) and acl.allows(name, "read-job")}
     return full(replace(forecast, jobs=tuple(one for one in forecast.jobs or () if one.namespace in readable)))

@@ -19,6 +19,7 @@ from orch.api.encoding.large import Deferred
 from orch.api.encoding.wire import full, time_or_null
 from orch.api.endpoints.job_writes import check_document, job_document, off_loop
 from orch.api.endpoints.multiregion import local_copy
+from orch.api.server import callers
 from orch.api.server.dry_views import catch_up, dry_view, read_queue
 from orch.api.server.light_files import TooHeavy, light_host
 from orch.api.server.permissions import READ_JOB, somewhere, spaces
@@ -156,7 +157,8 @@ async def validate(server: Server, query: Query) -> Any:
     settings = server.context().job_settings(server.state())
     if len(document := await off_loop(query, partial(pack, job))) <= LARGE_JOB:
         return await asyncio.to_thread(validate_job, job, settings)
-    return msgspec.Raw(await run_in_worker("validate", ValidateRequest(document=document, settings=settings)))
+    task = ValidateRequest(document=document, settings=settings)
+    return msgspec.Raw(await run_in_worker("validate", task, callers.namespace()))
 
 
 def _in_readable_namespace(query: Query, job: dict[str, Any]) -> dict[str, Any]:
@@ -190,4 +192,4 @@ async def parse(server: Server, query: Query) -> Any:
     if len(request.job_hcl) + len(request.variables) <= LARGE_FILE:
         with suppress(TooHeavy):
             return await asyncio.to_thread(parse_file, wanted, light_host())
-    return msgspec.Raw(await run_in_worker("parse", wanted))
+    return msgspec.Raw(await run_in_worker("parse", wanted, callers.namespace()))

@@ -15,6 +15,7 @@ from orch.acl.capabilities import DENY, NAMESPACE_CAPABILITIES, VARIABLE_CAPABIL
 from orch.actors.server import Server
 from orch.api.encoding.wire import full
 from orch.api.endpoints.job_checks import LARGE_FILE
+from orch.api.server import callers
 from orch.api.server.callers import on_thread
 from orch.api.server.light_files import TooHeavy, light_host
 from orch.api.server.permissions import EXEC, NODE_READ, OPEN, READ_JOB, spaces
@@ -181,7 +182,8 @@ async def parse(server: Server, query: Query) -> Any:
     if document is not None:
         return {"Job": document, "Format": "json", "Problems": []}  # the plan validates it
     try:
-        parsed = await run_in_worker("parse", ParseRequest(source=request.source, variables=request.variables))
+        task = ParseRequest(source=request.source, variables=request.variables)
+        parsed = await run_in_worker("parse", task, callers.namespace())
     except BadRequest as error:
         return {"Job": None, "Problems": [_located(line) for line in str(error).splitlines()]}
     return {"Job": msgspec.Raw(parsed), "Format": "hcl2", "Problems": []}

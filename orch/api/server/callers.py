@@ -1,23 +1,31 @@
 """Shares a server among its callers: the event loop, threads, memory for bodies, and requests that wait.
 
-A caller is an ACL token or a workload identity, or else a client address.
+A caller is an ACL token or a workload identity, or else a client address. The callers of one namespace share that
+namespace's part of a pool, so more tokens or tasks give a team no more.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final, TypeVar, final
 from weakref import WeakValueDictionary
 
 from orch.actors.stalls import metered, note_stall
 from orch.model.errors import UserError
+from orch.model.shares import (
+    NO_NAMESPACE,
+    Pool,
+    admits,
+    why,
+)
 from orch.options.server import BODY_MEMORY_MB, MAX_WAITING
+from orch.pools.turns import Turns
 
 T = TypeVar("T")
 
@@ -29,6 +37,9 @@ ACTIVE_SECONDS: Final = 10.0
 WAKE_AT_ONCE: Final = 64
 THREADS: Final = 2
 """Expensive requests of one caller that run at once."""
+ALL_THREADS: Final = 4
+"""The same for all callers. Namespaces within their shares may run `SPARE_THREADS` more."""
+SPARE_THREADS: Final = 12
 FREE_BYTES: Final = 16 << 10
 """Bytes of each body that are not counted, so that small requests work while large bodies have used up the memory."""
 CALLER_SHARE, ANONYMOUS_SHARE = 2, 16
@@ -54,8 +65,10 @@ class Callers:
     """The callers of one server. A caller is forgotten when it has no request in progress."""
 
     def __init__(self, settings: Mapping[str, object]) -> None:
-        self.memory = Memory((BODY_MEMORY_MB.of(settings) << 20), "all clients")
-        self.anonymous_memory = Memory(self.memory.limit // ANONYMOUS_SHARE, "clients without a valid token")
+        self.body_limit = BODY_MEMORY_MB.of(settings) << 20
+        self.body_bytes: Counter[str] = Counter()
+        self.anonymous_memory = Memory(self.body_limit // ANONYMOUS_SHARE, "clients without a valid token")
+        self.threads = Turns(ALL_THREADS, spare=SPARE_THREADS)
         self.max_waiting = MAX_WAITING.of(settings)
         self._known: WeakValueDictionary[str, Caller] = WeakValueDictionary()
         self._latest, self._changed_at = "", -ACTIVE_SECONDS
@@ -67,7 +80,7 @@ class Callers:
             self._latest = name
         caller = self._known.get(name)
         if caller is None:
-            own = self.anonymous_memory if is_anonymous else Memory(self.memory.limit // CALLER_SHARE, name)
+            own = self.anonymous_memory if is_anonymous else Memory(self.body_limit // CALLER_SHARE, name)
             caller = self._known[name] = Caller(self, name, own, self.max_waiting if has_acl else None)
         return caller
 
@@ -84,9 +97,10 @@ class Caller:
     def __init__(self, callers: Callers, name: str, memory: Memory, limit: int | None) -> None:
         self.name = name
         self.is_anonymous = memory is callers.anonymous_memory
-        self.memories = (memory, callers.memory)
+        self.memory = memory
         self.threads = asyncio.Semaphore(THREADS)
-        self._callers, self._max_waiting = callers, limit
+        self.callers = callers
+        self._max_waiting = limit
         self._waiting = 0
         self._spent = 0.0
         self._queue: deque[asyncio.Future[None]] = deque()
@@ -96,7 +110,7 @@ class Caller:
         """Count time on the loop. While others compete, a long turn is followed by a pause of the same length."""
         self._spent += seconds
         if self._spent >= TURN_SECONDS:
-            self._plan_turn(min(self._spent, MAX_PAUSE) if self._callers.are_competing else 0.0)
+            self._plan_turn(min(self._spent, MAX_PAUSE) if self.callers.are_competing else 0.0)
 
     async def turn(self) -> None:
         """Wait until the caller may use the loop."""
@@ -139,11 +153,17 @@ class Caller:
 class Visit:
     """What one request uses. `route` names the request in the log, since a path may contain a secret."""
 
-    def __init__(self, caller: Caller, method: str) -> None:
+    def __init__(self, caller: Caller, method: str, find_namespace: Callable[[], str] = lambda: NO_NAMESPACE) -> None:
+        self._find_namespace = find_namespace
         self.caller = caller
         self.route = "(no route)"
         self._method = method
         self._counted = 0
+
+    @cached_property
+    def namespace(self) -> str:
+        """Whose share the request uses."""
+        return self._find_namespace()
 
     def on_step(self, seconds: float) -> None:
         """Account for CPU time on the loop."""
@@ -153,15 +173,25 @@ class Visit:
     def hold(self, size: int) -> None:
         """Count the body's bytes so far, until `release`. Raises: TooManyRequests."""
         more = max(size - FREE_BYTES, 0) - self._counted
-        for memory in self.caller.memories:
-            if more > 0 and memory.held + more > memory.limit:
-                raise TooManyRequests(
-                    f"the request bodies of {memory.whose} would take more than {memory.limit >> 20} MiB on this "
-                    "server, which is the limit: retry later, or raise the server option http_body_memory_mb"
-                )
+        if not more:
+            return
+        if more > 0 and (reason := self._lack_of_memory(more)):
+            raise TooManyRequests(f"{reason}: retry later, or raise the server option http_body_memory_mb")
         self._counted += more
-        for memory in self.caller.memories:
-            memory.held += more
+        self.caller.memory.held += more
+        self.caller.callers.body_bytes += Counter({self.namespace: more})
+
+    def _lack_of_memory(self, more: int) -> str:
+        memory = self.caller.memory
+        callers = self.caller.callers
+        if memory.held + more > memory.limit:
+            return (
+                f"the request bodies of {memory.whose} would take more than {memory.limit >> 20} MiB on this "
+                "server, which is the limit"
+            )
+        if not admits(callers.body_bytes, self.namespace, more, callers.body_limit, spare=callers.body_limit // 4):
+            return why(Pool.BODY_MEMORY, self.namespace)
+        return ""
 
     def release(self) -> None:
         """Stop counting the body."""
@@ -172,8 +202,9 @@ class Visit:
         """Run work that uses a thread. A thread cannot be cancelled, so the work counts until it has ended."""
 
         async def run() -> T:
-            await self.caller.turn()
-            return await metered(work(), self.on_step)
+            async with self.caller.callers.threads.turn(self.namespace):
+                await self.caller.turn()
+                return await metered(work(), self.on_step)
 
         def ended(task: asyncio.Task[T]) -> None:
             self.caller.threads.release()
@@ -193,6 +224,12 @@ class Visit:
 _running: Final[set[asyncio.Task[Any]]] = set()
 current: Final[ContextVar[Visit]] = ContextVar("visit")
 """The request that is being served."""
+
+
+def namespace() -> str:
+    """Whose share the current request uses."""
+    visit = current.get(None)
+    return NO_NAMESPACE if visit is None else visit.namespace
 
 
 async def on_thread(work: Callable[[], T]) -> T:

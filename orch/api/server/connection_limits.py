@@ -19,8 +19,15 @@ from aiohttp.http_exceptions import LineTooLong
 from aiohttp.web_protocol import _ErrInfo
 
 from orch.actors.regions.credentials import is_loopback
+from orch.api.server.callers import TooManyRequests, Visit
 from orch.api.server.grpc_relay import PREFACE
 from orch.model.codec import unpack
+from orch.model.shares import (
+    OverShare,
+    Owner,
+    Pool,
+)
+from orch.pools.slots import Slots
 from orch.rundata import wire
 
 log: Final = logging.getLogger("orch.api")
@@ -51,6 +58,9 @@ class ConnectionLimiter:
         self.max_per_client = max_per_client
         self.patience = patience
         self.inside: Counter[str] = Counter()
+        """Connections before their first request, which tells whose they are."""
+        self.claimed: dict[str, Slots[HTTPConnection]] = {}
+        """The other connections. Several teams may be behind one address."""
         self.refused = 0
         """Connections whose request was rejected before it had fully arrived."""
         self.take_grpc: Callable[[asyncio.Transport, bytes], None] | None = None
@@ -86,13 +96,14 @@ class Passing(web.RequestHandler):
 class HTTPConnection(Passing):
     """One connection."""
 
-    __slots__ = ("_address", "_limiter", "_timeout", "has_asked", "is_refused")
+    __slots__ = ("_address", "_is_claimed", "_limiter", "_timeout", "has_asked", "is_refused")
 
     def __init__(self, door: ConnectionLimiter, server: web.Server, **options: Any) -> None:
         super().__init__(server, **options)
         self._limiter = door
         self._address = ""
         self._timeout: asyncio.TimerHandle | None = None
+        self._is_claimed = False
         self.has_asked = False
         self.is_refused = False
 
@@ -109,6 +120,37 @@ class HTTPConnection(Passing):
             return
         loop = asyncio.get_running_loop()
         self._timeout = loop.call_later(self._limiter.patience, self._send_away, transport)
+
+    def claim(self, visit: Visit) -> None:
+        """Give the connection to the caller of its first request. Raises: TooManyRequests."""
+        self.has_asked = True
+        if self.transport is None:
+            return
+        claimed = self._limiter.claimed
+        if self._address not in claimed:
+            claimed[self._address] = Slots(Pool.CLIENT_CONNECTIONS, self._limiter.max_per_client, HTTPConnection._evict)
+        try:
+            claimed[self._address].take(self, Owner(visit.namespace, visit.caller.name))
+        except OverShare as reason:
+            self.close()  # after the response
+            raise TooManyRequests(f"this address has too many connections open: {reason}") from None
+        self._uncount()
+        self._is_claimed = True
+
+    def _evict(self, reason: OverShare) -> None:
+        log.info("a connection from %s is closed: %s", self._address, reason)
+        if self.transport is not None:
+            self.transport.abort()
+
+    def _uncount(self) -> None:
+        if not self._is_claimed:
+            self._limiter.inside[self._address] -= 1
+            if not self._limiter.inside[self._address]:
+                del self._limiter.inside[self._address]
+        elif (slots := self._limiter.claimed.get(self._address)) is not None:
+            slots.release(self)
+            if not slots:
+                del self._limiter.claimed[self._address]
 
     def data_received(self, data: bytes) -> None:
         """Parse the client's data. Data that follows invalid HTTP is discarded."""
@@ -186,16 +228,22 @@ class HTTPConnection(Passing):
         if self._timeout is not None:
             self._timeout.cancel()
         self._limiter.refused -= self.is_refused
-        self._limiter.inside[self._address] -= 1
-        if not self._limiter.inside[self._address]:
-            del self._limiter.inside[self._address]
+        self._uncount()
         super().connection_lost(exc)
 
 
 class TaskConnection(Passing):
     """A connection from a task, through the socket in its secrets directory."""
 
-    __slots__ = ()
+    __slots__ = ("_timeout",)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._timeout = asyncio.get_running_loop().call_later(FIRST_REQUEST_SECONDS, transport.close)
+
+    def data_received(self, data: bytes) -> None:
+        self._timeout.cancel()
+        super().data_received(data)
 
 
 class RegionConnection(Passing):

@@ -7,12 +7,13 @@ from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final, final
-from weakref import WeakKeyDictionary, WeakValueDictionary
+from weakref import WeakKeyDictionary
 
 from orch.actors.server import Server
 from orch.api.server.lists import in_time_slices
 from orch.broker.order import QueuedJob, queue_in_steps
 from orch.model.errors import OrchError
+from orch.pools.turns import Turns
 from orch.scheduling.view import ClusterView
 from orch.state.store import StateStore
 
@@ -26,8 +27,7 @@ class _Views:
     """One store's views, which are cached across requests and updated incrementally."""
 
     def __init__(self) -> None:
-        self.namespaces: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self.slots = asyncio.Semaphore(MAX_VIEWS)
+        self.turns = Turns(1, spare=MAX_VIEWS - 1)
         self.idle: deque[ClusterView] = deque(maxlen=KEPT_VIEWS)
 
 
@@ -42,8 +42,7 @@ async def dry_view(server: Server, namespace: str) -> AsyncIterator[ClusterView]
     """
     store = server.replica.store
     views = _views.setdefault(store, _Views())
-    lock = views.namespaces.setdefault(namespace, asyncio.Lock())
-    async with lock, views.slots:
+    async with views.turns.turn(namespace):
         view = views.idle.pop() if views.idle else ClusterView()
         if not store.covers(view.index):
             for part in store.view_parts():

@@ -45,6 +45,7 @@ from orch.api.server.history import with_history
 from orch.api.server.idempotency import KEY_HEADER, Names, names
 from orch.api.server.listener import open_port
 from orch.api.server.lists import in_time_slices, list_response
+from orch.api.server.owners import namespace_of
 from orch.api.server.pagination import Page
 from orch.api.server.permissions import PUBLIC
 from orch.api.server.query import SECOND, Query
@@ -103,7 +104,8 @@ def make_app(server: Server) -> web.Application:
 
     async def handle(request: web.Request) -> web.StreamResponse:
         """Serve one request, and account for it to its caller."""
-        callers.current.set(visit := Visit(_caller_of(authorizer, request), request.method))
+        namespace = partial(namespace_of, server, authorizer, token_of(request), request.query.get("namespace", ""))
+        callers.current.set(visit := Visit(_caller_of(authorizer, request), request.method, namespace))
         try:
             return await metered(audited(request), visit.on_step)
         finally:
@@ -126,9 +128,9 @@ def make_app(server: Server) -> web.Application:
 
     async def respond(request: web.Request) -> web.StreamResponse:
         """Turn errors into plain-text responses with the right status; a bug is logged and never shown."""
-        if isinstance(request.protocol, HTTPConnection):
-            request.protocol.has_asked = True
         try:
+            if isinstance(request.protocol, HTTPConnection) and not request.protocol.has_asked:
+                request.protocol.claim(callers.current.get())
             return await _dispatch(server, queries, router, authorizer, request)
         except OrchError as error:
             reply = error_response(request, error)

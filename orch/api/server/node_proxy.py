@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Mapping
@@ -18,6 +19,10 @@ from orch.api.server.connection_limits import Passing
 from orch.api.server.query import Query, Rejected
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, NotFound, OrchError, UserError
+from orch.model.shares import (
+    CLOSED_EVENT,
+    OverShare,
+)
 from orch.state.prefixes import ID_LENGTH
 
 READ_WAIT: Final = 20.0
@@ -173,6 +178,10 @@ async def relay(
         try:
             async for part in parts_of(server, node_id, flow):
                 await sender.send(part)
+        except OverShare as reason:
+            if "follow" in arguments and not arguments.get("plain"):  # the response consists of frames
+                await sender.send(json.dumps({"FileEvent": f"{CLOSED_EVENT}{reason}"}).encode())
+            return sender.abort()
         except OrchError:
             if not arguments.get("follow"):  # a followed file has no end that the client could miss
                 return sender.abort()

@@ -25,7 +25,11 @@ from orch.lang.hcl.scope import Host
 from orch.model.codec import pack, unpack
 from orch.model.errors import BadRequest, OrchError
 from orch.model.record import Record
+from orch.model.shares import (
+    NO_NAMESPACE,
+)
 from orch.platform import LINUX, WINDOWS, processes
+from orch.pools.turns import Turns
 from orch.spec.canonicalize import DEFAULT_PRIORITY
 from orch.spec.load import parse_api
 from orch.spec.prepare import PreparedJob, prepare
@@ -40,8 +44,7 @@ NICENESS: Final = 10
 REJECTED: Final = 3
 """The exit code that marks the output as an error message."""
 
-_lock: Final = asyncio.Lock()
-_forecast_lock: Final = asyncio.Lock()  # a forecast must not hold up job files
+_job_files: Final = Turns(1)
 
 
 class ParseRequest(Record):
@@ -60,13 +63,13 @@ class ValidateRequest(Record):
     settings: ServerSettings = msgspec.field(default_factory=ServerSettings)
 
 
-async def run_in_worker(task: str, request: Record) -> bytes:
-    """Run the work in another process, and return its result.
+async def run_in_worker(task: str, request: Record, namespace: str = NO_NAMESPACE) -> bytes:
+    """Run the work in another process, and return its result. Forecasts take their own turns.
 
     Raises: BadRequest with the worker's error, or when the work exceeds its limits.
     """
     package = Path(orch.__file__).parents[1]
-    async with _forecast_lock if task == "forecast" else _lock:
+    async with contextlib.nullcontext() if task == "forecast" else _job_files.turn(namespace):
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-s", "-P", "-m", "orch.api.server.worker_process", task),
             stdin=asyncio.subprocess.PIPE,

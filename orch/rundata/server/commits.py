@@ -14,10 +14,25 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from orch.model.errors import BadRequest, ChunksMissing, Conflict, CopiesPending, NoLeader, OrchError, Unavailable
+from orch.model.errors import (
+    BadRequest,
+    ChunksMissing,
+    Conflict,
+    CopiesPending,
+    DiskFull,
+    NoLeader,
+    OrchError,
+    Unavailable,
+)
 from orch.model.job_history import DIRECTORY
 from orch.model.security import policy_of
+from orch.model.shares import (
+    Pool,
+    is_within_share,
+    why,
+)
 from orch.model.stored import Chunk, ChunksReserve, DataCommit, DataRecord, DataSweep
+from orch.model.values import DEFAULT_NAMESPACE
 from orch.raft.membership import members
 from orch.raft.messages import Change
 from orch.rundata.bucket import MARKER
@@ -31,6 +46,8 @@ from orch.state.apply_stored import over_limit
 
 FETCH_SECONDS: Final = 2.0
 """How long a check waits for missing copies. The copying continues afterwards."""
+KEPT_BYTES: Final = 1 << 30
+"""Less than `upkeep.LOW_BYTES`, so that unused chunks and history make way before a namespace is rejected."""
 SEEN_SECONDS: Final = 600.0
 """How long the leader trusts that the bucket still has an object."""
 
@@ -65,6 +82,7 @@ class Commits:
         unused = tuple((digest, size) for digest, size in request.chunks if digest not in in_use)
         if not request.scope.space:
             await self._check_limit(request, sum(size for _, size in unused))
+            await self._check_share(request, sum(size for _, size in unused))
         if renewed := request.chunks if request.pin else unused:
             await self._mark_bucket()
             command = ChunksReserve(
@@ -97,6 +115,22 @@ class Commits:
             staying = 0 if request.replaces else used
             if staying + cached + more > limit:
                 raise over_limit(namespace, used, more, limit, cached)
+
+    async def _check_share(self, request: Reserve, new_bytes: int) -> None:
+        """Committed data is never evicted, so the last of the space is kept for the namespaces within their shares."""
+        state = self._host.state()
+        namespace = request.scope.namespace
+        use = stored.usage(state)
+        teams = {team.name for team in state.namespaces() if team.name != DEFAULT_NAMESPACE or use[team.name]}
+        if not new_bytes or teams <= {namespace}:
+            return
+        room = await self._workers.on_thread(self._copies.room)
+        use[namespace] += max(request.sent_bytes, 0)
+        capacity = use.total() + room
+        if room <= 0 or room - new_bytes >= min(KEPT_BYTES, capacity // 4):  # a full disk gives its own error
+            return
+        if not is_within_share(use, namespace, new_bytes, capacity, at_least=2):
+            raise DiskFull(f"{why(Pool.RUN_DATA, namespace)}: purge finished jobs, or have disk space added")
 
     async def _mark_bucket(self) -> None:
         """Only a store that has no chunk yet gets the marker: a later absence means that the store is not there."""

@@ -66,6 +66,10 @@ class Copies:
         for link in self._links.values():
             link.close()
 
+    def room(self) -> int:
+        """The bytes that may still be written. Blocks. Raises: SystemFailure."""
+        return self.bucket().room() if self.has_bucket else self.disk.room()
+
     async def find(self, key: ChunkKey) -> Chunk | None:
         """A chunk's row, also if another server has just reserved the chunk."""
         if key not in stored.chunks(self._host.state()):

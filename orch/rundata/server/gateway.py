@@ -15,6 +15,12 @@ from typing import Final, final
 import msgspec
 
 from orch.model.errors import Forbidden, OrchError
+from orch.model.shares import (
+    OverShare,
+    Owner,
+    Pool,
+)
+from orch.pools.slots import Slots
 from orch.rundata import wire
 from orch.rundata.core.protocol import Access
 from orch.rundata.server.copies import Copies
@@ -32,6 +38,13 @@ PEERS: Final = ""
 """The space of a ticket for another server."""
 
 
+def _evict(connection: socket.socket, reason: OverShare) -> None:
+    """The client repeats its request on another connection."""
+    log.info("a connection is closed: %s", reason)
+    with suppress(OSError):
+        connection.shutdown(socket.SHUT_RDWR)
+
+
 @final
 class Gateway:
     """Listens on `host` from the first ticket on. Tickets end with this process."""
@@ -45,6 +58,7 @@ class Gateway:
         self._listener: socket.socket | None = None
         self._connections: set[socket.socket] = set()
         self._transfers: defaultdict[str, threading.Semaphore] = defaultdict(lambda: threading.Semaphore(TRANSFERS))
+        self._slots: Slots[socket.socket] = Slots(Pool.CHUNK_CONNECTIONS, MAX_CONNECTIONS, _evict)
         self._is_closed = False
 
     def grant(self, space: str) -> Access:
@@ -79,13 +93,15 @@ class Gateway:
 
     def take(self, connection: socket.socket, received: bytes = b"") -> None:
         """Serve a connection, from which the API's port may have `received` the first bytes."""
-        if self._is_closed or len(self._connections) >= MAX_CONNECTIONS:
+        if self._is_closed:
             connection.close()
             return
         self._connections.add(connection)
         try:
+            self._slots.take(connection, Owner())
             threading.Thread(target=self._serve, args=(connection, received), name="orch-chunk", daemon=True).start()
-        except RuntimeError:  # out of threads
+        except (OverShare, RuntimeError):  # the latter: out of threads
+            self._slots.release(connection)
             self._connections.discard(connection)
             connection.close()
 
@@ -99,7 +115,7 @@ class Gateway:
             self._listener.close()
 
     def _serve(self, plain: socket.socket, received: bytes) -> None:
-        with plain, suppress(OSError):
+        with plain, suppress(OSError, OverShare):
             try:
                 connection, space, deadline = self._greet(plain, received)
                 plain.settimeout(2 * wire.IDLE_SECONDS)
@@ -110,6 +126,7 @@ class Gateway:
                     with self._transfers[space]:
                         self._respond(connection, space, header)
             finally:
+                self._slots.release(plain)
                 self._connections.discard(plain)
 
     def _greet(self, plain: socket.socket, received: bytes) -> tuple[wire.Connection, str, float]:
@@ -136,6 +153,7 @@ class Gateway:
         space, expiry, _ = msgspec.msgpack.decode(claims, type=tuple[str, float, bytes])
         if time.monotonic() > expiry:
             raise ConnectionError
+        self._slots.take(plain, Owner(space.partition("-")[2], "greeted"))
         own_salt = os.urandom(wire.SALT_BYTES)
         plain.settimeout(GREETING_SECONDS)
         connection = wire.Connection(plain, self._sign(b"key", claims), salt + own_salt, is_server=True)

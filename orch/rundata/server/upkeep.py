@@ -93,7 +93,7 @@ class Upkeep:
 
     def _room(self) -> int:
         with suppress(OrchError):  # the rounds report a store that fails
-            return self._copies.bucket().room() if self._copies.has_bucket else self._copies.disk.room()
+            return self._copies.room()
         return LOW_BYTES
 
     async def statuses(self) -> list[CopyStatus]:

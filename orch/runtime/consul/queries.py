@@ -6,15 +6,25 @@ the last response stays valid, and the query is retried with backoff.
 
 from __future__ import annotations
 
+import logging
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, final
 
 from orch.interfaces import Consul
 from orch.model.backoff import Backoff
 from orch.model.errors import OrchError, SystemFailure
+from orch.model.shares import (
+    NO_NAMESPACE,
+    Pool,
+    admits,
+    why,
+)
 from orch.runtime.workers import fault
+
+log: Final = logging.getLogger("orch.runtime")
 
 FIRST_RESPONSE: Final = 2.0
 """Seconds that a rendering waits for the first response before it reports the data as missing."""
@@ -28,6 +38,7 @@ POLL_INTERVAL: Final = 15.0
 """Seconds between queries that cannot block."""
 MAX_BLOCKING: Final = 150
 """Concurrent blocking queries; Consul allows 200 connections per client. Further queries are polled."""
+SPARE_BLOCKING: Final = 25
 
 
 class Query(NamedTuple):
@@ -46,7 +57,7 @@ class Queries:
         self._consul = consul
         self._lock = threading.Lock()
         self._watches: dict[Query, _Watch] = {}
-        self._slots = threading.BoundedSemaphore(MAX_BLOCKING)
+        self._slots = _Blocking()
 
     def subscribe(self, query: Query, asker: Querier) -> Any:
         """The latest response, None for 404. `asker` is notified of changes until it unsubscribes.
@@ -56,7 +67,7 @@ class Queries:
         with self._lock:
             watch = self._watches.get(query)
             if watch is None:
-                watch = self._watches[query] = _Watch(query, self._consul, self._slots)
+                watch = self._watches[query] = _Watch(query, self._consul, self._slots, asker.namespace)
             watch.askers.add(asker)
         return watch.value()
 
@@ -81,7 +92,8 @@ class Queries:
 class Querier:
     """The subscriptions of one task's templates. `changed` is called, in any thread, when a response changes."""
 
-    def __init__(self, queries: Queries, token: str = "") -> None:
+    def __init__(self, queries: Queries, token: str = "", namespace: str = NO_NAMESPACE) -> None:
+        self.namespace = namespace
         self._queries = queries
         self._token = token
         self._current: set[Query] = set()
@@ -107,10 +119,32 @@ class Querier:
 
 
 @final
+class _Blocking:
+    """Counts the blocking queries of each namespace."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._use: Counter[str] = Counter()
+
+    def acquire(self, namespace: str) -> bool:
+        with self._lock:
+            is_admitted = admits(self._use, namespace, 1, MAX_BLOCKING, SPARE_BLOCKING)
+            self._use[namespace] += is_admitted
+        if not is_admitted:
+            log.info("a template's query is polled: %s", why(Pool.CONSUL_QUERIES, namespace))
+        return is_admitted
+
+    def release(self, namespace: str) -> None:
+        with self._lock:
+            self._use -= Counter([namespace])
+
+
+@final
 class _Watch:
     """One query and the thread that repeats it."""
 
-    def __init__(self, query: Query, consul: Consul, slots: threading.BoundedSemaphore) -> None:
+    def __init__(self, query: Query, consul: Consul, slots: _Blocking, namespace: str) -> None:
+        self._namespace = namespace
         self.askers: set[Querier] = set()
         self._query = query
         self._consul = consul
@@ -157,14 +191,14 @@ class _Watch:
         or Consul has lost its state.
         """
         path, parameters, token = self._query
-        blocks = index > 0 and self._slots.acquire(blocking=False)
+        blocks = index > 0 and self._slots.acquire(self._namespace)
         try:
             found = self._consul.read(
                 path, {**dict(parameters), "stale": ""}, token=token, index=index if blocks else 0
             )
         finally:
             if blocks:
-                self._slots.release()
+                self._slots.release(self._namespace)
         if found.index < index:
             found = self._consul.read(path, dict(parameters), token=token)
         has_changed = not self._has_value or found.value != self._value

@@ -76,7 +76,7 @@ class TaskTokens:
     def asker(self, task: Task, group: TaskGroup) -> Querier | None:
         """The query client for the task's templates; None without a Consul cluster."""
         _, cluster = self._cluster(task, group)
-        return None if cluster is None else Querier(cluster.queries, self.known(task, group))
+        return None if cluster is None else Querier(cluster.queries, self.known(task, group), self._shared.namespace)
 
     def leave(self) -> None:
         """Revoke the tokens."""

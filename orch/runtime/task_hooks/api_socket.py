@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import final
 
+from orch.lifecycle import events
+from orch.model.shares import OverShare, Owner
 from orch.platform import WINDOWS
 from orch.runtime.task_hooks.base import TaskHook
 
@@ -14,12 +16,19 @@ class ApiSocketHook(TaskHook):
     """Listens from the task's first start until the allocation has finished."""
 
     _close: Callable[[], None] | None = None
+    _has_told = False
 
     def prestart(self) -> None:
         """Listen, unless an earlier start did."""
         if self._close is None and not WINDOWS:
             listener = self.context.files.listen("secrets/api.sock")
-            self._close = self.context.shared.servers.answer_api(listener)
+            alloc = self.context.alloc.alloc
+            self._close = self.context.shared.servers.answer_api(listener, Owner(alloc.namespace, alloc.id), self._tell)
+
+    def _tell(self, reason: OverShare) -> None:
+        if not self._has_told:
+            self._has_told = True
+            self.context.note(events.over_share(str(reason)))
 
     def restore(self) -> None:
         """The earlier agent's listener closed with its process."""

@@ -10,6 +10,7 @@ import pytest
 
 from orch.actors.rpc.streams import MAX_WAITING, Flow, Streams
 from orch.model.errors import DriverError, NotFound, OrchError
+from orch.model.shares import Owner
 from tests.support.wait import TIMEOUT
 
 
@@ -37,7 +38,7 @@ def test_a_stream_whose_source_fails_immediately_is_not_opened() -> None:
     async def run() -> None:
         flows = Streams()
         with pytest.raises(NotFound, match="no such file"):
-            await flows.open(lambda: Flow(broken()))
+            await flows.open(lambda: Flow(broken()), Owner())
         with pytest.raises(NotFound, match="is closed"):
             flows.flow("1")
 
@@ -98,7 +99,7 @@ def test_closing_a_stream_stops_and_releases_a_blocked_source() -> None:
 
     async def run() -> None:
         flows = Streams()
-        flow_id = await flows.open(lambda: Flow(blocking(), stopped.set))
+        flow_id = await flows.open(lambda: Flow(blocking(), stopped.set), Owner())
         flows.close(flow_id)
         flows.close(flow_id)
 

@@ -1,0 +1,119 @@
+"""The pools that namespaces share on a node or a server, and the rule that divides them.
+
+An idle pool may be used whole. Under pressure, whoever is furthest over their share gives way. Shares are equal, unless
+the owners have requested amounts. `orch.pools` applies the rule to held slots and to queued work.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import StrEnum
+from typing import Final, NamedTuple, TypeVar
+
+from orch.model.errors import SystemFailure
+
+K = TypeVar("K")
+T = TypeVar("T")
+
+NO_NAMESPACE: Final = ""
+"""Stands for orch's own work and for unidentified clients, which together have the share of one namespace."""
+CLOSED_EVENT: Final = "stream closed: "
+"""Precedes the reason in the `FileEvent` of the last frame of a stream that gave way."""
+
+
+class Pool(StrEnum):
+    """The values are the names in messages and in the manual."""
+
+    # On a node.
+    DISK = "disk space"
+    INODES = "inodes"
+    PROCESS_IDS = "process IDs"
+    NODE_CONNECTIONS = "API connections of a node"
+    STREAMS = "streams"
+    FORWARDS = "forwarded connections"
+    TASK_THREADS = "threads for tasks"
+    NODE_THREADS = "threads for requests to a node"
+    CONSUL_QUERIES = "blocking queries to Consul"
+    IMAGES = "images"
+    UPLOAD_CACHE = "cached uploads"
+    PYTHON_CACHES = "cached packages and models"
+    FINISHED_ALLOCS = "terminal allocations"
+    SPOOL = "spooled logs"
+    # On a server.
+    CLIENT_CONNECTIONS = "connections from one address"
+    TUNNELS = "connections through nodes"
+    CHUNK_CONNECTIONS = "connections for run data"
+    BODY_MEMORY = "request bodies"
+    SERVER_THREADS = "threads for expensive requests"
+    WORKER_PROCESS = "large job files"
+    DRY_RUNS = "plans and explanations"
+    FORECASTS = "forecasts"
+    RUN_DATA = "run data"
+    HISTORY = "history"
+
+
+class Owner(NamedTuple):
+    """Namespaces divide a pool, and members, such as allocations or tokens, divide their namespace's part."""
+
+    namespace: str = NO_NAMESPACE
+    member: str = ""
+
+
+class OverShare(SystemFailure):
+    """A pool is full, and the request's owner had to give way."""
+
+
+def why(pool: Pool, namespace: str) -> str:
+    """The start of every message to an owner who gives way. No other namespace is named."""
+    who = f'namespace "{namespace}"' if namespace else "this client"
+    return f"the pool of {pool} is full, and {who} has used up its share"
+
+
+def furthest_over(use: Mapping[K, int], requests: Mapping[K, int] | None = None) -> K:
+    """The owner who gives way; of equals, the first."""
+    requested = requests or {}
+    return max(use, key=lambda owner: use[owner] - requested.get(owner, 0))
+
+
+def is_within_share(use: Mapping[str, int], namespace: str, amount: int, capacity: int, *, at_least: int = 1) -> bool:
+    """Whether `amount` more fits the namespace's share. The pool has a share for each user, and `at_least` so many."""
+    others = sum(1 for name, used in use.items() if used and name != namespace)
+    return use.get(namespace, 0) + amount <= max(capacity // max(others + 1, at_least), 1)
+
+
+def admits(use: Mapping[str, int], namespace: str, amount: int, capacity: int, spare: int) -> bool:
+    """For what cannot be taken back: beyond `capacity`, only a namespace within its share gets some of `spare`."""
+    total = sum(use.values()) + amount
+    return total <= capacity or (total <= capacity + spare and is_within_share(use, namespace, amount, capacity))
+
+
+def gives_way(use: Mapping[Owner, int], asker: Owner | None = None) -> Owner:
+    """The largest member of the largest namespace. `asker` wants one more of a full pool, and loses a tie."""
+    wanted: Counter[Owner] = Counter() if asker is None else Counter([asker])
+    wanted.update(use)
+    by_namespace: Counter[str] = Counter()
+    for owner, amount in wanted.items():
+        by_namespace[owner.namespace] += amount
+    namespace = furthest_over(by_namespace)
+    return furthest_over({owner: amount for owner, amount in wanted.items() if owner.namespace == namespace})
+
+
+def eviction_order(items: Iterable[T], namespace_of: Callable[[T], str], size_of: Callable[[T], int]) -> Iterator[T]:
+    """Stored items in the order in which they go. The items of one namespace keep their order."""
+    queues: dict[str, deque[tuple[T, int]]] = {}
+    for item in items:
+        queues.setdefault(namespace_of(item), deque()).append((item, size_of(item)))
+    use = {namespace: sum(size for _, size in queue) for namespace, queue in queues.items()}
+    while use:
+        namespace = furthest_over(use)
+        item, size = queues[namespace].popleft()
+        use[namespace] -= size
+        if not queues[namespace]:
+            del use[namespace]
+        yield item
+
+
+def service_order(items: Iterable[T], namespace_of: Callable[[T], str]) -> list[T]:
+    """A backlog in which the namespaces take turns: what would be evicted first is served last."""
+    return list(eviction_order(reversed(list(items)), namespace_of, lambda _: 1))[::-1]
