@@ -59,7 +59,7 @@ _SHARED_LANES = {
     ),
     "docker": (
         "tests/drivers/", "tests/hosts/test_forwarding.py", "tests/platform/", "tests/runtime/consul/test_mesh.py",
-        "tests/runtime/csi/", "tests/runtime/networking/", "tests/runtime/test_",
+        "tests/runtime/csi/", "tests/runtime/networking/", "tests/runtime/test_", "tests/pools/",
     ),
 }  # fmt: skip
 """The tests that start a Ray cluster, and those that use a container daemon or the host's bridge."""

@@ -21,6 +21,7 @@ from docker.tls import TLSConfig
 from docker.utils import version_gte
 
 from orch.drivers.container_api import CreateRequest, HostConfig
+from orch.drivers.container_disk import ContainerDisk, open_disk
 from orch.drivers.container_mounts import ignored_options, pin_read_only_binds, pin_sources
 from orch.drivers.container_network import driver_network, ignored_keys, with_own_files
 from orch.drivers.container_options import READABLE_LOGS, ContainerPolicy, container_request
@@ -114,6 +115,7 @@ class ContainerDriver(WatchedDriver):
         self._tls = self._policy.tls if address.startswith(("tcp://", "https://")) else ()
         self._remove_images_after = remove_images_after
         self._images_file = images_file
+        self.files: ContainerDisk | None = None
 
     def _connect(self, **options: Any) -> DaemonClient:
         """Raises: DockerException, also for a TLS file that is missing."""
@@ -152,8 +154,10 @@ class ContainerDriver(WatchedDriver):
         if facts.get("os_type") == "windows":
             text = "Windows containers are not supported: switch the daemon to Linux containers"
             return DriverInfo(detected=True, healthy=False, health_description=text)
-        with contextlib.suppress(DriverError):
-            _ = self._images  # also removes images that an earlier agent pulled
+        with contextlib.suppress(DriverError, requests.RequestException):
+            images = self._images  # also removes images that an earlier agent pulled
+            if self.files is None and self._images_file is not None:
+                self.files = open_disk(self._client, self._address, images, self._images_file.parent)
         prefix = f"driver.{self.name}"
         attributes = {
             prefix: "1",
@@ -201,7 +205,8 @@ class ContainerDriver(WatchedDriver):
                 request["HostConfig"] |= self._gpu_settings(gpus, config.get("runtime", ""))
         try:
             config = {"image_pull_timeout": self._policy.pull_timeout, **config}
-            request["Image"] = self._images.provide(config, task.task_dir, tell, cancellation)
+            check_space = partial(self.files.check_pull, task.namespace, image) if self.files else None
+            request["Image"] = self._images.provide(config, task.task_dir, tell, cancellation, check_space)
             container = self._start_container(request, name, task)
             self._follow(task, container, self._has_log(container, request["HostConfig"]["LogConfig"]["Type"], tell))
             found = self._client.inspect_container(container)

@@ -30,6 +30,8 @@ from orch.runtime.fs.confined import Confined, EscapesDirectory
 from orch.spec.durations import parse_duration
 
 Reporter = Callable[[str], None]
+SpaceCheck = Callable[[int], None]
+"""Receives the bytes of a pull so far, and raises DriverError to end the pull."""
 
 PROGRESS_PERIOD: Final = 10.0
 REMOVE_DELAY: Final = IMAGE_DELAY.default / SECOND
@@ -71,7 +73,14 @@ class Images:
         for name in tuple(self._pulled.names):  # a timer may already remove a name
             self._remove_later(name)
 
-    def provide(self, config: CommonConfig, task_dir: str, report: Reporter, cancellation: threading.Event) -> str:
+    def provide(
+        self,
+        config: CommonConfig,
+        task_dir: str,
+        report: Reporter,
+        cancellation: threading.Event,
+        check_space: SpaceCheck | None = None,
+    ) -> str:
         """Pull or load the task's image if necessary. Returns the daemon's name for the image.
 
         `report` receives progress messages; `cancellation` cancels the pull. Raises: DriverError.
@@ -92,7 +101,7 @@ class Images:
             found = self._find(name)
             wants_newest = is_true(config.get("force_pull")) or split_image(name)[1] == "latest"
             if found is None or (wants_newest and not config.get("load")):
-                self._pull(name, config, report, cancellation, is_here=found is not None)
+                self._pull(name, config, report, cancellation, is_here=found is not None, check_space=check_space)
                 found = self._find(name)
         finally:
             lock.release()
@@ -110,11 +119,17 @@ class Images:
 
     def _remove_later(self, name: str) -> None:
         if self._remove_delay is not None:
-            timer = threading.Timer(self._remove_delay, self._remove, [name])
+            timer = threading.Timer(self._remove_delay, self.remove, [name])
             timer.daemon = True
             timer.start()
 
-    def _remove(self, name: str) -> None:
+    def removable(self) -> list[str]:
+        """The images that are removed once no task uses them."""
+        with self._guard:
+            return [] if self._remove_delay is None else sorted(self._pulled.names)
+
+    def remove(self, name: str) -> None:
+        """Remove one of those images now, unless a task uses the image."""
         with self._guard:
             if self._users[name] > 0 or name not in self._pulled.names:
                 return
@@ -161,7 +176,14 @@ class Images:
         return names
 
     def _pull(
-        self, name: str, config: CommonConfig, report: Reporter, cancellation: threading.Event, *, is_here: bool
+        self,
+        name: str,
+        config: CommonConfig,
+        report: Reporter,
+        cancellation: threading.Event,
+        *,
+        is_here: bool,
+        check_space: SpaceCheck | None,
     ) -> None:
         auth = merged(config.get("auth"))
         login = {inside: str(auth[key]) for key, inside in LOGIN.items() if auth.get(key)} or None
@@ -173,9 +195,9 @@ class Images:
         except (DockerException, StoreError) as error:
             problem = f"cannot get the registry credentials from the host: {error}"
         else:
-            problem = self._try_pull(name, header, seconds, report, cancellation)
+            problem = self._try_pull(name, header, seconds, _Progress(report, check_space), cancellation)
         if problem and header != "" and is_true(config.get("auth_soft_fail")):
-            problem = self._try_pull(name, "", seconds, report, cancellation)
+            problem = self._try_pull(name, "", seconds, _Progress(report, check_space), cancellation)
         if not problem:
             with self._guard:
                 self._pulled.note(name)
@@ -186,9 +208,10 @@ class Images:
                 f"cannot pull the image {name}: {problem}", recoverable="not found" not in problem.lower()
             )
 
-    def _try_pull(self, name: str, header: str, seconds: float, report: Reporter, cancellation: threading.Event) -> str:
+    def _try_pull(
+        self, name: str, header: str, seconds: float, progress: _Progress, cancellation: threading.Event
+    ) -> str:
         """Returns an error message, or ""."""
-        progress = _Progress(report)
         repository, tag = split_image(name)
         try:
             for step in self._download(repository, tag, header, seconds=seconds, cancellation=cancellation):
@@ -231,7 +254,8 @@ class _Ledger:
 class _Progress:
     """Reports the progress of a pull periodically."""
 
-    def __init__(self, report: Reporter) -> None:
+    def __init__(self, report: Reporter, check_space: SpaceCheck | None) -> None:
+        self._check_space = check_space
         self._report = report
         self._next = time.monotonic() + PROGRESS_PERIOD
         self._layers: dict[str, tuple[int, int]] = {}
@@ -241,6 +265,8 @@ class _Progress:
         detail = step.get("progressDetail") or {}
         if step.get("status") == "Downloading" and detail.get("total"):
             self._layers[str(step.get("id"))] = int(detail.get("current", 0)), int(detail["total"])
+        if self._check_space is not None and step.get("status") in ("Pulling fs layer", "Downloading", "Extracting"):
+            self._check_space(sum(done for done, _ in self._layers.values()))
         if self._layers and time.monotonic() >= self._next:
             self._next += PROGRESS_PERIOD
             here, total = (sum(column) // MIB for column in zip(*self._layers.values(), strict=True))

@@ -99,6 +99,7 @@ class PythonDriver:
             self._runner = plain
         self._has_plain = plain is not None
         self.caches = PythonCaches(cache, PYTHON_CACHE_MB.of(options), is_isolated=self._runner.has_own_root)
+        self.files = self.caches
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._runner, name)

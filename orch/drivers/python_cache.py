@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import hashlib
 import logging
-import os
 import secrets
+import sys
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, final
 
 from orch.model.run_data import NodeCache
+from orch.model.shares import NO_NAMESPACE, Pool, eviction_order, why
 from orch.platform import users
 from orch.runtime.fs.confined import Confined
+from orch.runtime.fs.disk_space import Use, measure
 
 log: Final = logging.getLogger("orch.runtime")
 
@@ -40,7 +42,7 @@ class PythonCaches:
     """
 
     def __init__(self, root: Path, budget_mb: int, *, is_isolated: bool) -> None:
-        self._root = root
+        self.root = root
         self._budget = budget_mb << 20
         self._mode = 0o700 if is_isolated else 0o711
         self._lock = threading.Lock()
@@ -48,6 +50,9 @@ class PythonCaches:
         self._trimming = threading.Lock()
         self._idle_sizes: dict[Path, tuple[int, int]] = {}
         """The size of each cache without tasks, and the time of its last use."""
+        self._measured: dict[Path, Use] = {}
+        self._at_start: dict[Path, Use] = {}
+        """By task directory: the last known size of the cache when the task started."""
 
     def acquire(self, name: str, index: int, owner: tuple[int, int] | None, task_id: str, task_dir: str) -> Path:
         """The cache of a namespace and user, named `NAMESPACE/USER`; `index` tells a namespace from its namesakes.
@@ -55,14 +60,18 @@ class PythonCaches:
         Raises: OSError.
         """
         with self._lock:
-            self._root.mkdir(mode=self._mode, exist_ok=True)
+            self.root.mkdir(mode=self._mode, exist_ok=True)
             prefix, cache = f"{_hashed(name)}.{index}.", None
             for found in self._caches(f"{_hashed(name)}.*"):
                 if not found.name.startswith(prefix):
                     self._retire(found)
                 elif not _is_retired(found):
                     cache = found
-            cache = cache or self._root / f"{prefix}{secrets.token_hex(4)}"
+            if cache is None:
+                cache = self.root / f"{prefix}{secrets.token_hex(4)}"
+                self._measured[cache] = Use()
+            if cache in self._measured:
+                self._at_start[Path(task_dir)] = self._measured[cache]
             _tasks(cache).mkdir(mode=0o700, exist_ok=True)
             (_tasks(cache) / "namespace" / name.partition("/")[0]).mkdir(parents=True, exist_ok=True)
             cache.mkdir(mode=0o700, exist_ok=True)
@@ -72,7 +81,9 @@ class PythonCaches:
 
     def release(self, task_id: str) -> None:
         """The task has ended."""
-        for entry in self._root.glob(f"*.tasks/{_hashed(task_id)}"):
+        for entry in self.root.glob(f"*.tasks/{_hashed(task_id)}"):
+            with suppress(FileNotFoundError):
+                self._at_start.pop(Path(entry.read_text("utf-8")), None)
             entry.unlink(missing_ok=True)
 
     def trim_soon(self) -> None:
@@ -112,7 +123,7 @@ class PythonCaches:
         _tasks(cache).mkdir(mode=0o700, exist_ok=True)  # a cache of release 0.2.0 has none
         used_at, was_used = _tasks(cache).stat().st_mtime_ns, _is_used(cache)
         measured_at, size = self._idle_sizes.pop(cache, (0, 0))
-        size = size if measured_at == used_at and not was_used else _size(cache)
+        size = size if measured_at == used_at and not was_used else self._measure(cache).bytes
         if size > self._budget and not _is_retired(cache):
             log.warning("the Python cache %s has %d MiB, over python.cache_mb: retired", cache.name, size >> 20)
             self._retire(cache)
@@ -122,9 +133,46 @@ class PythonCaches:
                     self._idle_sizes[cache] = (used_at, size)
                 return size
             self._retire(cache)
-        for path in (cache, _tasks(cache)):
-            Confined(self._root).remove(path.name)
+        self._remove(cache)
         return 0
+
+    def _measure(self, cache: Path) -> Use:
+        self._measured[cache] = use = measure(str(cache), sys.maxsize)
+        return use
+
+    def _remove(self, cache: Path) -> None:
+        self._measured.pop(cache, None)
+        for path in (cache, _tasks(cache)):
+            Confined(self.root).remove(path.name)
+
+    def written(self) -> dict[str, Use]:
+        """By allocation ID: how much a task's cache has grown since the task started."""
+        growth = {}
+        for cache in filter(_is_used, self._caches("*")):
+            now = self._measure(cache)
+            for directory in _task_directories(cache):
+                before = self._at_start.setdefault(directory, now)
+                growth[directory.parent.name] = Use(
+                    max(now.bytes - before.bytes, 0), max(now.inodes - before.inodes, 0)
+                )
+        return growth
+
+    def free_space(self, is_low: Callable[[], bool]) -> None:
+        """Remove caches without tasks while the disk `is_low`, those of the largest namespace first."""
+        with self._trimming:
+            caches = self._caches("*") if is_low() else []
+            for cache in eviction_order(caches, _namespace, lambda cache: self._measure(cache).bytes):
+                if not is_low():
+                    return
+                with self._lock:
+                    if _is_used(cache):
+                        continue
+                    doomed = cache.rename(cache.with_name(f"evicted.{cache.name}"))  # unlike a marker, needs no space
+                log.warning(
+                    "the Python cache %s is removed: %s", cache.name, why(Pool.PYTHON_CACHES, _namespace(cache))
+                )
+                self._remove(doomed)
+                self._remove(cache)
 
     def retire(self, names: Iterable[str]) -> None:
         """Retire these caches for the leader."""
@@ -140,7 +188,7 @@ class PythonCaches:
             return {path for cache in self._caches("*") if cache.name in names for path in _task_directories(cache)}
 
     def _caches(self, pattern: str) -> list[Path]:
-        return [path for path in self._root.glob(pattern) if path.suffix != ".tasks"]
+        return [path for path in self.root.glob(pattern) if path.suffix != ".tasks"]
 
     def _retire(self, cache: Path) -> None:
         (_tasks(cache) / "retired").mkdir(parents=True, exist_ok=True)
@@ -166,14 +214,5 @@ def _task_directories(cache: Path) -> Iterator[Path]:
                 yield Path(entry.read_text("utf-8"))
 
 
-def _size(cache: Path) -> int:
-    """A file with several links counts once, because the installer links packages into environments."""
-    sizes, waiting = dict[int, int](), [str(cache)]
-    while waiting:
-        with suppress(OSError), os.scandir(waiting.pop()) as entries:
-            for entry in entries:
-                with suppress(OSError):
-                    sizes[entry.inode()] = entry.stat(follow_symlinks=False).st_size
-                    if entry.is_dir(follow_symlinks=False):
-                        waiting.append(entry.path)
-    return sum(sizes.values())
+def _namespace(cache: Path) -> str:
+    return next((marker.name for marker in _tasks(cache).glob("namespace/*")), NO_NAMESPACE)

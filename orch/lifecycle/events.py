@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from orch.lifecycle.restart import WITHIN_POLICY, ExitResult
-from orch.model.alloc import NETWORK_FAILURE, TaskEvent
+from orch.model.alloc import NETWORK_FAILURE, TaskEvent, TaskState
 from orch.spec.durations import format_duration
 
 STORE_FAILURE: Final = "Store Failure"
@@ -91,6 +91,14 @@ def store_failure(message: str) -> TaskEvent:
 def store_recovered(message: str) -> TaskEvent:
     """The problem of `store_failure` is over."""
     return TaskEvent(type=STORE_RECOVERED, display_message=message)
+
+
+def store_problem(task: TaskState) -> str:
+    """Why the task's run data is not being stored or fetched; empty if there is no such problem."""
+    for event in reversed(task.events):
+        if event.type in (STORE_FAILURE, STORE_RECOVERED):
+            return event.display_message if event.type == STORE_FAILURE else ""
+    return ""
 
 
 def over_share(reason: str) -> TaskEvent:

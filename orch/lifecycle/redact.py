@@ -37,9 +37,11 @@ class Redactor:
         self._values = tuple(dict.fromkeys((*forms, *self._values)))[: max(MAX_VALUES, len(forms))]
 
     def text(self, text: str) -> str:
-        """The text without known secrets and without passwords in URLs."""
+        """The text without known secrets and without passwords in URLs, in a form that can be encoded."""
         for value in sorted((value for value in self._values if value in text), key=len, reverse=True):
             text = text.replace(value, REDACTED)
+        if not text.isascii():  # a file name that is not UTF-8 would fail the report of all the node's allocations
+            text = text.encode(errors="backslashreplace").decode()
         return _URL_PASSWORD.sub(rf"\1{REDACTED}@", text) if "://" in text else text
 
     def event(self, event: TaskEvent) -> TaskEvent:

@@ -31,6 +31,8 @@ class Reason(StrEnum):
     TASK_FAILURE = "task failure"
     TIME_LIMIT = "time limit"
     IDLE_GPU = "idle GPU"
+    DISK_PRESSURE = "disk pressure"
+    PID_PRESSURE = "PID pressure"
     DRAINED = "drained"
     QUARANTINED = "quarantined"
     PREEMPTED = "preempted"
@@ -62,6 +64,8 @@ MESSAGES: Final[Mapping[Reason, str]] = {
 EVENT_REASONS: Final[Mapping[str, Reason]] = {
     "Max Run Duration": Reason.TIME_LIMIT,
     "Idle GPU": Reason.IDLE_GPU,
+    "Disk Pressure": Reason.DISK_PRESSURE,
+    "PID Pressure": Reason.PID_PRESSURE,
     "Device Failure": Reason.DEVICE_FAILURE,
     "Setup Failure": Reason.START_FAILURE,
     "Failed Validation": Reason.START_FAILURE,

@@ -85,6 +85,12 @@ MAX_FORCED_STOP_DELAY = Option(
     "Like `max_stop_delay`, after a preemption or at a time limit; poststop tasks get at least `max_kill_timeout`",
 )
 
+STOP_UNDER_PRESSURE = Option(
+    "stop_under_pressure",
+    SWITCH,
+    "1",
+    "Stop the allocation that is furthest over its [share](shares.md) before the disk or the process IDs run out",
+)
 GC_MAX_ALLOCS = Option("gc_max_allocs", COUNT, "2000", "Number of terminal allocations that keep their files")
 UPLOAD_CACHE_MB = Option("upload_cache_mb", COUNT, "51200", "MiB of uploads that the node keeps for later runs")
 GC_MAX_DISK_MB = Option(

@@ -78,10 +78,37 @@ def version(root: Path = ROOT) -> str:
 @cache
 def default_limit() -> int:
     """The default limit on a task's processes and threads, which leaves enough for other tasks and the agent."""
+    return _host_limit() // TASK_SHARE if LINUX else 0
+
+
+def _host_limit() -> int:
+    return min(int(Path("/proc/sys/kernel", name).read_text()) for name in ("pid_max", "threads-max"))
+
+
+def process_ids(root: Path = ROOT) -> tuple[int, int]:
+    """The process IDs in use and their limit: the host's, or those of a tighter cgroup above the tasks."""
     if not LINUX:
-        return 0
-    highest = (Path("/proc/sys/kernel", name).read_text() for name in ("pid_max", "threads-max"))
-    return min(map(int, highest)) // TASK_SHARE
+        return 0, 0
+    threads = _read("/proc/loadavg").partition("/")[2].partition(" ")[0]
+    pools = [(int(threads or 0), _host_limit())]
+    for group in (_pids_tree(root), f"{_pids_tree(root)}/{PARENT}"):
+        if (limit := _read(f"{group}/pids.max")).isdecimal():
+            pools.append((int(_read(f"{group}/pids.current") or 0), int(limit)))
+    return min(pools, key=lambda pool: pool[1] - pool[0])
+
+
+def count_processes(name: str, root: Path = ROOT) -> int:
+    """A task's processes and threads; 0 without a cgroup."""
+    return int(_read(f"{_pids_tree(root)}/{PARENT}/{name}/pids.current") or 0)
+
+
+def members(name: str, root: Path = ROOT) -> list[str]:
+    """The IDs of a task's processes; none without a cgroup."""
+    return _read(f"{_pids_tree(root)}/{PARENT}/{name}/cgroup.procs").split()
+
+
+def _pids_tree(root: Path) -> str:
+    return str(root) if version(root) == "v2" else f"{root}/pids"
 
 
 def controllers(root: Path = ROOT) -> frozenset[str]:

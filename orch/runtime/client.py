@@ -144,7 +144,7 @@ class Client:
         self._collector = Collector(self._shared, self.runners, self._destroy, self._removers)
         self._disconnect = DisconnectWatch(self._shared.timers)
         self.poll_wait_ms = self._disconnect.poll_wait_ms
-        self._disk_watch = DiskWatch(self._shared, self.runners)
+        self._disk_watch = DiskWatch(self._shared, self.runners, self._destroy)
 
     def _share(
         self,

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from orch.model.node import DeviceGroup, DriverInfo, Node
 from orch.model.values import SECOND
-from orch.options.node import SHARE_GRACE
+from orch.options.node import SHARE_GRACE, STOP_UNDER_PRESSURE
 from orch.runtime.config import Shared
 from orch.runtime.describe import DEVICE_ERROR, device_errors, probe_devices, probe_drivers
 from orch.runtime.device_watch import DeviceWatch
@@ -18,6 +18,7 @@ from orch.runtime.fs.host_volumes import HostVolumes
 from orch.runtime.gpu.idle import IdleWatch
 from orch.runtime.gpu.shares import ShareWatch
 from orch.runtime.networking.network import network_facts
+from orch.runtime.pid_watch import PidWatch
 from orch.runtime.repeat import repeat
 
 log: Final = logging.getLogger("orch.runtime")
@@ -26,6 +27,7 @@ PERIOD: Final = 30.0
 """Seconds between two fingerprints."""
 SHARE_PERIOD: Final = 5 * SECOND
 IDLE_PERIOD: Final = 5 * SECOND
+PID_PERIOD: Final = SECOND // 2
 TIMER: Final = "host/watch"
 PLUGINS: Final = ("plugins.cni.", "plugins.host_volume.")
 
@@ -54,6 +56,8 @@ class HostWatch:
         shares = ShareWatch(shared.devices, devices.runners, grace / SECOND)
         repeat(shared, "host/gpu-shares", min(grace // 4, SHARE_PERIOD), shares.check)
         repeat(shared, "host/idle-gpus", IDLE_PERIOD, IdleWatch(shared.devices, devices.runners).check)
+        if STOP_UNDER_PRESSURE.of(shared.config.options):
+            repeat(shared, "host/pids", PID_PERIOD, PidWatch(devices.runners).check)
 
     def _poll(self) -> None:
         known = _known(self._shared.node())

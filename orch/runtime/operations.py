@@ -22,7 +22,7 @@ from orch.runtime.gpu.stats import SUMMARY, DeviceStats, GroupStats, InstanceSta
 from orch.runtime.task_counters import group_key
 from orch.runtime.usage import CoreUsage, CpuTotals, HostCpu
 from orch.runtime.usage_history import Sample, UsageHistory, Use
-from orch.runtime.workers import faults
+from orch.runtime.workers import containing, faults
 
 RELEASE_TIMEOUT: Final = 10.0
 """Seconds that an allocation gets to clean up before its volumes are unmounted."""
@@ -178,7 +178,7 @@ class Operations:
         self._cpu_totals.keep(frozenset(one.alloc.id for one in runners))
         allocs = {}
         for runner in unfinished:
-            with contextlib.suppress(NotFound):  # garbage-collected meanwhile
+            with containing("worker", "an allocation's metrics"), contextlib.suppress(NotFound):  # collected meanwhile
                 allocs[runner.alloc.id] = self._alloc_stats(runner.alloc.id)
         present = ((group_key(one.alloc, one.job), one.tasks) for one in runners)
         return {
@@ -197,7 +197,7 @@ class Operations:
         allocs = {}
         for runner in (one for one in runners if one.running_tasks()):
             held.update(name for task in runner.tasks for name in device_ids(runner.alloc, task))
-            with contextlib.suppress(NotFound):  # garbage-collected meanwhile
+            with containing("worker", "an allocation's sample"), contextlib.suppress(NotFound):  # collected meanwhile
                 usages = self._usages(runner.alloc.id).values()
                 used = sum(one.memory_rss for one in usages) or sum(one.memory_usage for one in usages)
                 load = sum(one.cpu_percent for one in usages) / 100 * self._core_mhz()

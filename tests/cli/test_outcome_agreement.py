@@ -24,6 +24,7 @@ from orch.model.node import NodeFault, RayUsage
 from orch.model.termination import Reason, reason_of
 from orch.model.values import MILLISECOND, SECOND
 from orch.runtime.alloc_runner import AllocRunner
+from orch.runtime.giving_way import kill
 from orch.sdk import runs
 from orch.sdk.handle import JobHandle
 from tests.cli.conftest import Run
@@ -159,6 +160,12 @@ ROWS: Final = {
         batch(task(SLEEP), group={"MaxRunDuration": 300 * MILLISECOND}), Reason.TIME_LIMIT, 124, "max_run_duration"
     ),
     "idle": Row(batch(task(SLEEP)), Reason.IDLE_GPU, 1, "was idle", idle),
+    "disk": Row(
+        batch(task(SLEEP)), Reason.DISK_PRESSURE, 1, "low", lambda s: kill(s.runner, events.disk_pressure("low"))
+    ),
+    "pids": Row(
+        batch(task(SLEEP)), Reason.PID_PRESSURE, 1, "few", lambda s: kill(s.runner, events.pid_pressure("few"))
+    ),
     "gang": Row(batch(task(f"test $RANK = 1 && exit 4; {SLEEP}"), **GANG), Reason.EXIT_CODE, 4, "4", first=Reason.GANG),
     "drain": Row(batch(task(SLEEP)), Reason.DRAINED, 1, "drained", drain),
     "drain-exit-0": Row(

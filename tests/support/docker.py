@@ -51,9 +51,12 @@ class PrivateDaemon:
     only with `live_restore`.
     """
 
-    def __init__(self, *, live_restore: bool = True, flags: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, *, live_restore: bool = True, flags: tuple[str, ...] = (), data_root: Path | None = None
+    ) -> None:
         self._options = ("--live-restore", *flags) if live_restore else flags
         self._directory = Path(tempfile.mkdtemp(prefix="orch-docker-"))
+        self._data_root = data_root or self._directory / "data"
         self.address = f"unix://{self._directory}/d.sock"
         self._process: subprocess.Popen[bytes] | None = None
         self._containerd: subprocess.Popen[bytes] | None = None
@@ -69,7 +72,7 @@ class PrivateDaemon:
             wait_until(socket.exists, "containerd")
         (directory / "d.pid").unlink(missing_ok=True)
         self._process = process = self._run(
-            "dockerd", *self._options, f"--containerd={socket}", f"--data-root={directory}/data",
+            "dockerd", *self._options, f"--containerd={socket}", f"--data-root={self._data_root}",
             f"--exec-root={directory}/exec", f"--pidfile={directory}/d.pid", f"--host={self.address}",
         )  # fmt: skip
         wait_until(lambda: _is_responding(self.address) or process.poll() is not None, "dockerd")

@@ -38,6 +38,7 @@ from orch.model.job_history import (
     JobHistory,
     LogTail,
 )
+from orch.model.shares import service_order
 from orch.state import job_history as index
 from orch.state import stored
 from orch.state.outcome import job_outcome
@@ -84,6 +85,7 @@ class HistoryKeeper:
         self._term = 0
         self._changed: set[tuple[str, str]] = set()
         """The jobs that may have something to store."""
+        self._postponed: set[tuple[str, str]] = set()
         self._is_busy = False
         self._next_running = 0.0
         self._fetches: dict[str, asyncio.Task[None]] = {}
@@ -171,12 +173,14 @@ class HistoryKeeper:
         is_due = time.monotonic() >= self._next_running
         if is_due:
             self._next_running = time.monotonic() + RUNNING_SECONDS
+            changed |= self._postponed
+            self._postponed = set()
             changed |= {(job.namespace, job.id) for job in server.state().jobs() if job.status == RUNNING}
         await self._start_fetches(changed, with_running=is_due)
-        ordered = sorted(changed)
+        ordered = service_order(sorted(changed), lambda key: key[0])
         for start in range(0, len(ordered), MAX_RECORDS):
             keys = _paced(ordered[start : start + MAX_RECORDS])
-            await self._add([row async for key in keys if (row := await self._record(key))])
+            await self._add([row async for key in keys if (row := await self._try_record(key))])
             await asyncio.sleep(0)
         if is_due:
             await self.trim(server.clock.now())
@@ -233,6 +237,13 @@ class HistoryKeeper:
 
     def _row(self, key: HistoryKey) -> JobHistory:
         return JobHistory(namespace=key[0], job_id=key[1], job_index=key[2], updated_at=self._server.clock.now())
+
+    async def _try_record(self, job_key: tuple[str, str]) -> Addition | None:
+        """After a fault, only this job waits for the next minute."""
+        with self._server.replica.telemetry.containing("history"):
+            return await self._record(job_key)
+        self._postponed.add(job_key)
+        return None
 
     async def _record(self, job_key: tuple[str, str]) -> Addition | None:
         """The record of a job that has finished, unless the stored record is current."""
@@ -311,6 +322,17 @@ class HistoryKeeper:
         ]
 
     async def _fetch(self, node_id: str, allocs: list[Allocation]) -> None:
+        """No call holds two namespaces, so logs that cannot be read in time cost no other team its logs."""
+        by_namespace: dict[str, list[Allocation]] = {}
+        for alloc in allocs:
+            by_namespace.setdefault(alloc.namespace, []).append(alloc)
+        try:
+            for own in sorted(by_namespace.values(), key=len):
+                await self._fetch_namespace(node_id, own)
+        finally:
+            del self._fetches[node_id]
+
+    async def _fetch_namespace(self, node_id: str, allocs: list[Allocation]) -> None:
         limit = self._pieces.policy.log_kb << 10
         count = max(BATCH_BYTES // (2 * limit * max(len(one.task_states) for one in allocs)), 1)
         count = min(count, MAX_RECORDS)
@@ -324,11 +346,9 @@ class HistoryKeeper:
         except Exception:
             log.exception("cannot store the logs of node %s", node_id)
             self._server.replica.telemetry.fault("history", is_logged=True)
-        finally:
-            del self._fetches[node_id]
 
     async def _store_logs(self, node_id: str, allocs: list[Allocation], limit: int) -> None:
-        request = pack({"alloc_ids": [one.id for one in allocs], "limit": limit})
+        request = pack({"alloc_ids": [one.id for one in allocs], "limit": limit, "namespace": allocs[0].namespace})
         response = await self._server.ask_node(node_id, "host.tails", request, timeout=NODE_SECONDS)
         tails = unpack(response, dict[str, list[LogTail]])
         groups: dict[tuple[HistoryKey, bool], list[str]] = {}

@@ -25,6 +25,7 @@ from orch.model.job_history import (
     SpoolReport,
     SpoolVerdict,
 )
+from orch.model.shares import service_order
 from orch.state.job_history import archive_awaits_node, histories, needed_entries, pieces_to_upload
 from orch.storage.archive import Archive
 
@@ -121,6 +122,7 @@ class Uploader:
         archive, state = self._pieces.archive, self._server.state()
         rows = histories(state).values()
         work = [row.key for row in rows if row.is_purged or (archive and pieces_to_upload(state, row))]
+        work = service_order(work, lambda key: key[0])
         step, left, self._has_failed = 1000 if archive is None else MAX_JOBS, len(work), False
         for start in range(0, len(work), step):
             results = await asyncio.gather(*(self._settle(archive, key) for key in work[start : start + step]))
@@ -157,6 +159,9 @@ class Uploader:
         except OrchError as error:
             self._set_failure(str(error))
             self._has_failed, progress.is_complete = True, False
+        except Exception:  # the other jobs of the round keep their progress
+            self._server.replica.telemetry.fault("archive")
+            progress.is_complete = False
         return progress
 
     async def _upload(self, archive: Archive, row: JobHistory, piece: HistoryPiece) -> str:

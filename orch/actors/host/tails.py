@@ -17,6 +17,7 @@ from orch.runtime.client import Client
 from orch.runtime.fs.files import AllocFiles
 from orch.runtime.fs.follow import LOGS, follow_logs, written_logs
 from orch.runtime.fs.spool import Spool
+from orch.runtime.workers import containing
 
 UNREADABLE: Final = b"[orch: this log was not kept, because the node could not read it as a regular file]\n"
 SPARSE_BYTES = 128 << 20
@@ -34,17 +35,26 @@ def spooled_tasks(client: Client, alloc_id: str) -> tuple[str, ...]:
 
 def log_tails(client: Client, alloc_ids: Iterable[str], limit: int) -> dict[str, list[LogTail]]:
     """The last `limit` bytes of each log that is not empty, for the allocations whose logs this node still has."""
-    found, spool = {}, Spool(client.data_dir)
+    by_alloc = {}
     for alloc_id in alloc_ids:
-        with suppress(NotFound):
-            tails = list(_tails(client.files(alloc_id), alloc_id, client.runner(alloc_id).tasks, limit))
-            if client.runner(alloc_id).folders.root.exists():  # or else the logs were removed, not empty
-                found[alloc_id] = tails
-        if tasks := spooled_tasks(client, alloc_id):  # checked last, because the logs may have moved during the read
-            tails = list(_tails(spool.files(alloc_id), alloc_id, tasks, limit))
-            if spool.tasks(alloc_id):  # or else a full disk cost the logs during the read
-                found[alloc_id] = tails
-    return found
+        with containing("worker", f"the logs of allocation {alloc_id}"):
+            if (tails := _alloc_tails(client, alloc_id, limit)) is not None:
+                by_alloc[alloc_id] = tails
+    return by_alloc
+
+
+def _alloc_tails(client: Client, alloc_id: str, limit: int) -> list[LogTail] | None:
+    result = None
+    spool = Spool(client.data_dir)
+    with suppress(NotFound):
+        tails = list(_tails(client.files(alloc_id), alloc_id, client.runner(alloc_id).tasks, limit))
+        if client.runner(alloc_id).folders.root.exists():  # or else the logs were removed, not empty
+            result = tails
+    if tasks := spooled_tasks(client, alloc_id):  # checked last, because the logs may have moved during the read
+        tails = list(_tails(spool.files(alloc_id), alloc_id, tasks, limit))
+        if spool.tasks(alloc_id):  # or else a full disk cost the logs during the read
+            result = tails
+    return result
 
 
 def _tails(files: AllocFiles, alloc_id: str, tasks: Iterable[str], limit: int) -> Iterator[LogTail]:

@@ -8,7 +8,7 @@ from typing import Final
 
 from orch.api.server.query import Query
 from orch.api.summaries.paging import ListPage, natural, page_of
-from orch.lifecycle.events import STORE_FAILURE, STORE_RECOVERED
+from orch.lifecycle.events import store_problem
 from orch.model.alloc import COMPLETE, FAILED, LOST, PENDING, TASK_RUNNING, UNKNOWN, Allocation, TaskEvent, TaskState
 from orch.model.termination import Reason, reason_of, termination_of
 from orch.model.values import MINUTE
@@ -42,20 +42,12 @@ def health(alloc: Allocation, now: int) -> str:
     for task in alloc.task_states.values():
         if task.restarts > 1 and _is_looping(task, now):
             return CRASH_LOOP
-        if _store_problem(task):
+        if store_problem(task):
             return FAILING_STORE
     if alloc.failing_checks:
         return FAILING_CHECK
     deployment = alloc.deployment_status
     return UNHEALTHY if deployment is not None and deployment.healthy is False else status
-
-
-def _store_problem(task: TaskState) -> str:
-    """Why the task's run data is not being stored or fetched; empty if there is no such problem."""
-    for event in reversed(task.events):
-        if event.type in (STORE_FAILURE, STORE_RECOVERED):
-            return event.display_message if event.type == STORE_FAILURE else ""
-    return ""
 
 
 def _crashes(task: TaskState) -> list[TaskEvent]:
@@ -79,7 +71,7 @@ def cause(alloc: Allocation, now: int) -> tuple[str, str]:
     for name, task in alloc.task_states.items():
         if _is_looping(task, now):
             return name, f"restarted {task.restarts} times; {_crashes(task)[-1].display_message}"
-        if problem := _store_problem(task):
+        if problem := store_problem(task):
             return name, problem
     for check in alloc.failing_checks:
         failure = f'check "{check.check}" of service "{check.service}" fails: {check.output}'

@@ -1,5 +1,6 @@
-"""Garbage collection of terminal allocations' directories, oldest first, by count, age and disk usage.
+"""Garbage collection of terminal allocations' directories by count, age and disk usage.
 
+The largest namespace loses its oldest allocation first. Files that could not be stored go only by age.
 Only allocations that the servers know to be terminal are collected; the servers would start the others again.
 """
 
@@ -11,18 +12,22 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import CancelledError, Executor
+from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar, final
 
+from orch.model.shares import eviction_order
 from orch.model.sizes import MIB
 from orch.options.node import GC_DISK_PERCENT, GC_INODE_PERCENT, GC_MAX_AGE, GC_MAX_ALLOCS, GC_MAX_DISK_MB
 from orch.platform import disk
 from orch.runtime.alloc_runner import AllocRunner
 from orch.runtime.config import Shared
-from orch.runtime.fs.disk_watch import used_bytes
+from orch.runtime.fs.disk_space import used_bytes
+from orch.runtime.fs.scratch import has_unstored_files
 from orch.runtime.fs.spool import NEARLY_FULL, Spool
 from orch.runtime.prepare_lock import hold_prepare_lock
 from orch.runtime.repeat import repeat
+from orch.runtime.workers import containing
 
 log: Final = logging.getLogger("orch.runtime")
 
@@ -114,7 +119,7 @@ class Collector:
         repeat(shared, TIMER, PERIOD, self.collect)
 
     def collect(self) -> None:
-        """Remove the oldest allocations until every threshold is met. The cache of uploads makes way first."""
+        """Remove allocations until every threshold is met. The cache of uploads makes way first."""
         self._shared.uploads.free_space(self._is_disk_low)
         known = self._remove_excess()
         new = self._unmeasured(known)
@@ -123,16 +128,29 @@ class Collector:
             known = self._remove_excess()
             remaining = set(known)
             new = [runner for runner in new[MEASURED_AT_ONCE:] if runner in remaining]
-        used = sum(self._sizes.get(runner.alloc.id, 0) for runner in known)
-        for at, runner in enumerate(known):
+        self._remove_by_size(known)
+        for runner in self._terminal() if self._limits.max_age else ():
             age = time.time_ns() - runner.state.finished_at
+            if reason := reason_to_go(self._limits, count=0, age=age, disk=DiskUse(0, 0)):
+                self._remove(runner, reason)
+        Spool(self._shared.config.data_dir).free_space(self._is_nearly_full)
+
+    def _remove_by_size(self, known: list[AllocRunner]) -> None:
+        def size_of(runner: AllocRunner) -> int:
+            return self._sizes.get(runner.alloc.id, 0)
+
+        used = sum(map(size_of, known))
+        newest = set(known[-NEWEST:])
+        for at, runner in enumerate(eviction_order(known, _namespace, size_of)):
             disk = measure_disk(self._shared.config.data_dir)
-            reason = reason_to_go(self._limits, count=len(known) - at, age=age, disk=disk, used=used)
-            if not reason:
+            count = 0 if runner in newest else len(known) - at
+            if not (reason := reason_to_go(self._limits, count=count, age=0, disk=disk, used=used)):
                 break
             self._remove(runner, reason)
-            used -= self._sizes.get(runner.alloc.id, 0)
-        Spool(self._shared.config.data_dir).free_space(self._is_nearly_full)
+            used -= size_of(runner)
+
+    def _terminal(self) -> list[AllocRunner]:
+        return [runner for runner in self._runners() if runner.alloc.is_client_terminal and runner.is_finished]
 
     def _is_disk_low(self) -> bool:
         return bool(reason_to_go(self._limits, count=0, age=0, disk=measure_disk(self._shared.config.data_dir)))
@@ -144,18 +162,20 @@ class Collector:
 
     def _remove_excess(self) -> list[AllocRunner]:
         """Remove the terminal allocations beyond `max_allocs`, and return the others, oldest first."""
-        known = [runner for runner in self._runners() if runner.alloc.is_client_terminal and runner.is_finished]
+        known = [runner for runner in self._terminal() if not has_unstored_files(runner)]
         known.sort(key=lambda runner: runner.state.finished_at)
         if (excess := len(known) - self._limits.max_allocs) > 0:
             reason = reason_to_go(self._limits, count=len(known), age=0, disk=DiskUse(0, 0))
-            self._excess.extend((runner, reason) for runner in known[:excess])
-            self._in_pool(lambda _: self._remove_next(), known[:excess])
-            del known[:excess]
+            going = dict.fromkeys(islice(eviction_order(known, _namespace, lambda _: 1), excess), reason)
+            self._excess.extend(going.items())
+            self._in_pool(lambda _: self._remove_next(), list(going))
+            known = [runner for runner in known if runner not in going]
         return known
 
     def _unmeasured(self, known: list[AllocRunner]) -> list[AllocRunner]:
         """The allocations whose size is needed and unknown. A finished allocation does not grow."""
-        needed = known if len(known) > NEWEST and self._limits.max_disk_mb else []
+        has_rivals = len(set(map(_namespace, known))) > 1
+        needed = known if has_rivals or (len(known) > NEWEST and self._limits.max_disk_mb) else []
         self._sizes = {one.alloc.id: self._sizes[one.alloc.id] for one in needed if one.alloc.id in self._sizes}
         return [runner for runner in needed if runner.alloc.id not in self._sizes]
 
@@ -173,7 +193,8 @@ class Collector:
 
     def _remove(self, runner: AllocRunner, reason: str) -> None:
         log.info("allocation %s is removed from the disk: %s", runner.alloc.id, reason)
-        self._discard(runner)
+        with containing("worker", f"the removal of allocation {runner.alloc.id}"):
+            self._discard(runner)
 
     def _in_pool(self, work: Callable[[AllocRunner], T], runners: list[AllocRunner]) -> list[T]:
         try:
@@ -182,10 +203,11 @@ class Collector:
             return []
 
 
+def _namespace(runner: AllocRunner) -> str:
+    return runner.alloc.namespace
+
+
 def _size(runner: AllocRunner) -> tuple[str, int]:
     """An allocation's ID and disk usage."""
-    try:
-        with hold_prepare_lock():
-            return runner.alloc.id, used_bytes(str(runner.folders.root))
-    except OSError:
-        return runner.alloc.id, 0
+    with hold_prepare_lock():
+        return runner.alloc.id, used_bytes(str(runner.folders.root))

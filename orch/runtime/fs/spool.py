@@ -24,8 +24,10 @@ from orch.model.alloc import Allocation
 from orch.model.codec import pack, unpack
 from orch.model.errors import NotFound, OrchError
 from orch.model.job_history import HistoryKey, SpoolEntry
+from orch.model.shares import eviction_order
 from orch.model.values import SECOND
 from orch.runtime.fs.confined import Confined
+from orch.runtime.fs.disk_space import used_bytes
 from orch.runtime.fs.files import AllocFiles
 from orch.runtime.fs.follow import LOGS, Piece, check_log_request, follow_logs
 
@@ -93,8 +95,13 @@ class Spool:
                 self._remove(_name_of(entry.key, entry.alloc_id))
 
     def free_space(self, is_full: Callable[[], bool]) -> None:
-        """Drop the content of the oldest entries while the disk `is_full`."""
-        for entry in (one for one in (self.entries() if is_full() else ()) if not one.is_dropped):
+        """Drop the content of entries while the disk `is_full`: the oldest of the largest namespace first."""
+
+        def size_of(entry: SpoolEntry) -> int:
+            return used_bytes(str(self._root / _name_of(entry.key, entry.alloc_id)))
+
+        entries = [entry for entry in self.entries() if not entry.is_dropped] if is_full() else []
+        for entry in eviction_order(entries, lambda entry: entry.key[0], size_of):
             if entry.time > time.time_ns() - GRACE or not is_full():
                 return
             name = _name_of(entry.key, entry.alloc_id)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections import OrderedDict
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -18,6 +18,7 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from orch.model.run_data import NodeCache
+from orch.model.shares import furthest_over
 from orch.model.stored import split_digests
 from orch.platform import WINDOWS, disk, users
 from orch.rundata.core.chunks import digest_of
@@ -34,25 +35,31 @@ BLOCK_BYTES: Final = 4096
 
 @final
 class UploadCache:
-    """A directory for each namespace, with one budget. The least recently used item goes first. Thread-safe."""
+    """A directory for each namespace, with one budget. Thread-safe.
+
+    The largest namespace loses its least recently used item first.
+    """
 
     def __init__(self, root: Path, budget: int) -> None:
         self._root = root
         self._budget = budget
         self._lock = threading.RLock()
-        self._used = 0
+        self._used: Counter[Path] = Counter()
         self._is_disk_low = False
         self._proven: dict[Path, Status] = {}
         """The whole files that this agent took in. Any other file is hashed, since a power loss may have damaged it."""
 
     @cached_property
-    def _sizes(self) -> OrderedDict[Path, int]:
+    def _sizes(self) -> defaultdict[Path, OrderedDict[Path, int]]:
+        """The items of each directory."""
         items = []
         with suppress(OSError):
             items = [(path, path.lstat()) for path in self._root.glob("*/*")]
         items.sort(key=lambda item: item[1].st_ctime_ns)
-        sizes = OrderedDict((path, max(result.st_size, BLOCK_BYTES)) for path, result in items)
-        self._used = sum(sizes.values())
+        sizes: defaultdict[Path, OrderedDict[Path, int]] = defaultdict(OrderedDict)
+        for path, result in items:
+            sizes[path.parent][path] = max(result.st_size, BLOCK_BYTES)
+            self._used[path.parent] += sizes[path.parent][path]
         return sizes
 
     def directory(self, namespace: str, namespace_index: int) -> Path:
@@ -69,7 +76,7 @@ class UploadCache:
         if digest_of(content) != digest:
             return None
         with self._lock, suppress(KeyError):
-            self._sizes.move_to_end(path)
+            self._sizes[directory].move_to_end(path)
         return content
 
     def write(self, directory: Path, digest: bytes, content: bytes) -> None:
@@ -89,7 +96,7 @@ class UploadCache:
         with suppress(OSError), self._lock, cursor.open(entry.path) as file:
             if disk.has_writer(file.fileno()) or status_of(os.fstat(file.fileno())) != written or written.links > 1:
                 return
-            if path in self._sizes or not self._admit(path, entry.size):
+            if path in self._sizes[directory] or not self._admit(path, entry.size):
                 return
             parent, name = cursor.parent(entry.path)
             os.rename(parent.at(name), path, src_dir_fd=parent.fd)
@@ -104,7 +111,7 @@ class UploadCache:
         path = directory / _file_name(entry)
         with suppress(OSError):
             with self._lock:
-                if path not in self._sizes:
+                if path not in self._sizes[directory]:
                     return False
                 try:
                     status = status_of(path.lstat())
@@ -137,7 +144,7 @@ class UploadCache:
     def retire(self, names: Collection[str]) -> None:
         """Delete these directories of `report`."""
         with self._lock:
-            for path in [path for path in self._sizes if path.parent.name in names]:
+            for path in [path for items in self._sizes.values() for path in items if path.parent.name in names]:
                 self._evict(path)
             for cache in self.report():
                 if cache.name in names:
@@ -147,27 +154,30 @@ class UploadCache:
         size = max(size, BLOCK_BYTES)
         if size > self._budget or self._is_disk_low:
             return False
-        if path in self._sizes:
+        if path in self._sizes[path.parent]:
             self._evict(path)
-        while self._used + size > self._budget:
-            self._evict_oldest()
+        while self._used.total() + size > self._budget:
+            items = self._sizes[furthest_over(Counter({path.parent: size}) + self._used)]
+            if not items:  # the new item alone is larger than what any other namespace has
+                return False
+            self._evict(next(iter(items)))
         if not path.parent.exists():
             self._root.mkdir(exist_ok=True)
             users.make_private(self._root)
             path.parent.mkdir()
-        self._sizes[path] = size
-        self._used += size
+        self._sizes[path.parent][path] = size
+        self._used[path.parent] += size
         return True
 
     def _evict_oldest(self) -> bool:
         with self._lock:
-            if not self._sizes:
+            if not any(self._sizes.values()):
                 return False
-            self._evict(next(iter(self._sizes)))
+            self._evict(next(iter(self._sizes[furthest_over(self._used)])))
             return True
 
     def _evict(self, path: Path) -> None:
-        self._used -= self._sizes.pop(path)
+        self._used[path.parent] -= self._sizes[path.parent].pop(path)
         self._proven.pop(path, None)
         Confined(path.parent).remove(path.name)
 

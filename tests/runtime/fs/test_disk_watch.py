@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from orch.runtime.fs.disk_watch import used_bytes
+from orch.runtime.fs.disk_space import used_bytes
 from tests.support.node import TestNode, job
 from tests.support.wait import wait_until
 

@@ -1,0 +1,74 @@
+"""The rule and its adapters."""
+
+import asyncio
+import threading
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from orch.model.shares import OverShare, Owner, Pool, admits, eviction_order, furthest_over, service_order
+from orch.pools.slots import Slots
+from orch.pools.threads import SharedThreads
+from orch.pools.turns import Turns
+
+
+def test_the_manual_lists_every_pool():
+    manual = (Path(__file__).parents[2] / "docs/shares.md").read_text()
+    assert [pool for pool in Pool if f"\n| {pool} |" not in manual] == []
+
+
+def test_the_rule():
+    assert furthest_over({"a": 50, "b": 90}, {"a": 10, "b": 80}) == "a"
+    assert admits({"a": 9}, "a", 1, 10, spare=5) and not admits({"a": 10}, "a", 1, 10, spare=5)
+    assert admits({"a": 10}, "b", 5, 10, spare=9) and not admits({"a": 10}, "b", 6, 10, spare=9)
+    assert list(eviction_order(["b3", "a2", "a4"], lambda item: item[0], lambda item: int(item[1]))) == [
+        "a2",
+        "a4",
+        "b3",
+    ]
+    assert service_order(["a1", "a2", "a3", "b1"], lambda item: item[0]) == ["a1", "b1", "a2", "a3"]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_greedy_namespaces_end_with_equal_slots_however_many_members_they_have(seed):
+    random = Random(seed)
+    held = {}
+    slots = Slots(Pool.STREAMS, 30, lambda key, _: held.pop(key))
+    owners = [Owner("b"), Owner("c"), *(Owner("a", str(number)) for number in range(10))]
+    for key in range(1000):
+        with suppress(OverShare):
+            slots.take(key, owner := random.choice(owners))
+            held[key] = owner
+        assert len(slots) == len(held) == min(key + 1, 30)
+    assert Counter(held.values()) == {owner: 1 if owner.member else 10 for owner in owners}
+
+
+async def test_a_cancelled_waiter_keeps_no_turn():
+    turns = Turns(1)
+
+    async def work():
+        async with turns.turn("b"):
+            return "done"
+
+    async with turns.turn("a"):
+        waiting, just_started, last = (asyncio.create_task(work()) for _ in range(3))
+        await asyncio.sleep(0)
+        waiting.cancel()
+        await asyncio.wait([waiting])
+    just_started.cancel()
+    assert await last == "done" and not turns.count("b")
+
+
+def test_namespaces_take_turns_on_a_thread():
+    threads = SharedThreads(1, "test")
+    released = threading.Event()
+    order = []
+    threads.of("a").submit(released.wait)
+    for namespace in "aaabb":
+        threads.of(namespace).submit(order.append, namespace)
+    released.set()
+    threads.shutdown()
+    assert "".join(order) == "babaa"
