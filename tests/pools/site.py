@@ -22,7 +22,7 @@ from tests.support.secured import job_of, shell_task
 from tests.support.threaded_cluster import ThreadedCluster
 from tests.support.wait import wait_until
 
-WAIT = 30
+WAIT = 10
 SLEEP = "exec sleep 300"
 _numbers = count()
 
@@ -73,11 +73,13 @@ class Team:
         with requests.Session() as session:
             session.trust_env = False
             session.headers["X-Nomad-Token"] = token or self.token
+            session.headers["Connection"] = "close"
             session.params = {"namespace": self.name}
             return session.request(method, self.site.cluster.address + path, json=body, timeout=WAIT, **options)
 
-    def job(self, script: str = SLEEP, *, disk_mb: int = 3, group: Any = None, **task: Any) -> dict[str, Any]:
+    def job(self, script: str = SLEEP, *, disk_mb: int = 10, group: Any = None, **task: Any) -> dict[str, Any]:
         group = {"EphemeralDisk": {"SizeMB": disk_mb}, **(group or {})}
+        task["Resources"] = {"CPU": 10, "MemoryMB": 256}  # files on a tmpfs count as memory
         main = shell_task(script, LogConfig={"MaxFiles": 1, "MaxFileSizeMB": 2}, KillSignal="SIGKILL", **task)
         return job_of(f"job-{next(_numbers)}", main, group=group, Type="batch", Namespace=self.name)
 

@@ -75,7 +75,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         options |= {"gc_max_allocs": "4", "gc_disk_usage_threshold": "100", "gc_inode_usage_threshold": "100"}
         if shutil.which("dockerd"):
             images = stack.enter_context(small_disk(disk.with_name("images"), 60))
-            daemon = stack.enter_context(PrivateDaemon(data_root=images, flags=("--bridge=none", "--iptables=false")))
+            daemon = stack.enter_context(PrivateDaemon(data_root=images))
             options |= {"driver.allowlist": "raw_exec,python,docker", "docker.endpoint": daemon.address}
         server_options = {"acl_enabled": "1", "http_body_memory_mb": "64", HISTORY_LOG_KB.name: "512"}
         yield Site(stack.enter_context(threaded_cluster(disk, server_options=server_options, options=options)), disk)
@@ -118,7 +118,7 @@ def disk(site: Site) -> None:
     script = f"echo 7 > local/saves/step; {write('local/data', 60)}; {keep_writing('>> local/data')}"
     hog = site.a.submit(script, Orch={"Checkpoint": "local/saves"})
     outcome = site.a.outcome(hog)
-    assert outcome.reason == "disk pressure" and "3 MiB requested" in outcome.message
+    assert outcome.reason == "disk pressure" and "10 MiB requested" in outcome.message
     until(lambda: not (hog.folders.task("t") / "local/data").exists())
     assert site.cluster.read(lambda state: stored.generations(state, stored.owner_of(state, ("a", hog.job.id))))
     assert training.running_tasks()
@@ -262,7 +262,7 @@ def upload_cache(site: Site) -> None:
 
 def with_cache(script: str) -> dict[str, Any]:
     code = f"import os; os.chdir(os.environ['ORCH_PYTHON_CACHE']); raise SystemExit(os.system({script!r}) > 0)"
-    return {"Driver": "python", "Config": {"args": ["-Sc", code]}, "Resources": {"CPU": 10, "MemoryMB": 256}}
+    return {"Driver": "python", "Config": {"args": ["-Sc", code]}}
 
 
 def python_caches(site: Site) -> None:
@@ -426,7 +426,7 @@ def test_files_outside_the_allocation_directory_count(site: Site, place: str) ->
     leave(site, site.disk, 50)
     if place == "container":
         task = container(site, f"head -c 30000000 /dev/zero > /large; {keep_writing('>> /large', 1)}")
-        hog = site.a.submit(**task, Resources={"CPU": 10, "MemoryMB": 256})
+        hog = site.a.submit(**task)
     elif place == "cache":
         hog = site.a.submit(**with_cache(keep_writing(">> model")))
     else:
