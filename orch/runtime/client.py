@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, Protocol, final
 
@@ -52,7 +52,6 @@ from orch.runtime.timers import Timers
 from orch.runtime.vault.host import VaultHost
 from orch.runtime.workers import Workers, containing, fault
 
-log: Final = logging.getLogger("orch.runtime")
 MAX_WORKERS: Final = 4096
 """Worker threads are created on demand and reused; many may wait for artifacts or templates at the same time."""
 MAX_STARTERS: Final = 8
@@ -246,8 +245,8 @@ class Client:
         removed = (removed & self._runners.keys()) - self._removing  # the servers repeat pending removals
         self._removing |= removed
         for alloc_id in removed:
-            pool = self._shared.workers if self._is_unfinished(alloc_id) else self._removers  # a stop may take long
-            pool.of(self.owner(alloc_id).namespace).submit(self._remove, alloc_id)
+            pool = self._shared.workers if self._is_unfinished(alloc_id) else self._removers  # no stop waits in line
+            pool.submit(self._remove, alloc_id)
         failed = 0
         # New allocations come last, since a replacement waits for its predecessor to stop.
         for alloc in sorted(wanted.allocs, key=lambda one: one.id not in self._runners):
@@ -388,18 +387,22 @@ class Client:
                 self._database.put_later(Write("job", job_key(alloc), None))
 
     def _remove(self, alloc_id: str) -> None:
-        """Stop and remove an allocation that the servers have deleted."""
-        try:
-            runner = self._runners.get(alloc_id)
-            if runner is None:
+        """Stop and remove an allocation that the servers have deleted. No thread waits for the stop."""
+        with ExitStack() as at_end:
+            at_end.callback(self._removing.discard, alloc_id)
+            if (runner := self._runners.get(alloc_id)) is None:
                 return
             runner.stop(no_delay=True)
-            while not runner.wait_until_finished(CLEAN_UP_TIMEOUT):
-                log.warning("allocation %s is still running after the request to stop it", alloc_id)
-            runner.destroy()
-            self._drop(runner.alloc)
-        finally:
-            self._removing.discard(alloc_id)
+            if runner.is_finished:
+                runner.destroy()
+                self._drop(runner.alloc)
+            else:
+                at_end.pop_all()
+                runner.when_finished(self._remove_later)
+
+    def _remove_later(self, alloc_id: str) -> None:
+        with suppress(RuntimeError):  # the agent is shutting down, and the next agent removes the allocation
+            self._removers.submit(self._remove, alloc_id)
 
     def reports(self) -> tuple[Allocation, ...]:
         """The state of every allocation."""

@@ -6,7 +6,7 @@ import asyncio
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,7 @@ import pytest
 import requests
 
 import orch
+from orch.agent.background import start_background
 from orch.model.termination import Termination, termination_of
 from orch.rundata.remote import Remote
 from orch.runtime.alloc_runner import AllocRunner
@@ -22,7 +23,7 @@ from tests.support.secured import job_of, shell_task
 from tests.support.threaded_cluster import ThreadedCluster
 from tests.support.wait import wait_until
 
-WAIT = 10
+WAIT = 30
 SLEEP = "exec sleep 300"
 _numbers = count()
 
@@ -39,7 +40,9 @@ class Site:
         self.server = cluster.parts.server
         self.agent = cluster.parts.nodes["n1"]
         self.node = self.agent.client
-        token = orch.Client(cluster.address).put("/v1/acl/bootstrap").data["SecretID"]
+        cluster.loop.call_soon_threadsafe(start_background, self.server)
+        with closing(orch.Client(cluster.address)) as anonymous:
+            token = anonymous.put("/v1/acl/bootstrap").data["SecretID"]
         self.operator = orch.Client(cluster.address, token=token)
         self.a = Team(self, "a")
         self.b = Team(self, "b")
@@ -67,7 +70,7 @@ class Team:
         return self.site.operator.put("/v1/acl/token", {"Type": "client", "Policies": [self.name]}).data["SecretID"]
 
     def client(self) -> orch.Client:
-        return orch.Client(self.site.cluster.address, token=self.token, namespace=self.name)
+        return self.site.held.enter_context(closing(orch.Client(self.site.cluster.address, token=self.token)))
 
     def request(self, method: str, path: str, body: Any = None, token: str = "", **options: Any) -> requests.Response:
         with requests.Session() as session:

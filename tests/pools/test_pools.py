@@ -78,7 +78,9 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             daemon = stack.enter_context(PrivateDaemon(data_root=images))
             options |= {"driver.allowlist": "raw_exec,python,docker", "docker.endpoint": daemon.address}
         server_options = {"acl_enabled": "1", "http_body_memory_mb": "64", HISTORY_LOG_KB.name: "512"}
-        yield Site(stack.enter_context(threaded_cluster(disk, server_options=server_options, options=options)), disk)
+        site = Site(stack.enter_context(threaded_cluster(disk, server_options=server_options, options=options)), disk)
+        with closing(site.operator):
+            yield site
 
 
 @pytest.fixture
@@ -119,7 +121,7 @@ def disk(site: Site) -> None:
     hog = site.a.submit(script, Orch={"Checkpoint": "local/saves"})
     outcome = site.a.outcome(hog)
     assert outcome.reason == "disk pressure" and "10 MiB requested" in outcome.message
-    until(lambda: not (hog.folders.task("t") / "local/data").exists())
+    until(lambda: hog.is_finished and not (hog.folders.task("t") / "local/data").exists())
     assert site.cluster.read(lambda state: stored.generations(state, stored.owner_of(state, ("a", hog.job.id))))
     assert training.running_tasks()
 
@@ -449,7 +451,7 @@ def test_outputs_that_cannot_be_stored_survive_the_eviction_and_garbage_collecti
     site.patch.setattr(site.server.run_data.copies.disk, "room", lambda: 0)
     hog = site.a.submit(f"{write('local/out', 1)}; {keep_writing('>> local/data')}", Orch={"Outputs": ["local/out"]})
     until(lambda: "disk request" in events(hog) and not (hog.folders.task("t") / "local/data").exists())
-    site.a.request("DELETE", f"/v1/job/{hog.job.id}")
+    hog.stop()
     until(lambda: hog.is_finished and hog.alloc.is_client_terminal)
     collector = site.node._collector
     site.patch.setattr(collector, "_limits", collector._limits._replace(max_allocs=0, disk_percent=0))
