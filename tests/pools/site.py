@@ -6,7 +6,7 @@ import asyncio
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -41,8 +41,7 @@ class Site:
         self.agent = cluster.parts.nodes["n1"]
         self.node = self.agent.client
         cluster.loop.call_soon_threadsafe(start_background, self.server)
-        with closing(orch.Client(cluster.address)) as anonymous:
-            token = anonymous.put("/v1/acl/bootstrap").data["SecretID"]
+        token = orch.Client(cluster.address).put("/v1/acl/bootstrap").data["SecretID"]
         self.operator = orch.Client(cluster.address, token=token)
         self.a = Team(self, "a")
         self.b = Team(self, "b")
@@ -70,7 +69,7 @@ class Team:
         return self.site.operator.put("/v1/acl/token", {"Type": "client", "Policies": [self.name]}).data["SecretID"]
 
     def client(self) -> orch.Client:
-        return self.site.held.enter_context(closing(orch.Client(self.site.cluster.address, token=self.token)))
+        return orch.Client(self.site.cluster.address, token=self.token)
 
     def request(self, method: str, path: str, body: Any = None, token: str = "", **options: Any) -> requests.Response:
         with requests.Session() as session:

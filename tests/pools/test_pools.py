@@ -78,9 +78,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             daemon = stack.enter_context(PrivateDaemon(data_root=images))
             options |= {"driver.allowlist": "raw_exec,python,docker", "docker.endpoint": daemon.address}
         server_options = {"acl_enabled": "1", "http_body_memory_mb": "64", HISTORY_LOG_KB.name: "512"}
-        site = Site(stack.enter_context(threaded_cluster(disk, server_options=server_options, options=options)), disk)
-        with closing(site.operator):
-            yield site
+        yield Site(stack.enter_context(threaded_cluster(disk, server_options=server_options, options=options)), disk)
 
 
 @pytest.fixture
