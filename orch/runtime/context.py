@@ -61,6 +61,8 @@ class AllocContext:
     """The directory of the allocation that this allocation replaces, if that ran on this node."""
     has_run: bool = False
     """Whether a task had started before this agent took the allocation over."""
+    fills_disk: bool = False
+    """Whether the allocation was evicted for disk space, so that a purge must free its files soon."""
     is_migrating: bool = False
     """Whether the previous allocation's disk is being downloaded from another node."""
     cancellation: threading.Event = field(default_factory=threading.Event)

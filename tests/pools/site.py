@@ -81,7 +81,7 @@ class Team:
 
     def job(self, script: str = SLEEP, *, disk_mb: int = 10, group: Any = None, **task: Any) -> dict[str, Any]:
         group = {"EphemeralDisk": {"SizeMB": disk_mb}, **(group or {})}
-        task["Resources"] = {"CPU": 10, "MemoryMB": 256}  # files on a tmpfs count as memory
+        task["Resources"] = {"CPU": 1000, "MemoryMB": 256}  # files on a tmpfs count as memory
         main = shell_task(script, LogConfig={"MaxFiles": 1, "MaxFileSizeMB": 2}, KillSignal="SIGKILL", **task)
         return job_of(f"job-{next(_numbers)}", main, group=group, Type="batch", Namespace=self.name)
 

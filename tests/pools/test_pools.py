@@ -72,6 +72,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         disk = stack.enter_context(small_disk(tmp_path_factory.mktemp("pools") / "disk", DISK_MB))
         subprocess.run(["mount", "-o", "remount,nr_inodes=10000", disk], check=True)
         options = {"driver.allowlist": "raw_exec,python", "network_interface": "lo", "upload_cache_mb": "4"}
+        options |= {"cpu_total_compute": "20000", "memory_total_mb": "8000"}
         options |= {"gc_max_allocs": "4", "gc_disk_usage_threshold": "100", "gc_inode_usage_threshold": "100"}
         if shutil.which("dockerd"):
             images = stack.enter_context(small_disk(disk.with_name("images"), 60))
@@ -90,7 +91,7 @@ def site(running: Site, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
 
 
 def write(path: str, megabytes: int) -> str:
-    return f"head -c {megabytes}M /dev/urandom > {path}"
+    return f"head -c {megabytes}M /dev/zero > {path}"
 
 
 def keep_writing(target: str, megabytes: int = 2) -> str:
@@ -447,7 +448,9 @@ def test_outputs_that_cannot_be_stored_survive_the_eviction_and_garbage_collecti
     site.patch.setattr("orch.runtime.task_hooks.run_data.STOPPED_SECONDS", 0)
     leave(site, site.disk, 50)
     site.patch.setattr(site.server.run_data.copies.disk, "room", lambda: 0)
-    hog = site.a.submit(f"{write('local/out', 1)}; {keep_writing('>> local/data')}", Orch={"Outputs": ["local/out"]})
+    hog = site.a.submit(
+        f"head -c 1M /dev/urandom > local/out; {keep_writing('>> local/data')}", Orch={"Outputs": ["local/out"]}
+    )
     until(lambda: "disk request" in events(hog) and not (hog.folders.task("t") / "local/data").exists())
     hog.stop()
     until(lambda: hog.is_finished and hog.alloc.is_client_terminal)

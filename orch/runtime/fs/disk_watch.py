@@ -168,6 +168,7 @@ class DiskWatch:
         text = _reason(disk.pool, use[victim], requests[victim])
         log.warning("allocation %s is evicted: %s", victim.alloc.id, text)
         self._evicted[victim] = disk
+        victim.context.fills_disk = True
         giving_way.kill(victim, events.disk_pressure(text))
 
     def _reclaim(self, runner: AllocRunner, disk: _Disk) -> None:

@@ -191,7 +191,7 @@ class RunDataHook(TaskHook):
     def _gives_up(self, seconds: float) -> bool:
         if not self.context.alloc.cancellation.is_set():
             return False
-        is_requested = reason_of(self.context.alloc.alloc) in (None, Reason.STOPPED, Reason.DISK_PRESSURE)
+        is_requested = reason_of(self.context.alloc.alloc) in (None, Reason.STOPPED) or self.context.alloc.fills_disk
         return seconds >= (STOPPED_SECONDS if is_requested else DISPLACED_SECONDS)
 
     def close(self) -> None:
